@@ -14,6 +14,14 @@ use crate::world::{EAST, Theme, WEST, World, all};
 /// Time between two misfortunes, at least and at most; and where disasters are what a run is about.
 const CALM_MS: (u64, u64) = (100, 2_500);
 const CALM_BETWEEN_DISASTERS_MS: (u64, u64) = (2_000, 6_000);
+const CALM_BETWEEN_DRILLS_MS: (u64, u64) = (2_000, 12_000);
+/// How long the primary is away for a drill: mostly long enough for the secondary to miss it.
+const AWAY_MS: (u64, u64) = (5_000, 16_000);
+/// How often a link that flaps goes or comes back, and how long it stays so.
+const FLAPS: (u64, u64) = (4, 12);
+const FLAP_MS: (u64, u64) = (50, 900);
+/// How long a message takes at most over a slow link.
+const FAR_MS: (u64, u64) = (100, 1_500);
 /// How long another leader is waited for, at least and at most, before anybody is alarmed.
 const ELECTED_MS: (u64, u64) = (1_500, 4_000);
 /// How long links hold back what is sent: less than it takes until the secondary is given up.
@@ -42,6 +50,9 @@ pub(crate) enum Kind {
     CentresCut,
     CentresOneWayCut,
     Isolation,
+    /// The link between the centres, or those of a node, go and come back again and again.
+    Flapping,
+    SlowLink,
     Mend,
     Disk,
     Stall,
@@ -52,6 +63,8 @@ pub(crate) enum Kind {
     Disaster,
     /// All logs are purged right after a session has opened, and all power goes.
     Forgetting,
+    /// The primary is switched off or cut off for a drill.
+    PrimaryAway,
 }
 
 const KINDS: &[Kind] = &[
@@ -66,6 +79,8 @@ const KINDS: &[Kind] = &[
     Kind::CentresCut,
     Kind::CentresOneWayCut,
     Kind::Isolation,
+    Kind::Flapping,
+    Kind::SlowLink,
     Kind::Mend,
     Kind::Mend,
     Kind::Disk,
@@ -92,15 +107,14 @@ pub(crate) struct Chaos {
     boots: BTreeMap<u64, u64>,
     /// When operators of the secondary hear of the last disaster.
     alarms_at_ms: Option<u64>,
-    /// When links deliver what they held back.
-    delivers_at_ms: Option<u64>,
     /// When slow disks are quick again.
     quick_at_ms: Option<u64>,
     /// The last session that has opened.
     opened: Option<SessionId>,
     /// When the power of nodes goes.
     power_cuts: BTreeMap<u64, u64>,
-    pub(crate) counts: BTreeMap<Kind, u64>,
+    /// When these nodes are cut off from all others; or, where there are none, all links are whole.
+    links: BTreeMap<u64, Vec<u64>>,
 }
 
 /// Takes out whose time has come.
@@ -109,9 +123,9 @@ fn due(times: &mut BTreeMap<u64, u64>, now: u64) -> Vec<u64> {
     due.map(|(id, _)| id).collect()
 }
 
-fn one_of<T: Copy>(these: &[T]) -> Option<T> {
+pub(crate) fn one_of<T: Clone>(these: &[T]) -> Option<T> {
     let at = usize::try_from(dice::below(these.len() as u64)).ok()?;
-    these.get(at).copied()
+    these.get(at).cloned()
 }
 
 /// The places of the centres' nodes, by their roles.
@@ -178,8 +192,14 @@ impl Chaos {
         if self.alarms_at_ms.take_if(|at| *at <= now).is_some() {
             world.shared.desk().promotions.alarmed = true;
         }
-        if self.delivers_at_ms.take_if(|at| *at <= now).is_some() {
-            world.mend();
+        for (_, nodes) in self.links.extract_if(..=now, |_, _| true) {
+            match nodes.is_empty() {
+                true => world.mend(),
+                false => isolate(world, &nodes),
+            }
+        }
+        if std::mem::take(&mut world.shared.desk().sends_primary_away) {
+            self.happen(world, Kind::PrimaryAway);
         }
         if self.quick_at_ms.take_if(|at| *at <= now).is_some() {
             all().for_each(|id| world.quicken(id));
@@ -192,6 +212,7 @@ impl Chaos {
         }
         let (kinds, (least, most)) = match world.shared.theme() {
             Theme::Everything => (KINDS, CALM_MS),
+            Theme::Drills => (KINDS, CALM_BETWEEN_DRILLS_MS),
             Theme::Disasters => (DISASTERS, CALM_BETWEEN_DISASTERS_MS),
         };
         self.next_ms = now + dice::between(least, most);
@@ -232,7 +253,7 @@ impl Chaos {
     }
 
     fn happen(&mut self, world: &mut World, kind: Kind) {
-        *self.counts.entry(kind).or_default() += 1;
+        world.shared.count(&format!("fault:{kind:?}"));
         let nodes: Vec<u64> = all().collect();
         let centre = if dice::once_in(3) { WEST } else { EAST };
         let (Some(one), Some(other)) = (one_of(&nodes), one_of(&nodes)) else {
@@ -249,24 +270,18 @@ impl Chaos {
                     self.crash(world, id, false);
                 }
             }
-            // What is on its way to the disks then takes its time.
-            Kind::CentrePowerCut => {
-                for id in centre {
-                    let (least, most) = SLOW_MS;
-                    world.set_fault(id, Some(Fault::Stalling(dice::between(least, most))));
-                }
-                self.cut_power_soon(world, centre);
-            }
+            Kind::CentrePowerCut => self.cut_power_while_slow(world, &centre),
             Kind::Cut if one != other => world.part(&[one], &[other], true),
             Kind::OneWayCut if one != other => world.part(&[one], &[other], false),
             Kind::Cut | Kind::OneWayCut => {}
             Kind::CentresCut => world.part(&EAST, &WEST, true),
             Kind::CentresOneWayCut if dice::once_in(2) => world.part(&EAST, &WEST, false),
             Kind::CentresOneWayCut => world.part(&WEST, &EAST, false),
-            Kind::Isolation => {
-                let rest: Vec<u64> = all().filter(|id| *id != one).collect();
-                world.part(&[one], &rest, true);
-            }
+            Kind::Isolation => isolate(world, &[one]),
+            Kind::Flapping if dice::once_in(2) => self.flap(world, &centre),
+            Kind::Flapping => self.flap(world, &[one]),
+            Kind::SlowLink => world.set_distance(dice::between(FAR_MS.0, FAR_MS.1)),
+            Kind::PrimaryAway => self.send_primary_away(world),
             Kind::Mend => world.mend(),
             Kind::Disk => {
                 let fault = if dice::once_in(2) {
@@ -296,6 +311,39 @@ impl Chaos {
         }
     }
 
+    fn flap(&mut self, world: &World, nodes: &[u64]) {
+        let mut at = world.shared.now_ms();
+        for _ in 0..dice::between(FLAPS.0, FLAPS.1) / 2 {
+            for cut_off in [nodes, &[]] {
+                at += dice::between(FLAP_MS.0, FLAP_MS.1);
+                self.links.insert(at, cut_off.to_vec());
+            }
+        }
+    }
+
+    fn send_primary_away(&mut self, world: &mut World) {
+        let Some(Places { primary, .. }) = Places::of(world) else {
+            return;
+        };
+        let back = world.shared.now_ms() + dice::between(AWAY_MS.0, AWAY_MS.1);
+        if dice::once_in(2) {
+            isolate(world, &primary);
+            self.links.insert(back, Vec::new());
+        } else {
+            self.boots.extend(primary.iter().map(|id| (*id, back)));
+            self.cut_power_while_slow(world, &primary);
+        }
+    }
+
+    /// The power goes while what is on its way to the disks takes its time.
+    fn cut_power_while_slow(&mut self, world: &mut World, nodes: &[u64]) {
+        for id in nodes {
+            let (least, most) = SLOW_MS;
+            world.set_fault(*id, Some(Fault::Stalling(dice::between(least, most))));
+        }
+        self.cut_power_soon(world, nodes.iter().copied());
+    }
+
     /// What operators of the secondary take for the loss of the primary.
     fn disaster(&mut self, world: &mut World) {
         let Some(Places { primary, secondary }) = Places::of(world) else {
@@ -321,7 +369,8 @@ impl Chaos {
             5 => {
                 world.hold(&primary, &secondary);
                 let (least, most) = HELD_MS;
-                self.delivers_at_ms = Some(now + dice::between(least, most));
+                self.links
+                    .insert(now + dice::between(least, most), Vec::new());
                 dice::below(least)
             }
             _ => divide(world, &primary, &secondary),
@@ -347,7 +396,8 @@ impl Chaos {
         self.boots.clear();
         self.power_cuts.clear();
         self.quick_at_ms = None;
-        (self.alarms_at_ms, self.delivers_at_ms) = (None, None);
+        self.alarms_at_ms = None;
+        self.links.clear();
         for id in all() {
             world.set_offset(id, 0);
             if world.is_faulty(id) || world.shared.ended().contains_key(&id) {
@@ -359,6 +409,11 @@ impl Chaos {
         }
         world.mend();
     }
+}
+
+fn isolate(world: &World, nodes: &[u64]) {
+    let rest: Vec<u64> = all().filter(|id| !nodes.contains(id)).collect();
+    world.part(nodes, &rest, true);
 }
 
 /// Who leads the latest main line, or thinks so: nodes of one that was left behind may still.

@@ -42,6 +42,16 @@ pub(crate) enum Told {
     NotExecuted,
 }
 
+impl Told {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Nothing => "unknown",
+            Self::Done => "acknowledged",
+            Self::NotExecuted => "not-executed",
+        }
+    }
+}
+
 /// A mark. Each is asked for once at most on a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Mark {
@@ -62,6 +72,15 @@ impl Mark {
     fn is_known_to(self, state: &State) -> bool {
         let firm = self.firm();
         firm.is_some_and(|firm| state.participant(&firm).is_some())
+    }
+
+    /// Whether it is set.
+    pub(crate) fn is_in(self, state: &State) -> bool {
+        let firm = self.firm().and_then(|firm| state.participant(&firm));
+        match self {
+            Self::Entered(_) => firm.is_some(),
+            Self::Suspended(_) => firm.is_some_and(|firm| !firm.active()),
+        }
     }
 
     /// The mark that an audit record is of, if it is of one.
@@ -116,8 +135,6 @@ pub(crate) struct Record {
     pub(crate) history: History,
     /// What was asked for under request ids, the latest last.
     pub(crate) sent: Vec<Sent>,
-    /// How many requests were sent again on another line.
-    pub(crate) repeated: u64,
     /// What no client should ever hear.
     pub(crate) wrong: Option<String>,
 }
@@ -159,6 +176,36 @@ impl Record {
                 .iter()
                 .map(move |(mark, told)| (name, *mark, *told))
         })
+    }
+
+    /// The marks of a line of which clients were told this.
+    pub(crate) fn told(&self, line: &LineRef, what: Told) -> Vec<Mark> {
+        let marks = self
+            .lines
+            .get(&name_of(line))
+            .into_iter()
+            .flat_map(|asked| &asked.marks);
+        marks
+            .filter(|(_, told)| **told == what)
+            .map(|(mark, _)| *mark)
+            .collect()
+    }
+
+    /// What clients know of a line that begins with a backup: what that has stays, and no more comes.
+    pub(crate) fn restored(&self, line: &LineRef, backup: &State) -> Self {
+        let mut record = Self {
+            next: self.next,
+            history: self.history.restored(backup),
+            ..Self::default()
+        };
+        for (_, mark, _) in self.on_main() {
+            let told = match mark.is_in(backup) {
+                true => Told::Done,
+                false => Told::NotExecuted,
+            };
+            record.set(line, mark, told);
+        }
+        record
     }
 
     fn set(&mut self, line: &LineRef, mark: Mark, told: Told) {
@@ -285,14 +332,16 @@ async fn ask(id: u64, line: &Line, mark: Mark, shared: &Shared) -> Option<Told> 
     };
     let told = told.unwrap_or_else(|why| {
         let wrong = format!("{mark:?} on {name}, asked for once: {why}");
-        shared.record().wrong.get_or_insert(wrong);
+        shared.wrong(wrong);
         Told::Nothing
     });
     if told == Told::Done && is_silent {
         let wrong = format!("I12: {mark:?} was asked for on {name} once it had stopped, and done");
-        shared.record().wrong.get_or_insert(wrong);
+        shared.wrong(wrong);
     }
     shared.record().set(&reference, mark, told);
+    let on = if is_main { "main" } else { "branch" };
+    shared.count(&format!("marks-on-{on}:{}", told.name()));
     let error = answer.err().map(|error| error.to_string());
     shared.note(&format!(
         "node {id}: {mark:?} {told:?} {}",

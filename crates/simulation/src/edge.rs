@@ -10,7 +10,7 @@ use credential::keyring::Keyring;
 use credential::{SeededEntropy, certificate, key_file};
 use domain::UnixMs;
 use domain::cluster::{BackEnd, FrontEnd};
-use domain::id::{BackEndId, FrontEndId};
+use domain::id::{BackEndId, ClusterId, FrontEndId};
 use domain::portal::Portal;
 use server::identity::Listener;
 use server::simulated::{self, Given, Shown};
@@ -23,26 +23,44 @@ use crate::world::{EPOCH_MS, Shared};
 pub(crate) const FRONT: u16 = 7001;
 pub(crate) const BACK: u16 = 7002;
 
-/// The callers' certificates, whose keys nobody kept. Made by `openssl req -x509 -newkey ec`, with
-/// `subjectAltName=URI:tidemark://CLUSTER/front-end/web` and `…/back-end/ccms`.
-const FRONT_END: &[u8] = include_bytes!("callers/front-end.der");
-const BACK_END: &[u8] = include_bytes!("callers/back-end.der");
-
-/// The front end that the cluster is founded with.
-pub(crate) fn front_end() -> Option<FrontEnd> {
-    Some(FrontEnd {
-        id: FrontEndId::parse("web").ok()?,
-        key: certificate::spki_fingerprint(FRONT_END).ok()?,
-        portals: vec![Portal::Ccms],
-    })
+/// A cluster, and its callers' certificates, whose keys nobody kept. Made by `openssl req -x509 -newkey
+/// ec`, with `subjectAltName=URI:tidemark://CLUSTER/front-end/web` and `…/back-end/ccms`.
+pub(crate) struct Callers {
+    pub(crate) cluster: ClusterId,
+    front_end: &'static [u8],
+    back_end: &'static [u8],
 }
 
-/// The back end that the cluster is founded with.
-pub(crate) fn back_end() -> Option<BackEnd> {
-    Some(BackEnd {
-        id: BackEndId::parse("ccms").ok()?,
-        key: certificate::spki_fingerprint(BACK_END).ok()?,
-    })
+/// Of the cluster that a run begins with.
+pub(crate) const FIRST: Callers = Callers {
+    cluster: ClusterId([7; 16]),
+    front_end: include_bytes!("callers/front-end.der"),
+    back_end: include_bytes!("callers/back-end.der"),
+};
+/// Of the one that begins with its backup.
+pub(crate) const RESTORED: Callers = Callers {
+    cluster: ClusterId([8; 16]),
+    front_end: include_bytes!("callers/restored-front-end.der"),
+    back_end: include_bytes!("callers/restored-back-end.der"),
+};
+
+impl Callers {
+    /// The front end that the cluster is founded with.
+    pub(crate) fn front_end(&self) -> Option<FrontEnd> {
+        Some(FrontEnd {
+            id: FrontEndId::parse("web").ok()?,
+            key: certificate::spki_fingerprint(self.front_end).ok()?,
+            portals: vec![Portal::Ccms, Portal::Dms],
+        })
+    }
+
+    /// The back end that the cluster is founded with.
+    pub(crate) fn back_end(&self) -> Option<BackEnd> {
+        Some(BackEnd {
+            id: BackEndId::parse("ccms").ok()?,
+            key: certificate::spki_fingerprint(self.back_end).ok()?,
+        })
+    }
 }
 
 fn text(error: impl Display) -> String {
@@ -65,6 +83,11 @@ pub(crate) fn keyring() -> Result<Keyring, String> {
 pub(crate) async fn serve(node: Node, shared: &Arc<Shared>) -> Result<(), String> {
     // It stops with its process alone.
     let (_stop, stopping) = watch::channel(false);
+    let callers = if node.cluster() == FIRST.cluster {
+        FIRST
+    } else {
+        RESTORED
+    };
     let post = Arc::clone(shared);
     let given = Given {
         node,
@@ -74,9 +97,9 @@ pub(crate) async fn serve(node: Node, shared: &Arc<Shared>) -> Result<(), String
         stopping,
     };
     let edge = simulated::edge(given).map_err(text)?;
-    let front = net::listen(FRONT, Shown::new(FRONT_END));
+    let front = net::listen(FRONT, Shown::new(callers.front_end));
     let front = front.await.map_err(text)?;
-    let back = net::listen(BACK, Shown::new(BACK_END));
+    let back = net::listen(BACK, Shown::new(callers.back_end));
     let back = back.await.map_err(text)?;
     tokio::select! {
         served = simulated::serve(&edge, Listener::Front, front) => served.map_err(text),

@@ -4,14 +4,17 @@
 use std::collections::BTreeSet;
 
 use consensus::simulated::dice;
+use domain::backup::{self, Restored};
 use domain::calendar::{Calendar, Day, Initiation, Purpose, Session, Timetable};
 use domain::cluster::{self, Centre, Founding, KeyPin, Operator};
 use domain::policy::Policy;
 use domain::protection::Mode;
-use domain::{CentreName, ClusterId, NodeId, OperatorId, SessionId, UnixMs};
+use domain::{CentreName, NodeId, OperatorId, SessionId, UnixMs};
 
+use crate::edge::{self, Callers};
+use crate::net;
+use crate::operator::Kept;
 use crate::world::{EAST, EPOCH_MS, WEST, host};
-use crate::{edge, net};
 
 /// Days with sessions: more than a simulation comes to.
 const DAYS: u64 = 90;
@@ -77,7 +80,7 @@ pub(crate) fn request_life_ms() -> u64 {
 }
 
 /// Three nodes in each of two centres, and two operators.
-pub(crate) fn founding() -> Option<Founding> {
+pub(crate) fn founding(callers: &Callers) -> Option<Founding> {
     let centre = |name: &str, nodes: [u64; 3]| {
         let node = |id| cluster::Node {
             id: NodeId(id),
@@ -95,13 +98,13 @@ pub(crate) fn founding() -> Option<Founding> {
         })
     });
     Some(Founding {
-        cluster: ClusterId([7; 16]),
+        cluster: callers.cluster,
         title: "simulation".to_owned(),
         primary: centre("east", EAST)?,
         secondary: Some(centre("west", WEST)?),
         operators: operators.collect::<Option<_>>()?,
-        front_ends: vec![edge::front_end()?],
-        back_ends: vec![edge::back_end()?],
+        front_ends: vec![callers.front_end()?],
+        back_ends: vec![callers.back_end()?],
         policy: Policy {
             protection: protection(),
             request_life_ms: request_life_ms(),
@@ -112,5 +115,21 @@ pub(crate) fn founding() -> Option<Founding> {
         clock_offset_ms: 0,
         keys: Vec::new(),
         restored: None,
+    })
+}
+
+/// Another cluster on the same machines, which begins with this backup.
+pub(crate) fn restored(kept: &Kept, now: UnixMs) -> Option<Founding> {
+    let restored = Restored {
+        backup: kept.backup.clone(),
+        base: backup::base(&kept.state).digests().full,
+        at: now,
+        by: OperatorId::parse("op1").ok()?,
+        reason: "chance".to_owned(),
+    };
+    Some(Founding {
+        policy: kept.state.policy().clone(),
+        restored: Some(Box::new(restored)),
+        ..founding(&edge::RESTORED)?
     })
 }

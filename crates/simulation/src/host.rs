@@ -9,10 +9,10 @@ use consensus::node::Config;
 use consensus::service::Service;
 use consensus::simulated::dice;
 use consensus::versions::Versions;
-use consensus::{Line, Node};
-use domain::{NodeId, State, UnixMs};
+use consensus::{Line, Node, base};
+use domain::{NodeId, UnixMs};
 
-use crate::world::{Shared, data};
+use crate::world::{Shared, base_file, data};
 use crate::{client, edge, net, operator, registers};
 
 struct HostClock {
@@ -45,12 +45,14 @@ async fn whole(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
         shared: Arc::clone(shared),
         offset_ms: shared.offset_of(id),
     };
+    let founding = shared.founding();
+    let base = base::read(&base_file(), &founding).map_err(|error| error.to_string())?;
     let config = Config {
         data: data(id),
         node: NodeId(id),
         others: Vec::new(),
-        founding: shared.founding().clone(),
-        base: State::unfounded(),
+        founding,
+        base,
         dialer: net::dialer(),
         base_clock: Arc::new(clock),
         mails_notices: false,

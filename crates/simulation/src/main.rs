@@ -23,6 +23,7 @@ mod planted;
 mod registers;
 mod requests;
 mod run;
+mod summary;
 mod trace;
 mod world;
 

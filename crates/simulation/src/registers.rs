@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::node::FIRST_EPOCH;
 use consensus::simulated::dice;
 use consensus::{Node, Proposal};
 use domain::participant::Participant;
-use domain::{Actor, Command, OperatorId, ParticipantId, account, outcome};
+use domain::{Actor, Command, OperatorId, ParticipantId, State, account, outcome};
 use futures::future::join;
 
 use crate::client::{Told, told_of};
@@ -69,6 +70,20 @@ impl History {
         (0..KEYS).all(|key| keys.contains(&key))
     }
 
+    /// The history of a cluster that begins with what a backup has.
+    pub(crate) fn restored(&self, backup: &State) -> Self {
+        let mut history = Self {
+            values: self.values,
+            ..Self::default()
+        };
+        for key in 0..KEYS {
+            let did = Did::Wrote(value(backup, key));
+            let began = history.begin(key, FIRST_EPOCH, 0, did);
+            history.end(began, did);
+        }
+        history
+    }
+
     fn new_value(&mut self) -> u64 {
         self.values += 1;
         self.values
@@ -103,6 +118,11 @@ impl History {
 
 fn firm(key: u64) -> Option<ParticipantId> {
     ParticipantId::parse(&format!("REGISTER{key}")).ok()
+}
+
+fn value(state: &State, key: u64) -> u64 {
+    let firm = firm(key).and_then(|firm| state.participant(&firm));
+    firm.and_then(|firm| firm.title.parse().ok()).unwrap_or(0)
 }
 
 /// Writes and reads through a node for as long as it runs; once clients are quiet, it reads alone.
@@ -168,7 +188,6 @@ async fn write(id: u64, node: &Node, shared: &Shared, key: u64) -> Option<()> {
 }
 
 async fn read(id: u64, node: &Node, shared: &Shared, key: u64) -> Option<()> {
-    let firm = firm(key)?;
     let line = node.main();
     let epoch = line.reference().epoch;
     let began = shared.record().history.begin(key, epoch, id, Did::Read(0));
@@ -178,7 +197,6 @@ async fn read(id: u64, node: &Node, shared: &Shared, key: u64) -> Option<()> {
         history.strike(began);
         return None;
     };
-    let title = state.participant(&firm).map(|firm| firm.title.parse());
-    history.end(began, Did::Read(title.and_then(Result::ok).unwrap_or(0)));
+    history.end(began, Did::Read(value(&state, key)));
     Some(())
 }

@@ -90,11 +90,10 @@ pub(crate) async fn again(id: u64, line: &Line, shared: &Shared) -> Option<()> {
         "node {id}: {mark:?}, first sent to {first}, is asked for again on {name}: {:?}",
         answer.result
     ));
-    let mut record = shared.record();
-    record.repeated += 1;
+    shared.count("requests-sent-again-on-another-line");
     if let outcome::Result::Done(_) = answer.result {
         let wrong = format!("{mark:?} was first sent to {first}, and is done on {name}");
-        record.wrong.get_or_insert(wrong);
+        shared.wrong(wrong);
     }
     Some(())
 }

@@ -2,6 +2,7 @@
 //! checked.
 
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::thread;
 
 use consensus::simulated::dice;
@@ -10,17 +11,22 @@ use mad_turmoil::time::SimClocksGuard;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 
-use crate::chaos::Chaos;
+use crate::chaos::{Chaos, one_of};
 use crate::checks::{self, Seen};
-use crate::client::Told;
-use crate::operator::Mood;
+use crate::operator::{Kept, Mood};
 use crate::people;
 use crate::planted::{self, Planted};
+use crate::registers::KEYS;
 use crate::trace::Trace;
 use crate::world::{World, all};
 
 /// How long things go wrong at least and at most.
 const CHAOS_MS: (u64, u64) = (15_000, 60_000);
+/// Of how many runs with a backup one goes on with its restore, and how long things go wrong then.
+const RESTORES_ONCE_IN: u64 = 6;
+const CHAOS_RESTORED_MS: (u64, u64) = (5_000, 25_000);
+/// How long after its first start a node of a restored cluster loses its power at most.
+const FIRST_CUT_MS_MAX: u64 = 1_500;
 /// How long a cluster takes to be founded at most.
 const FOUNDED_MS_MAX: u64 = 60_000;
 /// How long after the last fault operators take to end what they had begun at most.
@@ -91,6 +97,9 @@ pub(crate) fn main() -> ExitCode {
     std::panic::set_hook(Box::new(move |panic| {
         usual(panic);
         report(seed, planted, &panic.to_string());
+        println!("seed {seed}: violated; by a panic");
+        // The runtime would go on without the task that had it.
+        std::process::exit(1);
     }));
     // HTTP/2 forgets a stream that was reset once a second has passed, by the system's clock, and
     // hash maps are in an order that the system draws.
@@ -102,11 +111,6 @@ pub(crate) fn main() -> ExitCode {
             world,
             seen: Seen::default(),
             chaos: Chaos::default(),
-            rested_after_ms: 0,
-            served_after_ms: 0,
-            sealed: 0,
-            lost: 0,
-            operations: 0,
         },
         None => {
             eprintln!("the world cannot be made");
@@ -147,53 +151,14 @@ struct Run {
     world: World,
     seen: Seen,
     chaos: Chaos,
-    rested_after_ms: u64,
-    served_after_ms: u64,
-    sealed: usize,
-    lost: usize,
-    operations: usize,
 }
 
 impl Run {
     fn told(&self) -> String {
         let shared = &self.world.shared;
         let (hash, lines) = shared.trace().end();
-        let record = shared.record();
-        let main: Vec<Told> = record.on_main().map(|(_, _, told)| told).collect();
-        let branches: Vec<Told> = record.on_branches().map(|(_, _, told)| told).collect();
-        let count = |of: &[Told], told| of.iter().filter(|one| **one == told).count();
-        let faults: Vec<String> = self
-            .chaos
-            .counts
-            .iter()
-            .map(|(kind, count)| format!("{kind:?}={count}"))
-            .collect();
-        let acts: Vec<String> = shared
-            .desk()
-            .done
-            .iter()
-            .map(|(what, times)| format!("{}={times}", what.replace(", ", "-").replace(' ', "-")))
-            .collect();
-        format!(
-            "trace {hash} lines {lines} ms {} marks {} done {} unknown {} not-executed {} repeated {} branch-marks {} branch-done {} sealed {} lost {} operations {} compared {} rested-after-ms {} served-after-ms {} {} faults {} acts {}",
-            shared.now_ms(),
-            main.len(),
-            count(&main, Told::Done),
-            count(&main, Told::Nothing),
-            count(&main, Told::NotExecuted),
-            record.repeated,
-            branches.len(),
-            count(&branches, Told::Done),
-            self.sealed,
-            self.lost,
-            self.operations,
-            self.seen.entries(),
-            self.rested_after_ms,
-            self.served_after_ms,
-            shared.people().summary(),
-            faults.join(","),
-            acts.join(","),
-        )
+        let (ms, summary) = (shared.now_ms(), shared.summary());
+        format!("trace {hash} of {lines} lines; simulated-ms={ms}{summary}")
     }
 
     fn step(&mut self) -> Result<(), String> {
@@ -224,14 +189,47 @@ impl Run {
                     "liveness: not within {within_ms} ms: {what}: {missing}"
                 ));
             }
-            for _ in 0..LOOK_EVERY_MS {
-                self.step()?;
-            }
+            self.pass(LOOK_EVERY_MS)?;
+        }
+        Ok(())
+    }
+
+    fn pass(&mut self, ms: u64) -> Result<(), String> {
+        let end = self.world.shared.now_ms() + ms;
+        while self.world.shared.now_ms() < end {
+            self.step()?;
         }
         Ok(())
     }
 
     fn whole(&mut self) -> Result<(), String> {
+        self.founded()?;
+        self.live(CHAOS_MS)?;
+        let kept = one_of(&self.world.shared.desk().backups);
+        match kept.filter(|_| dice::once_in(RESTORES_ONCE_IN)) {
+            Some(kept) => self.restore(&kept),
+            None => Ok(()),
+        }
+    }
+
+    /// All is lost but a backup; of the cluster that begins with it all must hold that held of the first.
+    fn restore(&mut self, kept: &Kept) -> Result<(), String> {
+        let claims = self.seen.begun.claims(&self.world)?;
+        let stayed = |epoch| !checks::may_be_lost(&claims, epoch, kept.backup.epoch);
+        self.world.shared.people().restored(kept, stayed);
+        self.world.restore(kept)?;
+        self.seen = Seen::default();
+        self.pass(dice::below(FIRST_CUT_MS_MAX))?;
+        for id in all().filter(|_| dice::once_in(2)) {
+            self.world.crash(id, true);
+            self.world.boot(id);
+        }
+        self.founded()?;
+        checks::restored(&self.world)?;
+        self.live(CHAOS_RESTORED_MS)
+    }
+
+    fn founded(&mut self) -> Result<(), String> {
         self.until("the cluster is founded", FOUNDED_MS_MAX, |world| {
             let nodes = world.shared.nodes().into_iter();
             let founded = nodes.filter(|(_, node)| node.main().state().founding().is_some());
@@ -240,46 +238,63 @@ impl Run {
                 true => Ok(()),
                 false => Err(format!("nodes {founded:?} know it")),
             }
-        })?;
+        })
+    }
+
+    /// Things go wrong for a while, are made whole, and are judged.
+    fn live(&mut self, (least_ms, most_ms): (u64, u64)) -> Result<(), String> {
         self.world.set_mood(Mood::Ending);
         self.until("people are brought in", FOUNDED_MS_MAX, people::are_known)?;
         people::come(&self.world);
         self.world.set_quiet(false);
         self.world.set_mood(Mood::Busy);
-        let end = self.world.shared.now_ms() + dice::between(CHAOS_MS.0, CHAOS_MS.1);
+        let end = self.world.shared.now_ms() + dice::between(least_ms, most_ms);
         while self.world.shared.now_ms() < end {
             self.chaos.step(&mut self.world);
             self.step()?;
         }
         self.chaos.heal(&mut self.world);
-        let healed = self.world.shared.now_ms();
+        self.recover()?;
+        self.judge()
+    }
+
+    /// Liveness: all is served again in time.
+    fn recover(&mut self) -> Result<(), String> {
+        let shared = Arc::clone(&self.world.shared);
+        let took = |what, since_ms| shared.summary().took(what, shared.now_ms() - since_ms);
+        let healed = shared.now_ms();
         self.world.set_mood(Mood::Ending);
         self.until(
             "operators have ended what they began",
             RESTS_MS_MAX,
             checks::rests,
         )?;
-        self.rested_after_ms = self.world.shared.now_ms() - healed;
+        took("until-operators-have-ended", healed);
         people::come(&self.world);
-        let healed = self.world.shared.now_ms();
+        let rested = shared.now_ms();
+        self.until(
+            "clients of every primary node are served",
+            SERVED_MS_MAX,
+            |world| checks::serves_since(world, rested),
+        )?;
+        took("outage-after-heal", healed);
         let claims = self.seen.begun.claims(&self.world)?;
         self.until(
-            "clients and people of every primary node are served",
+            "people are served at every primary node",
             SERVED_MS_MAX,
-            move |world| {
-                checks::serves_since(world, healed)?;
-                checks::people_since(world, healed, &claims)
-            },
+            |world| checks::people_since(world, rested, &claims),
         )?;
-        self.served_after_ms = self.world.shared.now_ms() - healed;
+        took("until-everybody-has-logged-in", healed);
+        Ok(())
+    }
+
+    /// What holds once nobody asks for anything any more.
+    fn judge(&mut self) -> Result<(), String> {
         self.world.set_mood(Mood::Away);
         self.world.set_quiet(true);
         self.until("all nodes have the same", SETTLED_MS_MAX, checks::settled)?;
         // What clients asked for last is answered by then.
-        let end = self.world.shared.now_ms() + 6_000;
-        while self.world.shared.now_ms() < end {
-            self.step()?;
-        }
+        self.pass(6_000)?;
         self.until("all nodes have the same", SETTLED_MS_MAX, checks::settled)?;
         // What a read sees at the end shows what was lost.
         let settled = self.world.shared.record().history.moment();
@@ -289,11 +304,19 @@ impl Run {
         })?;
         checks::look(&self.world, &mut self.seen)?;
         let claims = self.seen.begun.claims(&self.world)?;
-        self.lost = checks::marks(&self.world, &claims)?;
+        let lost = checks::marks(&self.world, &claims)?;
         checks::people(&self.world, &claims)?;
-        self.operations = checks::linear(&self.world.shared.record().history, &claims)?;
+        checks::backups(&self.world)?;
+        self.seen.findings(&self.world)?;
+        let operations = checks::linear(&self.world.shared.record().history, &claims)?;
         self.audits()?;
-        self.sealed = checks::branches(&self.world)?.len();
+        let sealed = checks::branches(&self.world)?.len();
+        let mut summary = self.world.shared.summary();
+        summary.count("marks-on-main:lost-as-a-promotion-said", lost);
+        summary.count("registers:histories", KEYS);
+        summary.count("registers:operations", operations);
+        summary.count("branches-sealed", sealed);
+        summary.count("states-compared", self.seen.entries());
         Ok(())
     }
 
@@ -317,9 +340,7 @@ impl Run {
             if self.world.shared.now_ms() >= end {
                 return Err(format!("audit: rows are missing on nodes {missing:?}"));
             }
-            for _ in 0..100 {
-                self.step()?;
-            }
+            self.pass(100)?;
         }
     }
 }

@@ -2,21 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-use consensus::Node;
+use consensus::node::FIRST_EPOCH;
 use consensus::simulated::{dice, files};
-use domain::cluster::Founding;
-use domain::{NodeId, State, UnixMs};
+use consensus::{Node, base};
+use domain::{LineId, LineRef, NodeId};
 
-use crate::client::Record;
-use crate::founding::founding;
+use crate::chaos::one_of;
+use crate::founding::{founding, restored};
 use crate::host::serve;
-use crate::operator::{self, Desk, Mood};
-use crate::people;
+use crate::operator::{self, Desk, Kept, Mood};
 use crate::trace::Trace;
+use crate::{edge, people};
+
+mod shared;
+
+pub(crate) use shared::Shared;
+use shared::lock;
 
 /// When every simulation begins.
 pub(crate) const EPOCH_MS: u64 = 1_800_000_000_000;
@@ -26,6 +31,8 @@ pub(crate) const WEST: [u64; 3] = [4, 5, 6];
 /// How long messages travel at most, inside a centre and between the two.
 const INSIDE_MS_MAX: u64 = 4;
 const BETWEEN_MS_MAX: u64 = 15;
+/// How often the network delivers: mostly not every millisecond, which hosts spend on waiting.
+const TICKS_MS: [u64; 8] = [1, 5, 5, 5, 5, 5, 5, 5];
 /// Bytes in flight on a connection, in segments.
 const TCP_CAPACITY: usize = 65_536;
 
@@ -42,6 +49,11 @@ pub(crate) fn data(id: u64) -> PathBuf {
     PathBuf::from(format!("/{}", host(id)))
 }
 
+/// What the nodes of a restored cluster begin with: a machine that is replaced is given it too.
+pub(crate) fn base_file() -> PathBuf {
+    PathBuf::from("/safe").join(base::FILE)
+}
+
 /// What a run is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Theme {
@@ -49,135 +61,15 @@ pub(crate) enum Theme {
     Everything,
     /// The primary is lost, or cut off, or looks as if it were, and little else happens.
     Disasters,
-}
-
-/// What the hosts and the one who watches them share.
-pub(crate) struct Shared {
-    founding: Founding,
-    theme: Theme,
-    now_ms: AtomicU64,
-    /// How far everybody's time was moved on.
-    passed_ms: AtomicU64,
-    offsets_ms: BTreeMap<u64, Arc<AtomicI64>>,
-    running: Mutex<BTreeMap<u64, Node>>,
-    /// Nodes whose process ended by itself, and why.
-    ended: Mutex<BTreeMap<u64, String>>,
-    /// Nodes whose process ended to begin anew under another id.
-    anew: Mutex<BTreeSet<u64>>,
-    record: Mutex<Record>,
-    desk: Mutex<Desk>,
-    people: Mutex<people::Record>,
-    trace: Mutex<Trace>,
-    quiet: AtomicBool,
-    /// Every node is to build a snapshot of the main line now, and purge the log before it.
-    pub(crate) compacts: tokio::sync::Notify,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-impl Shared {
-    pub(crate) fn record(&self) -> MutexGuard<'_, Record> {
-        lock(&self.record)
-    }
-
-    pub(crate) fn trace(&self) -> MutexGuard<'_, Trace> {
-        lock(&self.trace)
-    }
-
-    pub(crate) fn note(&self, what: &str) {
-        self.trace().note(self.now_ms(), what);
-    }
-
-    /// The operators' desk.
-    pub(crate) fn desk(&self) -> MutexGuard<'_, Desk> {
-        lock(&self.desk)
-    }
-
-    /// What people know.
-    pub(crate) fn people(&self) -> MutexGuard<'_, people::Record> {
-        lock(&self.people)
-    }
-
-    pub(crate) fn founding(&self) -> &Founding {
-        &self.founding
-    }
-
-    /// What this run is about.
-    pub(crate) fn theme(&self) -> Theme {
-        self.theme
-    }
-
-    /// The true time.
-    pub(crate) fn time(&self) -> UnixMs {
-        let passed = self.passed_ms.load(Ordering::Relaxed);
-        UnixMs(EPOCH_MS + self.now_ms() + passed)
-    }
-
-    /// The time until then passes for everybody at once, if it is yet to come.
-    pub(crate) fn pass_until(&self, then: UnixMs) {
-        let ms = then.since(self.time());
-        if ms > 0 {
-            self.note(&format!("{} minutes pass", ms / 60_000));
-            self.passed_ms.fetch_add(ms, Ordering::Relaxed);
-        }
-    }
-
-    /// How far a node's clock is wrong.
-    pub(crate) fn offset_of(&self, id: u64) -> Arc<AtomicI64> {
-        self.offsets_ms.get(&id).cloned().unwrap_or_default()
-    }
-
-    /// A node runs.
-    pub(crate) fn begin(&self, id: u64, node: Node) {
-        lock(&self.running).insert(id, node);
-    }
-
-    /// A node's process ended by itself.
-    pub(crate) fn end(&self, id: u64, why: String) {
-        lock(&self.running).remove(&id);
-        lock(&self.ended).insert(id, why);
-        self.desk().leave(id);
-    }
-
-    /// A node's process ends to begin anew under another id.
-    pub(crate) fn starts_anew(&self, id: u64) {
-        lock(&self.anew).insert(id);
-    }
-
-    /// Milliseconds since the simulation began.
-    pub(crate) fn now_ms(&self) -> u64 {
-        self.now_ms.load(Ordering::Relaxed)
-    }
-
-    /// Whether clients ask for nothing more.
-    pub(crate) fn quiet(&self) -> bool {
-        self.quiet.load(Ordering::Relaxed)
-    }
-
-    /// The nodes that run.
-    pub(crate) fn nodes(&self) -> BTreeMap<u64, Node> {
-        lock(&self.running).clone()
-    }
-
-    /// The main line's state, as whoever has heard most of it knows it.
-    pub(crate) fn latest(&self) -> Option<Arc<State>> {
-        let nodes = self.nodes();
-        let known = nodes.values().map(Node::main);
-        let known = known.max_by_key(|main| (main.reference().epoch, *main.applied().borrow()));
-        known.map(|main| main.state())
-    }
-
-    pub(crate) fn ended(&self) -> BTreeMap<u64, String> {
-        lock(&self.ended).clone()
-    }
+    /// Everything goes wrong, but seldom, so that one drill follows another.
+    Drills,
 }
 
 /// The world, which moves by `step`.
 pub(crate) struct World {
     sim: turmoil::Sim<'static>,
     pub(crate) shared: Arc<Shared>,
+    tick_ms: u64,
     down: BTreeSet<u64>,
     /// Of the latest main line that any node was ever in.
     epoch: u64,
@@ -188,41 +80,29 @@ impl World {
     /// Six hosts, all of them starting.
     pub(crate) fn new(seed: u64, trace: Trace) -> Option<Self> {
         dice::seed(seed);
+        let tick_ms = one_of(&TICKS_MS)?;
         let mut builder = turmoil::Builder::new();
         builder
             .rng_seed(seed)
             .epoch(SystemTime::UNIX_EPOCH + Duration::from_millis(EPOCH_MS))
             .simulation_duration(Duration::from_secs(86_400))
-            .tick_duration(Duration::from_millis(1))
+            .tick_duration(Duration::from_millis(tick_ms))
             .min_message_latency(Duration::from_millis(0))
             .max_message_latency(Duration::from_millis(INSIDE_MS_MAX))
             .tcp_capacity(TCP_CAPACITY)
             // A port that a connection was refused from is never free again.
             .ephemeral_ports(10_000..=65_535)
             .enable_random_order();
-        let theme = match dice::once_in(2) {
-            true => Theme::Disasters,
-            false => Theme::Everything,
+        let theme = match dice::below(3) {
+            0 => Theme::Disasters,
+            1 => Theme::Drills,
+            _ => Theme::Everything,
         };
-        let shared = Arc::new(Shared {
-            founding: founding()?,
-            theme,
-            now_ms: AtomicU64::default(),
-            passed_ms: AtomicU64::default(),
-            offsets_ms: all().map(|id| (id, Arc::default())).collect(),
-            running: Mutex::default(),
-            ended: Mutex::default(),
-            anew: Mutex::default(),
-            record: Mutex::default(),
-            desk: Mutex::default(),
-            people: Mutex::default(),
-            trace: Mutex::new(trace),
-            quiet: AtomicBool::new(true),
-            compacts: tokio::sync::Notify::new(),
-        });
+        let shared = Arc::new(Shared::new(founding(&edge::FIRST)?, theme, trace));
         let mut world = Self {
             sim: builder.build(),
             shared,
+            tick_ms,
             down: BTreeSet::new(),
             epoch: 0,
             faulty: BTreeMap::new(),
@@ -238,19 +118,16 @@ impl World {
         world
             .sim
             .host(people::HOST, move || people::run(Arc::clone(&shared)));
-        for (east, west) in pairs(&EAST, &WEST) {
-            let most = Duration::from_millis(BETWEEN_MS_MAX);
-            world
-                .sim
-                .set_link_max_message_latency(host(east), host(west), most);
-        }
+        world.set_distance(BETWEEN_MS_MAX);
         Some(world)
     }
 
-    /// One millisecond passes.
+    /// One tick passes.
     pub(crate) fn step(&mut self) -> Result<(), String> {
         self.sim.step().map_err(|error| error.to_string())?;
-        self.shared.now_ms.fetch_add(1, Ordering::Relaxed);
+        self.shared
+            .now_ms
+            .fetch_add(self.tick_ms, Ordering::Relaxed);
         let anew = std::mem::take(&mut *lock(&self.shared.anew));
         for id in anew {
             // One that crashed since starts in its own time.
@@ -345,6 +222,37 @@ impl World {
         self.shared.desk().lost.insert(id, node);
     }
 
+    /// Both centres are lost with their disks, and another cluster is founded from a backup.
+    ///
+    /// # Errors
+    /// Why it cannot be.
+    pub(crate) fn restore(&mut self, kept: &Kept) -> Result<(), String> {
+        for id in all() {
+            self.crash(id, true);
+            files::replace_disk(&data(id));
+        }
+        let (shared, backup) = (&self.shared, &kept.backup);
+        shared.note(&format!(
+            "all is lost, and restored as of {} in epoch {}",
+            backup.log, backup.epoch
+        ));
+        let founding = restored(kept, shared.time()).ok_or("no cluster can be founded")?;
+        let line = LineRef {
+            cluster: founding.cluster,
+            line: LineId::Main,
+            epoch: FIRST_EPOCH,
+        };
+        base::write(&base_file(), line.cluster, &kept.state).map_err(|error| error.to_string())?;
+        *lock(&shared.founding) = founding;
+        let record = shared.record().restored(&line, &kept.state);
+        *shared.record() = record;
+        *shared.desk() = Desk::default();
+        shared.count("act:restored a backup");
+        self.epoch = FIRST_EPOCH;
+        all().for_each(|id| self.boot(id));
+        Ok(())
+    }
+
     /// A node that is down starts again, its disk whole.
     pub(crate) fn boot(&mut self, id: u64) {
         if self.shared.desk().lost.contains_key(&id) || !self.down.remove(&id) {
@@ -415,9 +323,21 @@ impl World {
         }
     }
 
+    /// What the centres send each other travels for so long at most.
+    pub(crate) fn set_distance(&self, most_ms: u64) {
+        self.shared
+            .note(&format!("up to {most_ms} ms between the centres"));
+        for (east, west) in pairs(&EAST, &WEST) {
+            let most = Duration::from_millis(most_ms);
+            self.sim
+                .set_link_max_message_latency(host(east), host(west), most);
+        }
+    }
+
     /// All links are whole, but those of nodes without power.
     pub(crate) fn mend(&self) {
         self.shared.note("all links are whole");
+        self.set_distance(BETWEEN_MS_MAX);
         let up = self.up();
         for (one, other) in pairs(&up, &up) {
             if one < other {

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use consensus::audit::Trail;
 use consensus::{Node, files, place};
 use domain::audit::{Kind, Row, Verdict};
-use domain::session::{Evidence, Phase};
-use domain::{LineRef, ParticipantId, SessionId, totp};
+use domain::session::{Evidence, Phase, Plan};
+use domain::{LineRef, LogId, ParticipantId, SessionId, State, totp};
 use futures::FutureExt as _;
 
 use super::PAGE;
@@ -21,9 +21,17 @@ use crate::world::{World, data};
 pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String> {
     let record = world.shared.record();
     let mut whole = BTreeMap::new();
+    // The trails of what was opened before are the lost cluster's.
+    let restored = world
+        .shared
+        .founding()
+        .restored
+        .map(|restored| restored.backup.clock);
     for (id, node) in world.shared.nodes() {
         let state = node.main().state();
-        for plan in state.plans() {
+        all_known(&node, &state, &record)?;
+        for plan in state.plans().filter(|plan| Some(plan.opened_at) > restored) {
+            leaves_accounts(&node, plan)?;
             let sealed = plan.sealed.as_ref();
             let evidence = sealed.and_then(|sealed| sealed.evidence.as_ref());
             match (plan.phase, evidence) {
@@ -65,6 +73,51 @@ pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String
         )),
         None => Ok(whole),
     }
+}
+
+/// Every branch that acknowledged something is the one of its session on the main line: no other is
+/// ever sealed, or answered for (I5).
+fn all_known(node: &Node, state: &State, record: &Record) -> Result<(), String> {
+    let known = state.plans().filter_map(|plan| {
+        let genesis = plan.boundary?.digest?;
+        Some(name_of(&node.branch_reference(&plan.session.id, genesis)))
+    });
+    let known: BTreeSet<String> = known.collect();
+    let mut done = record
+        .on_branches()
+        .filter(|(.., told)| *told == Told::Done);
+    match done.find(|(line, ..)| !known.contains(*line)) {
+        Some((line, mark, _)) => Err(format!(
+            "I5: {mark:?} was acknowledged on {line}, of which the main line knows nothing"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The entries that open and seal a branch change no account: without them, accounts would be the
+/// same (I10). As far as this node has their digests still.
+fn leaves_accounts(node: &Node, plan: &Plan) -> Result<(), String> {
+    let main = node.main();
+    let Some(boundary) = plan
+        .boundary
+        .filter(|one| one.epoch == main.reference().epoch)
+    else {
+        return Ok(());
+    };
+    let opened = plan.unplanned.is_none().then_some(boundary.at);
+    for at in opened
+        .into_iter()
+        .chain(plan.sealed.as_ref().map(|sealed| sealed.log))
+    {
+        let index = at.index.saturating_sub(1);
+        let digests = main
+            .digests_at(LogId { index, ..at })
+            .zip(main.digests_at(at));
+        if digests.is_some_and(|(before, after)| before.account != after.account) {
+            return Err(format!("I10: {} changed accounts at {at}", plan.session.id));
+        }
+    }
+    Ok(())
 }
 
 /// Whether this node has the whole trail of a sealed branch. If so, the trail must be what was

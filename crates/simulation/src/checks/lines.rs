@@ -190,6 +190,39 @@ impl Seen {
         }
     }
 
+    /// What the main line says of the boundary of a session that was opened without it is what was
+    /// seen in its log.
+    ///
+    /// # Errors
+    /// What does not hold.
+    pub(crate) fn findings(&self, world: &World) -> Result<(), String> {
+        let restored = world
+            .shared
+            .founding()
+            .restored
+            .map(|restored| restored.backup.clock);
+        for main in world.shared.nodes().values().map(Node::main) {
+            let (state, line) = (main.state(), main.reference());
+            let own = state.plans().filter(|plan| Some(plan.opened_at) > restored);
+            for unplanned in own.filter_map(|plan| plan.unplanned.as_deref()) {
+                let order = &unplanned.order;
+                let of = self
+                    .lines
+                    .get(&name_of(&line))
+                    .filter(|_| order.epoch == line.epoch);
+                if let Some(seen) = of.and_then(|of| of.at_index.get(&order.boundary.index))
+                    && (*seen == order.boundary) == unplanned.is_off_main_line()
+                {
+                    let found = unplanned.found;
+                    return Err(format!(
+                        "I1: the main line has {seen}, and says {found:?} of {order}"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// How many entries were compared.
     pub(crate) fn entries(&self) -> usize {
         self.lines.values().map(|of| of.digests.len()).sum()

@@ -2,22 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::State;
 use domain::promotion::Loss;
 
 use crate::client::{Mark, Told};
 use crate::operator::Claim;
 use crate::world::World;
-
-fn is_there(state: &State, mark: Mark) -> bool {
-    let firm = mark
-        .firm()
-        .and_then(|firm| state.participant(&firm).cloned());
-    match mark {
-        Mark::Entered(_) => firm.is_some(),
-        Mark::Suspended(_) => firm.is_some_and(|firm| !firm.active()),
-    }
-}
 
 /// What was acknowledged on the main line is there, whatever sessions and promotions came, but for
 /// what a promotion may lose that claims no better, and that is on the list of the old primary's
@@ -33,7 +22,7 @@ pub(crate) fn marks(world: &World, claims: &BTreeMap<u64, Claim>) -> Result<usiz
         let state = node.main().state();
         for (line, asked) in record.main_lines() {
             for (mark, told) in &asked.marks {
-                match (told, is_there(&state, *mark)) {
+                match (told, mark.is_in(&state)) {
                     (Told::Done, false) => {
                         may_be_lost(world, asked.epoch, *mark, claims).map_err(|why| {
                             format!("{why}: {mark:?} was acknowledged on {line} and is not there on node {id}")
@@ -50,7 +39,7 @@ pub(crate) fn marks(world: &World, claims: &BTreeMap<u64, Claim>) -> Result<usiz
             }
         }
         for (line, mark, _) in record.on_branches() {
-            if is_there(&state, mark) {
+            if mark.is_in(&state) {
                 return Err(format!(
                     "I2: {mark:?} was asked for on {line} and is on the main line of node {id}"
                 ));

@@ -10,6 +10,7 @@ use domain::{LineId, LineRef, NodeId, State};
 
 use crate::world::{World, all};
 
+mod backups;
 mod boundaries;
 mod branches;
 mod linear;
@@ -18,11 +19,12 @@ mod marks;
 mod people;
 mod promotions;
 
+pub(crate) use backups::{backups, restored};
 pub(crate) use branches::branches;
 pub(crate) use linear::linear;
 pub(crate) use lines::Seen;
 pub(crate) use marks::marks;
-pub(crate) use people::{people, people_since};
+pub(crate) use people::{may_be_lost, people, people_since};
 
 /// Rows of an audit trail that are read at once.
 const PAGE: usize = 4096;
@@ -159,6 +161,10 @@ fn node_rests(node: &Node) -> Result<(), String> {
     }
     if let Some(session) = state.standing_branch() {
         return Err(format!("waits for the end of {session}"));
+    }
+    let mut ordered = node.orders().into_iter().map(|order| order.session.id);
+    if let Some(session) = ordered.find(|session| state.plan(session).is_none()) {
+        return Err(format!("waits until the main line takes {session} over"));
     }
     match node.branch().map(|branch| branch.reference()) {
         Some(branch) if !is_kept(&state, &branch) => {

@@ -18,7 +18,7 @@ fn came(claims: &Claims, (from, to): (u64, u64), holds: impl Fn(&Claim) -> bool)
 }
 
 /// Whether what the main line of one epoch acknowledged may be gone from a later one's.
-fn may_be_lost(claims: &Claims, from: u64, to: u64) -> bool {
+pub(crate) fn may_be_lost(claims: &Claims, from: u64, to: u64) -> bool {
     came(claims, (from, to), Claim::is_zero)
 }
 

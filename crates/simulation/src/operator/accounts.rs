@@ -1,7 +1,5 @@
 //! The people's accounts: two operators bring them in, and one of them takes one away.
 
-use std::fmt::Display;
-
 use consensus::simulated::dice;
 use consensus::{Line, Node, Proposal};
 use credential::SeededEntropy;
@@ -9,17 +7,15 @@ use credential::associated::Associated;
 use credential::password::{self, Memory, Verifier};
 use credential::secret::Password;
 use domain::account::import::{Part, Row, Terms, part_digest, verifiers_digest};
-use domain::account::{Class, Command, Imported};
+use domain::account::{Command, Imported};
 use domain::factor::Method;
 use domain::participant::Participant;
 use domain::{AccountId, Actor, CardNumber, OperatorId, ParticipantId, State, outcome};
 
-use super::{Mood, Refused, ask, both};
+use super::{Acted, Mood, Refused, ask, both, text};
 use crate::edge;
 use crate::people::{self, On};
 use crate::world::Shared;
-
-type Acted = Result<Option<&'static str>, Refused>;
 
 /// At how many looks the account is suspended once that is there for it.
 const SUSPENDS_ONCE_IN: u64 = 60;
@@ -33,10 +29,6 @@ pub(super) async fn turn(node: &Node, shared: &Shared, state: &State, mood: Mood
         return Some(suspend(node, shared).await);
     }
     None
-}
-
-fn text(error: impl Display) -> Refused {
-    error.to_string()
 }
 
 /// The rows of everybody, the same at every try, and what names their cards' verifiers.
@@ -57,7 +49,7 @@ fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), Refused> {
         let card = CardNumber::parse(&format!("K-{}", who.id)).map_err(text)?;
         rows.push(Imported {
             participant: ParticipantId::parse(people::FIRM).map_err(text)?,
-            class: Class::User,
+            class: who.class,
             title: who.id.to_owned(),
             email: Some(who.email()),
             card: Some((card, sealed.map_err(text)?)),

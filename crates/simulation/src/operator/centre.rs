@@ -11,10 +11,8 @@ use domain::cluster;
 use domain::protection::Mode;
 use domain::{NodeId, State, policy::Policy};
 
-use super::{Refused, ask, both};
+use super::{Acted, ask, both};
 use crate::founding::request_life_ms;
-
-type Acted = Result<Option<&'static str>, Refused>;
 
 /// The secondary becomes the primary.
 pub(super) async fn switch(node: &Node, state: &State) -> Acted {

@@ -11,15 +11,15 @@ use domain::session::{Act, Command, Evidence, Phase, Plan, Reply};
 use domain::{NodeId, SessionId, State};
 use tokio::time::Instant;
 
-use super::{Mood, Refused, ask, both};
+use super::{Acted, Mood, ask, both};
 use crate::world::Shared;
-
-type Acted = Result<Option<&'static str>, Refused>;
 
 /// How long what is on its way is waited for.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// At how many looks the primary's session, where people log in, is left once before its end.
 const LEAVES_PEOPLE: u64 = 8;
+/// Of how many drills one is to be without the primary.
+const UNPLANNED_ONCE_IN: u64 = 3;
 /// How long after a session's end everybody knows that it is over.
 const OVER_MS: u64 = 40_000;
 
@@ -28,7 +28,7 @@ fn of(command: Command) -> domain::Command {
 }
 
 /// The next session of the secondary that was not opened yet, and when what is before it is over.
-fn next(shared: &Shared, state: &State) -> Option<(Session, domain::UnixMs)> {
+pub(super) fn next(shared: &Shared, state: &State) -> Option<(Session, domain::UnixMs)> {
     let primary = &state.primary()?.name;
     let mut after = shared.time();
     loop {
@@ -58,6 +58,13 @@ pub(super) async fn begin(node: &Node, shared: &Shared, state: &State) -> Acted 
         plan: Plan::digest_of(&session),
     });
     both(node, &approve).await?;
+    if dice::once_in(UNPLANNED_ONCE_IN) {
+        shared.desk().sends_primary_away = true;
+        // Else it is opened as planned, while the primary goes.
+        if !dice::once_in(UNPLANNED_ONCE_IN) {
+            return Ok(Some("approved a drill without the primary"));
+        }
+    }
     let session = session.id;
     ask(node, "op1", of(Command::Open { session })).await?;
     Ok(Some("opened"))
@@ -96,7 +103,7 @@ pub(super) async fn go_on(
             Ok(Some("waited for the rollover that nobody orders"))
         }
         Phase::Closed => {
-            let rolled = roll_over(node, session).await;
+            let rolled = roll_over(node, shared, session).await;
             // What was refused never begins, nor does what nobody confirmed before its end: there is
             // nothing to wait for.
             let confirmed = plan.boundary.and_then(|boundary| boundary.digest);
@@ -129,7 +136,7 @@ pub(super) async fn go_on(
                 });
                 ask(node, "op2", close).await?;
                 // Somebody who cannot wait: the branch has yet to hear of it.
-                if dice::once_in(2) && roll_over(node, session).await.is_ok() {
+                if dice::once_in(2) && roll_over(node, shared, session).await.is_ok() {
                     return Ok(Some("closed early and rolled over at once"));
                 }
                 Ok(Some("closed early"))
@@ -177,7 +184,7 @@ fn waived(evidence: &Evidence) -> BTreeMap<u64, Reply> {
     waived.collect()
 }
 
-async fn roll_over(node: &Node, session: &SessionId) -> Acted {
+async fn roll_over(node: &Node, shared: &Shared, session: &SessionId) -> Acted {
     let deadline = Instant::now() + PATIENCE;
     let gathered = node.gather_by(session, Wanted::InBothCentres, deadline);
     let gathered = gathered.await.map_err(|error| error.to_string())?;
@@ -190,12 +197,15 @@ async fn roll_over(node: &Node, session: &SessionId) -> Acted {
         evidence: Box::new(gathered.evidence),
         gap_accepted: None,
     };
-    ask(node, "op2", of(command)).await?;
+    ask(node, "op2", of(command.clone())).await?;
+    if ask(node, "op1", of(command)).await.is_ok() {
+        shared.wrong(format!("I8: {session} was rolled over twice"));
+    }
     Ok(Some("rolled over"))
 }
 
 /// Attaches what the last session did that was given up, if it is found.
-pub(super) async fn attach(node: &Node, state: &State) -> Acted {
+pub(super) async fn attach(node: &Node, shared: &Shared, state: &State) -> Acted {
     let plans = state.plans().filter(|plan| plan.boundary.is_some());
     let last = plans.max_by_key(|plan| plan.opened_at);
     let open = last.filter(|plan| {
@@ -204,7 +214,7 @@ pub(super) async fn attach(node: &Node, state: &State) -> Acted {
     });
     match open {
         Some(plan) => {
-            roll_over(node, &plan.session.id).await?;
+            roll_over(node, shared, &plan.session.id).await?;
             Ok(Some("attached"))
         }
         None => Ok(None),

@@ -15,11 +15,14 @@ use crate::founding::OPERATORS;
 use crate::world::{Shared, Theme};
 
 mod accounts;
+mod backup;
 mod centre;
 mod drill;
 mod promote;
 mod reinstate;
+mod unplanned;
 
+pub(crate) use backup::Kept;
 pub(crate) use promote::Claim;
 use promote::Promotions;
 
@@ -30,6 +33,8 @@ const ENDING_MS_MAX: u64 = 600;
 const ALARMED_MS: u64 = 100;
 /// At how many looks something is begun once, where a run is about disasters.
 const BEGINS_ONCE_IN: u64 = 16;
+/// At how many looks a backup is taken once.
+const BACKS_UP_ONCE_IN: u64 = 25;
 
 /// What operators are up to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -49,13 +54,14 @@ pub(crate) struct Desk {
     pub(crate) mood: Mood,
     /// At which node somebody acts.
     at: Option<u64>,
-    /// What was done, and how often.
-    pub(crate) done: BTreeMap<&'static str, u64>,
     /// Sessions whose branch some node may have promised never to start.
     pub(crate) refused: BTreeSet<SessionId>,
     pub(crate) promotions: Promotions,
     /// Whose disk is lost, by place, and not replaced yet.
     pub(crate) lost: BTreeMap<u64, NodeId>,
+    /// Whether a drill is approved for which the primary is to go away.
+    pub(crate) sends_primary_away: bool,
+    pub(crate) backups: Vec<Kept>,
 }
 
 impl Desk {
@@ -76,14 +82,16 @@ impl Desk {
     pub(crate) fn leave(&mut self, id: u64) {
         self.at = self.at.filter(|at| *at != id);
     }
-
-    fn note(&mut self, what: &'static str) {
-        *self.done.entry(what).or_default() += 1;
-    }
 }
 
 /// Why an operator's act came to nothing; another try may do.
 type Refused = String;
+/// What an operator did, if anything.
+type Acted = Result<Option<&'static str>, Refused>;
+
+fn text(error: impl std::fmt::Display) -> Refused {
+    error.to_string()
+}
 
 /// Acts at a node for as long as it runs.
 pub(crate) async fn run(id: u64, node: Node, shared: Arc<Shared>) {
@@ -95,17 +103,14 @@ pub(crate) async fn run(id: u64, node: Node, shared: Arc<Shared>) {
         let mood = shared.desk().mood;
         // On the heap: it holds states across awaits.
         let acted = Box::pin(turn(&node, &shared, mood)).await;
-        let mut desk = shared.desk();
-        desk.leave(id);
+        shared.desk().leave(id);
         match acted {
             Ok(Some(what)) => {
-                desk.note(what);
-                drop(desk);
+                shared.count(&format!("act:{what}"));
                 shared.note(&format!("operators at node {id}: {what}"));
             }
             Ok(None) => {}
             Err(why) => {
-                drop(desk);
                 shared.note(&format!("operators at node {id} are refused: {why}"));
             }
         }
@@ -129,7 +134,7 @@ async fn pause(shared: &Shared) {
     }
 }
 
-async fn turn(node: &Node, shared: &Shared, mood: Mood) -> Result<Option<&'static str>, Refused> {
+async fn turn(node: &Node, shared: &Shared, mood: Mood) -> Acted {
     if let Some(acted) = promote::turn(node, shared, mood).await {
         return acted;
     }
@@ -143,6 +148,12 @@ async fn turn(node: &Node, shared: &Shared, mood: Mood) -> Result<Option<&'stati
         .centres()
         .and_then(|centres| centres.secondary.as_ref())
         .is_some_and(|secondary| secondary.nodes.is_empty());
+    if let Some(acted) = unplanned::turn(node, shared, &state, mood).await {
+        return acted;
+    }
+    if mood == Mood::Busy && dice::once_in(BACKS_UP_ONCE_IN) {
+        return backup::take(node, shared).await;
+    }
     if let Some(acted) = accounts::turn(node, shared, &state, mood).await {
         return acted;
     }
@@ -157,14 +168,14 @@ async fn turn(node: &Node, shared: &Shared, mood: Mood) -> Result<Option<&'stati
         return centre::replace(node, lost).await;
     }
     if mood == Mood::Ending {
-        return drill::attach(node, &state).await;
+        return drill::attach(node, shared, &state).await;
     }
     // A main line whose session is at the secondary, say, answers little that could be lost.
     if shared.theme() == Theme::Disasters && !dice::once_in(BEGINS_ONCE_IN) {
         return Ok(None);
     }
     match dice::below(12) {
-        0 => drill::attach(node, &state).await,
+        0 => drill::attach(node, shared, &state).await,
         1 | 2 => Ok(drill::pass(shared, &state)),
         3 => centre::switch(node, &state).await,
         4 => centre::set_policy(node, &state).await,

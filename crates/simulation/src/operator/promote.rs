@@ -18,11 +18,9 @@ use domain::{Digest, NodeId, OperatorId};
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use super::{Mood, OPERATORS, Refused, approval};
+use super::{Acted, Mood, OPERATORS, Refused, approval, text};
 use crate::client::Mark;
 use crate::world::Shared;
-
-type Acted = Result<Option<&'static str>, Refused>;
 
 /// How long people look at an assessment, and telephone; those who are in a hurry, and the others.
 const LOOK_MS_MAX: [u64; 2] = [500, 4_000];
@@ -106,10 +104,6 @@ pub(super) async fn turn(node: &Node, shared: &Shared, mood: Mood) -> Option<Act
 
 fn ids(centre: &Centre) -> BTreeSet<NodeId> {
     centre.nodes.iter().map(|node| node.id).collect()
-}
-
-fn text(error: impl std::fmt::Display) -> Refused {
-    error.to_string()
 }
 
 /// Seals a centre's nodes, or reads again those that are; gives all that it has, and what the sealed

@@ -10,7 +10,7 @@ use domain::centre::nodes::Change;
 use domain::cluster;
 use domain::{NodeId, State};
 
-use super::{Refused, both};
+use super::{Acted, both};
 use crate::client::Mark;
 use crate::world::Shared;
 
@@ -18,11 +18,7 @@ use crate::world::Shared;
 const RECORDS_MAX: usize = 100_000;
 
 /// Brings the nodes of the centre back that has none, if there is one.
-pub(super) async fn reinstate(
-    node: &Node,
-    shared: &Shared,
-    state: &State,
-) -> Result<Option<&'static str>, Refused> {
+pub(super) async fn reinstate(node: &Node, shared: &Shared, state: &State) -> Acted {
     let Some(centres) = state.centres() else {
         return Ok(None);
     };

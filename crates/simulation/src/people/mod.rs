@@ -7,10 +7,13 @@
 
 use std::sync::Arc;
 
+use domain::account::Class;
 use domain::calendar::Session;
+use domain::portal::{LandingOption, Scope};
 use domain::session::Plan;
 use domain::{CentreName, State, UnixMs};
 use futures::future::join_all;
+use proto::account::v1::Portal;
 
 use crate::world::{EAST, Shared, WEST, World};
 
@@ -44,14 +47,23 @@ pub(crate) enum Codes {
 pub(crate) struct Who {
     pub(crate) id: &'static str,
     pub(crate) codes: Codes,
+    pub(crate) class: Class,
 }
 
 const fn who(id: &'static str, codes: Codes) -> Who {
-    Who { id, codes }
+    Who {
+        id,
+        codes,
+        class: Class::User,
+    }
 }
 
 /// Everybody. The last one is there to be suspended.
-pub(crate) static ALL: [Who; 5] = [
+pub(crate) static ALL: [Who; 6] = [
+    Who {
+        class: Class::DelegatedAdmin,
+        ..who("ADMIN", Codes::Mail)
+    },
     who("ADA", Codes::Mail),
     who("BEN", Codes::App),
     who("CLEO", Codes::Mail),
@@ -63,6 +75,21 @@ pub(crate) static ALL: [Who; 5] = [
 pub(crate) const SUSPENDED: &str = "EMIL";
 
 impl Who {
+    fn portal(&self) -> Portal {
+        match self.class {
+            Class::User => Portal::Ccms,
+            Class::DelegatedAdmin => Portal::Dms,
+        }
+    }
+
+    /// What they choose on the landing page, and what their tokens are good for then.
+    fn choice(&self) -> (LandingOption, Scope) {
+        match self.class {
+            Class::User => (LandingOption::OtpOnline, Scope::OnlineFunctions),
+            Class::DelegatedAdmin => (LandingOption::OtpSecurity, Scope::SecurityManagement),
+        }
+    }
+
     pub(crate) fn email(&self) -> String {
         format!("{}@people.example", self.id.to_lowercase())
     }

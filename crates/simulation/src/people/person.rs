@@ -7,10 +7,9 @@ use consensus::simulated::dice;
 use credential::secret::Seed;
 use credential::totp;
 use domain::UnixMs;
+use domain::account::Class;
 use domain::login::MAILS_AN_HOUR_MAX;
-use domain::portal::LandingOption;
 use futures::future::join;
-use proto::account::v1::Portal;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{
@@ -23,11 +22,13 @@ use tonic::{Request, Response, Status};
 use super::ask::{Answer, ask, next};
 use super::record::{Accepted, Event, On, Secrets};
 use super::{PAUSE_MS, Who, places};
+use crate::chaos::one_of;
 use crate::edge::FRONT;
 use crate::operator::Mood;
 use crate::requests;
 use crate::world::Shared;
 
+mod administer;
 mod set_up;
 mod tokens;
 
@@ -79,11 +80,6 @@ pub(super) struct Person {
     tokens: Vec<Token>,
 }
 
-fn one_of<T: Clone>(these: &[T]) -> Option<T> {
-    let at = usize::try_from(dice::below(these.len() as u64)).ok()?;
-    these.get(at).cloned()
-}
-
 fn app_code(key: &str, step: u64) -> Option<String> {
     let seed = Seed::parse(key).ok()?;
     let code = totp::code(&seed, totp::Parameters::default(), step).ok()?;
@@ -121,7 +117,7 @@ impl Person {
     /// Notes what nobody should ever be told.
     fn wrong(&self, what: &str) {
         let wrong = format!("{}: {what}", self.who.id);
-        self.shared.record().wrong.get_or_insert(wrong);
+        self.shared.wrong(wrong);
     }
 
     async fn ask<M, T, F, Fut>(&self, message: &M, call: F) -> Answer<T>
@@ -224,13 +220,26 @@ impl Person {
     }
 
     async fn act(&mut self) {
+        if self.shared.people().untold_of_restore.remove(self.who.id) {
+            (self.epoch, self.refused) = (0, 0);
+            self.tokens
+                .iter_mut()
+                .for_each(|token| token.has_ended = true);
+        }
         if dice::once_in(3) {
             self.look_at_a_token().await;
         }
         let Some(window) = self.window().await.filter(|window| window.open) else {
             return;
         };
-        self.node = one_of(&places(&window.centre)).unwrap_or(self.node);
+        let places = places(&window.centre);
+        // In the end every node is to show that it serves: chance would take long to try each.
+        let served_at = |place: &u64| self.shared.people().served_at.get(place).copied();
+        let node = match self.is_calm() {
+            true => places.into_iter().min_by_key(served_at),
+            false => one_of(&places),
+        };
+        self.node = node.unwrap_or(self.node);
         let carried = CarryForward::CarriedForward;
         let branch = (window.carry_forward() != carried).then_some(window.session.as_str());
         match self.choose(branch) {
@@ -242,7 +251,7 @@ impl Person {
     /// The session that any node knows of.
     async fn window(&mut self) -> Option<SessionWindow> {
         let message = ListLandingOptionsRequest {
-            portal: Portal::Ccms.into(),
+            portal: self.who.portal().into(),
         };
         let told = self.ask(&message, |channel, request| async move {
             AuthServiceClient::new(channel)
@@ -322,7 +331,7 @@ impl Person {
         let message = BeginLoginRequest {
             request_id: self.id(),
             user_id: self.who.id.to_owned(),
-            option: LandingOption::OtpOnline.id().to_owned(),
+            option: self.who.choice().0.id().to_owned(),
             password: secrets.password.clone(),
             client_address: self.address.clone(),
         };
@@ -358,6 +367,9 @@ impl Person {
             factor: Some(Factor::Code(code.clone())),
             client_address: self.address.clone(),
         };
+        let before = self
+            .generation_at(self.node, &on)
+            .zip(Some(self.shared.time()));
         let told = self.ask_once(
             (once.as_slice(), &on),
             message,
@@ -381,6 +393,7 @@ impl Person {
                 });
                 let surplus = self.tokens.len().saturating_sub(TOKENS_MAX);
                 self.tokens.drain(..surplus);
+                self.show_new_token(before).await;
                 self.go_on(secrets).await;
             }
             Answer::Refused(reason) => {
@@ -394,7 +407,7 @@ impl Person {
     fn logged_in(&self, node: u64, on: &On, secrets: &Secrets) {
         let at_ms = self.shared.now_ms();
         let mut people = self.shared.people();
-        people.count("logins");
+        self.shared.count("people:logins");
         people.served_at.insert(node, at_ms);
         let event = Event::LoggedIn {
             on: on.clone(),
@@ -410,16 +423,23 @@ impl Person {
             0 | 1 => self.change_password(secrets).await,
             2 => self.log_out().await,
             3 => self.end_tokens().await,
+            _ if self.who.class == Class::DelegatedAdmin => drop(self.suspend().await),
             _ => {}
         }
         self.look_at_a_token().await;
     }
 
-    /// Notes that these are set, or may be, and whether the person was told rightly if that stays.
-    fn set(&self, on: &On, secrets: Secrets, carry: Option<CarryForward>) {
-        let stays = carry.map(|carry| carry == CarryForward::CarriedForward);
-        if stays.is_some_and(|stays| stays != on.is_main()) {
+    /// Notes if the person is not told rightly whether a change stays.
+    fn is_told(&self, on: &On, carry: CarryForward) {
+        if (carry == CarryForward::CarriedForward) != on.is_main() {
             self.wrong(&format!("a change on {on:?} is said to be {carry:?}"));
+        }
+    }
+
+    /// Notes that these are set, or may be.
+    fn set(&self, on: &On, secrets: Secrets, carry: Option<CarryForward>) {
+        if let Some(carry) = carry {
+            self.is_told(on, carry);
         }
         let at_ms = self.shared.now_ms();
         let event = Event::Set {

@@ -2,8 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use consensus::node::FIRST_EPOCH;
 use domain::LineId;
 use proto::line::v1::LineReference;
+
+use super::ALL;
+use crate::operator::Kept;
 
 /// How much of what they once set people remember.
 const REMEMBERED_MAX: usize = 6;
@@ -79,14 +83,45 @@ pub(crate) struct Record {
     pub(crate) served_at: BTreeMap<u64, u64>,
     /// Whose accounts were suspended, and on which line.
     pub(crate) suspended: BTreeSet<(&'static str, On)>,
+    /// Who has yet to hear that the cluster is another one.
+    pub(super) untold_of_restore: BTreeSet<&'static str>,
     /// The code of the last mail to an address, by its kind.
     mail: BTreeMap<(String, String), String>,
     passwords: u64,
-    /// What was asked, and how often it was answered with yes.
-    pub(crate) counts: BTreeMap<&'static str, u64>,
 }
 
 impl Record {
+    /// What people know once a backup was restored: what was acknowledged before it was asked for is
+    /// there, if it `stayed` from its epoch to the backup's; what they set after it was taken is as
+    /// forgotten as a branch; of what came in between nobody knows.
+    pub(crate) fn restored(&mut self, kept: &Kept, stayed: impl Fn(u64) -> bool) {
+        for told in self.told.values_mut() {
+            let mut is_later = false;
+            told.retain_mut(|event| match event {
+                Event::LoggedIn { at_ms, .. } => {
+                    is_later = *at_ms > kept.taken_ms;
+                    false
+                }
+                Event::Set {
+                    on,
+                    is_known,
+                    at_ms,
+                    ..
+                } => {
+                    *is_known &= *at_ms < kept.asked_ms && stayed(on.epoch);
+                    if is_later || !on.is_main() || on.epoch > kept.backup.epoch {
+                        on.line = "lost with its cluster".to_owned();
+                    }
+                    on.epoch = FIRST_EPOCH;
+                    true
+                }
+            });
+        }
+        self.accepted.clear();
+        self.suspended.clear();
+        self.untold_of_restore = ALL.iter().map(|who| who.id).collect();
+    }
+
     /// Takes a mail that a node sends.
     pub(crate) fn take(&mut self, mail: &str) {
         let after = |name: &str| {
@@ -115,10 +150,6 @@ impl Record {
     pub(super) fn new_password(&mut self) -> String {
         self.passwords += 1;
         format!("spring tide {:05}", self.passwords)
-    }
-
-    pub(super) fn count(&mut self, what: &'static str) {
-        *self.counts.entry(what).or_default() += 1;
     }
 
     pub(super) fn note(&mut self, who: &'static str, event: Event) {
@@ -159,14 +190,5 @@ impl Record {
         let mut set = self.set(who).rev();
         let last = set.find(|(on, _, _)| !on.is_main());
         last.map(|(_, secrets, _)| secrets.clone())
-    }
-
-    /// What came of it all, in a line.
-    pub(crate) fn summary(&self) -> String {
-        let counts = self.counts.iter();
-        let counts: Vec<String> = counts
-            .map(|(what, count)| format!("{what} {count}"))
-            .collect();
-        counts.join(" ")
     }
 }

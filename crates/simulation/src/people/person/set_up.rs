@@ -1,7 +1,7 @@
 //! How somebody sets up a second factor: by a mailed code and the card's password (LOGIN.md,
 //! "Initiation").
 
-use proto::account::v1::{Channel as Kind, Portal};
+use proto::account::v1::Channel as Kind;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::{BeginInitiationRequest, ConfirmInitiationRequest, RequestActivationRequest};
@@ -16,7 +16,7 @@ impl Person {
         let message = RequestActivationRequest {
             request_id: self.id(),
             user_id: self.who.id.to_owned(),
-            portal: Portal::Ccms.into(),
+            portal: self.who.portal().into(),
             client_address: self.address.clone(),
         };
         let told = self.ask(&message, |channel, request| async move {
@@ -38,7 +38,7 @@ impl Person {
         let message = |request_id| BeginInitiationRequest {
             request_id,
             user_id: self.who.id.to_owned(),
-            portal: Portal::Ccms.into(),
+            portal: self.who.portal().into(),
             activation_code: activation.clone(),
             channel: match self.who.codes {
                 Codes::App => Kind::Authenticator.into(),
@@ -99,7 +99,7 @@ impl Person {
             Answer::Told(_, answer) => {
                 self.refused = 0;
                 self.say(&format!("has set up a second factor on {on:?}"));
-                self.shared.people().count("initiations");
+                self.shared.count("people:initiations");
                 self.set(on, secrets, Some(answer.carry_forward()));
             }
             Answer::Refused(reason) => self.say(&format!("has set up nothing: {reason}")),

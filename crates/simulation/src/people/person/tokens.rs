@@ -1,8 +1,8 @@
 //! What somebody does with a token: changes the password, ends it, and shows it to a back end.
 
 use consensus::simulated::dice;
-use domain::portal::Scope;
-use proto::account::v1::{ChangeReason, Portal};
+use domain::UnixMs;
+use proto::account::v1::ChangeReason;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::{ChangePasswordRequest, EndOwnTokensRequest, LogoutRequest};
 use proto::token::v1::IntrospectTokenRequest;
@@ -10,8 +10,12 @@ use proto::token::v1::token_service_client::TokenServiceClient;
 use tonic::Request;
 use tonic::transport::Channel;
 
-use super::{Answer, On, Person, Secrets, ask};
+use super::{Answer, On, Person, Secrets, Token, ask, next};
 use crate::edge::BACK;
+use crate::people::SUSPENDED;
+
+/// How long a token is new: less than a front end waits before it asks again, which would end it.
+const NEW_MS_MAX: u64 = 3_000;
 
 impl Person {
     pub(super) async fn change_password(&mut self, secrets: &Secrets) {
@@ -37,7 +41,7 @@ impl Person {
         match self.ask_as(&token.text, &message, change).await {
             Answer::Told(_, answer) => {
                 self.say(&format!("has another password on {:?}", token.on));
-                self.shared.people().count("passwords");
+                self.shared.count("people:passwords");
                 self.set(&token.on, new, Some(answer.carry_forward()));
                 // Sent again, it is answered again: the password that was current is not asked for.
                 if let Answer::Refused(reason) = self.ask_as(&token.text, &message, change).await
@@ -95,16 +99,45 @@ impl Person {
         }
     }
 
-    /// A back end asks for a token that the person shows, whatever became of it.
+    /// How often all that is short-lived has ended on a main line, by a node that serves that line alone.
+    pub(super) fn generation_at(&self, node: u64, on: &On) -> Option<u64> {
+        let node = self.shared.nodes().remove(&node)?;
+        let main = node.main();
+        let is_served =
+            on.is_main() && main.reference().epoch == on.epoch && node.branch().is_none();
+        is_served.then(|| main.state().header().generation)
+    }
+
+    /// A token that was just given counts at the next node, unless all have ended, or hours passed,
+    /// since the generation and the time before it was asked for.
+    pub(super) async fn show_new_token(&self, before: Option<(u64, UnixMs)>) -> Option<()> {
+        let (token, (generation, asked_at)) = (self.tokens.last()?, before?);
+        let (node, is_active) = self.introspect(token, next(self.node)).await?;
+        let must_count = self.who.id != SUSPENDED
+            && self.generation_at(node, &token.on) == Some(generation)
+            && self.shared.time().since(asked_at) < NEW_MS_MAX;
+        if must_count && !is_active {
+            self.wrong(&format!(
+                "a login is not linearizable: node {node} does not know its token"
+            ));
+        }
+        Some(())
+    }
+
+    /// The person shows a token, whatever became of it.
     pub(super) async fn look_at_a_token(&self) {
         let drawn = usize::try_from(dice::below(self.tokens.len() as u64));
-        let Some(token) = drawn.ok().and_then(|drawn| self.tokens.get(drawn)) else {
-            return;
-        };
+        if let Some(token) = drawn.ok().and_then(|drawn| self.tokens.get(drawn)) {
+            self.introspect(token, self.node).await;
+        }
+    }
+
+    /// A back end asks for a token. Gives who answered, and whether it counts there.
+    async fn introspect(&self, token: &Token, node: u64) -> Option<(u64, bool)> {
         let message = IntrospectTokenRequest {
             access_token: token.text.clone(),
-            portal: Portal::Ccms.into(),
-            scope: Scope::OnlineFunctions.id().to_owned(),
+            portal: self.who.portal().into(),
+            scope: self.who.choice().1.id().to_owned(),
             ..IntrospectTokenRequest::default()
         };
         // Known before it is asked.
@@ -112,7 +145,7 @@ impl Person {
             let suspended = (self.who.id, token.on.clone());
             self.shared.people().suspended.contains(&suspended)
         };
-        let port = (self.node, BACK);
+        let port = (node, BACK);
         let told = ask(
             &self.shared,
             port,
@@ -124,11 +157,11 @@ impl Person {
             },
         );
         let Answer::Told(node, answer) = told.await else {
-            return;
+            return None;
         };
-        self.shared.people().count("introspections");
+        self.shared.count("people:introspections");
         let Some(found) = answer.introspection.filter(|found| found.active) else {
-            return;
+            return Some((node, false));
         };
         let on = found.line.as_ref().map(On::from);
         if token.has_ended || is_suspended {
@@ -144,5 +177,6 @@ impl Person {
                 token.on
             ));
         }
+        Some((node, true))
     }
 }

@@ -1,0 +1,66 @@
+//! Backups, taken in the steps of the operators' service: a note in the log, then a read.
+//!
+//! Deliberately absent: the seal around the file, which no fault of a cluster touches.
+
+use std::path::Path;
+
+use consensus::simulated::dice;
+use consensus::{Node, image};
+use domain::backup::{Backup, BackupId, Taken};
+use domain::{Command, OperatorId, State, cluster};
+
+use super::{Acted, ask, text};
+use crate::client::{Mark, Told};
+use crate::edge;
+use crate::world::Shared;
+
+/// A backup in the operators' safe, and what clients knew when it was taken.
+#[derive(Clone)]
+pub(crate) struct Kept {
+    pub(crate) backup: Backup,
+    /// As it is read from the backup's bytes.
+    pub(crate) state: State,
+    /// What its line had acknowledged before it was asked for.
+    pub(crate) acknowledged: Vec<Mark>,
+    pub(crate) asked_ms: u64,
+    pub(crate) taken_ms: u64,
+}
+
+/// Takes one at this node.
+pub(super) async fn take(node: &Node, shared: &Shared) -> Acted {
+    let (main, asked_ms) = (node.main(), shared.now_ms());
+    let acknowledged = shared.record().told(&main.reference(), Told::Done);
+    let id = BackupId(u128::from(dice::draw()).to_be_bytes());
+    let reason = "chance".to_owned();
+    let note = Command::Cluster(cluster::Command::BackUp { id, reason });
+    ask(node, "op1", note).await?;
+    let state = main.read_state().await.map_err(text)?;
+    let taken = Taken {
+        id,
+        at: node.time(),
+        node: node.id(),
+        by: OperatorId::parse("op1").map_err(text)?,
+    };
+    let backup = Backup::of(&state, taken, edge::keyring()?.sealing_key());
+    let backup = backup.ok_or("no cluster was founded")?;
+    let header = image::Header {
+        format: image::FORMAT,
+        kind: image::Kind::Backup,
+        reference: main.reference(),
+        last: Some(backup.log),
+        members: Default::default(),
+        members_at: None,
+    };
+    let mut bytes = Vec::new();
+    image::write_to(&mut bytes, &header, &state, backup.digests).map_err(text)?;
+    let read = image::read_from(Path::new("a backup"), bytes.as_slice()).map_err(text);
+    let read = read.inspect_err(|why| shared.wrong(why.clone()))?;
+    shared.desk().backups.push(Kept {
+        backup,
+        state: read.state,
+        acknowledged,
+        asked_ms,
+        taken_ms: shared.now_ms(),
+    });
+    Ok(Some("took a backup"))
+}

@@ -1,0 +1,42 @@
+//! Sessions that are opened while the primary is away (LINES.md, "Opening, unplanned"; R41). Whoever
+//! acts at a primary that is only cut off knows nothing of them.
+
+use consensus::Node;
+use consensus::simulated::dice;
+use consensus::unplanned::Wanted;
+use domain::{Actor, OperatorId, State};
+
+use super::{Acted, Mood, drill, text};
+use crate::world::Shared;
+
+/// At how many looks such a session comes to its end once before the main line knows of it.
+const ENDS_ONCE_IN: u64 = 8;
+
+/// Opens what is approved, or goes on with it; none unless this is the secondary, and hears no primary.
+pub(super) async fn turn(node: &Node, shared: &Shared, state: &State, mood: Mood) -> Option<Acted> {
+    let (_, primary_answers) = node.primary_heard();
+    if mood != Mood::Busy || primary_answers || node.is_at(&state.primary()?.name) {
+        return None;
+    }
+    let mut sessions = node.orders().into_iter().map(|order| order.session);
+    if let Some(session) = sessions.find(|session| state.plan(&session.id).is_none()) {
+        if shared.time() < session.opens {
+            shared.pass_until(session.opens);
+        } else if dice::once_in(ENDS_ONCE_IN) {
+            shared.pass_until(session.closes);
+        }
+        return Some(Ok(None));
+    }
+    let (session, _) = drill::next(shared, state)?;
+    let wanted = Wanted {
+        session: session.id,
+        by: Actor::Operator(OperatorId::parse("op1").ok()?),
+        reason: "chance".to_owned(),
+        at: node.time().max(state.header().clock),
+    };
+    // As the operators' service does.
+    let may = state.may_open_unplanned(wanted.at, &wanted.by, &wanted.session);
+    may.ok()?;
+    let opened = node.open_unplanned(&wanted).await.map_err(text);
+    Some(opened.map(|_| Some("opened without the primary")))
+}

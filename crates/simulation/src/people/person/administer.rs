@@ -1,0 +1,44 @@
+//! What the firm's delegated administrator does with a token (R47).
+
+use domain::account::Class;
+use domain::{AccountId, ParticipantId};
+use proto::admin::v1::SuspendAccountRequest;
+use proto::admin::v1::account_service_client::AccountServiceClient;
+
+use super::{Answer, Person};
+use crate::people::{FIRM, SUSPENDED};
+
+impl Person {
+    /// Suspends the user who is there for it: on this line none of their tokens counts from then on.
+    pub(super) async fn suspend(&self) -> Option<()> {
+        let token = self.tokens.last()?;
+        let (firm, user) = (
+            ParticipantId::parse(FIRM).ok()?,
+            AccountId::parse(SUSPENDED).ok()?,
+        );
+        let message = SuspendAccountRequest {
+            request_id: self.id(),
+            name: server::wire::account_name(&firm, Class::User, &user),
+            reason: "chance".to_owned(),
+            client_address: self.address.clone(),
+            validate_only: false,
+        };
+        let told = self.ask_as(&token.text, &message, |channel, request| async move {
+            AccountServiceClient::new(channel)
+                .suspend_account(request)
+                .await
+        });
+        match told.await {
+            Answer::Told(_, answer) => {
+                self.say(&format!("has suspended {SUSPENDED} on {:?}", token.on));
+                self.is_told(&token.on, answer.carry_forward());
+                let mut people = self.shared.people();
+                self.shared.count("people:suspensions");
+                people.suspended.insert((SUSPENDED, token.on.clone()));
+            }
+            Answer::Refused(reason) => self.say(&format!("suspends nobody: {reason}")),
+            Answer::Unknown => {}
+        }
+        Some(())
+    }
+}
