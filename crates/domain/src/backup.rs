@@ -121,13 +121,15 @@ pub struct Restored {
 }
 
 /// The state that a restored main line begins with: the backup's without its founding, its centres
-/// and the certificate of its epoch, so that nothing can be asked of it before the new founding.
+/// and the certificate of its epoch, so that nothing can be asked of it before the new founding. Its
+/// epoch is the first, as its line's is: a line takes no founding for a state of another one.
 #[must_use]
 pub fn base(backup: &State) -> State {
     let mut base = backup.clone();
     base.founding = None;
     base.centres = None;
     base.certificate = None;
+    base.header.epoch = 1;
     base
 }
 
@@ -212,7 +214,6 @@ pub(crate) fn begin(
     line::end_short_lived(state, context.now);
     state.header.line = LineId::Main;
     state.header.line_since = context.now;
-    state.header.epoch = 1;
     state.header.ended = false;
     state.header.protection = Protection::default();
     state.requests = Requests::default();

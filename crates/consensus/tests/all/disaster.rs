@@ -12,14 +12,14 @@ use crate::harness::until;
 use crate::promotion::{certified, seal, serves, show};
 use crate::unplanned;
 
-async fn primary_lost(drill: &mut Drill) {
+pub(crate) async fn primary_lost(drill: &mut Drill) {
     for node in 1..=3 {
         drill.cluster.stop(node).await;
     }
 }
 
 /// Two operators promote the west, at node 4.
-async fn promote(drill: &Drill) {
+pub(crate) async fn promote(drill: &Drill) {
     let found = seal(&drill.cluster, 4).await;
     let certificate = certified(&drill.cluster, 4, &found);
     show(&drill.cluster, 4, &certificate).await;
@@ -45,7 +45,7 @@ async fn held_on_main_line(drill: &Drill, expected: Option<SessionId>) {
 }
 
 /// What every running node has sealed of session 2.
-async fn sealed(drill: &Drill) -> Evidence {
+pub(crate) async fn sealed(drill: &Drill) -> Evidence {
     let evidence_at = |node: &u64| {
         let state = drill.cluster.main(*node).state();
         let sealed = state.plan(&id("S2")).and_then(|plan| plan.sealed.clone());
@@ -68,7 +68,7 @@ async fn sealed(drill: &Drill) -> Evidence {
     evidence
 }
 
-fn to_repeat(evidence: &Evidence) -> Vec<AccountId> {
+pub(crate) fn to_repeat(evidence: &Evidence) -> Vec<AccountId> {
     let items = evidence.must_repeat.iter();
     items
         .map(|item| match &item.of {

@@ -20,6 +20,7 @@ mod nodes;
 mod promotion;
 mod protection;
 mod release;
+mod restore;
 mod session;
 mod sizes;
 mod switchover;

@@ -40,7 +40,10 @@ impl Boundaries {
 
 fn without_beginning(world: &World) -> Option<SessionId> {
     let nodes = world.shared.nodes();
-    let state = world.shared.latest()?;
+    let state = world
+        .shared
+        .latest()
+        .filter(|state| state.founding().is_some())?;
     let plan = state.plans().find(|plan| {
         let boundary = plan.boundary.filter(|boundary| boundary.digest.is_some());
         matches!(plan.phase, Phase::Open | Phase::Closed)

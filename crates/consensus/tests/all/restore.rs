@@ -1,0 +1,46 @@
+//! A cluster that begins with a backup (decision 15).
+
+use domain::backup::{self, Backup, BackupId, Restored, Taken};
+use domain::{ClusterId, NodeId, OperatorId};
+
+use crate::disaster::{primary_lost, promote};
+use crate::harness::drill::Drill;
+use crate::harness::until;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_that_was_taken_after_a_promotion_founds_a_cluster_i11() {
+    let mut lost = Drill::running().await;
+    lost.cluster.agree().await;
+    primary_lost(&mut lost).await;
+    promote(&lost).await;
+    until("the new main line has begun", async || {
+        lost.cluster.main(4).state().header().epoch == 2
+    })
+    .await;
+    let state = lost.cluster.main(4).state();
+    let (at, by) = (state.header().clock, OperatorId::parse("op1").unwrap());
+    let taken = Taken {
+        id: BackupId([1; 16]),
+        at,
+        node: NodeId(4),
+        by: by.clone(),
+    };
+    let backup = Backup::of(&state, taken, 1).unwrap();
+
+    let mut cluster = Drill::begin().await.cluster;
+    cluster.base = backup::base(&state);
+    cluster.founding.cluster = ClusterId([8; 16]);
+    cluster.founding.restored = Some(Box::new(Restored {
+        backup,
+        base: cluster.base.digests().full,
+        at,
+        by,
+        reason: "both centres burnt".to_owned(),
+    }));
+    for node in 1..=6 {
+        cluster.start(node).await;
+    }
+    cluster.founded().await;
+    let restored = cluster.main(1).read_state().await.unwrap();
+    assert_eq!(restored.digests().account, state.digests().account);
+}
