@@ -139,7 +139,7 @@ async fn release(node: &Node, at: LogId) -> Result<(), Error> {
 }
 
 /// Whether the session's branch may still be started. An entry that is applied again at a
-/// restart may open one that was over long ago; one that a promotion dropped still has to be asked
+/// restart may open one that was over long ago; one that was dropped or given up still has to be asked
 /// what it did; and what was opened without the primary goes on
 /// from its own boundary.
 fn is_wanted(node: &Node, session: &SessionId) -> bool {
@@ -148,7 +148,7 @@ fn is_wanted(node: &Node, session: &SessionId) -> bool {
     }
     let state = node.main().state();
     let plan = state.plan(session);
-    if plan.is_some_and(|plan| plan.awaits_evidence_of_dropped(state.header().epoch)) {
+    if plan.is_some_and(|plan| plan.awaits_evidence(&state)) {
         return true;
     }
     match plan.map(|plan| plan.phase) {

@@ -489,7 +489,7 @@ fn carry_out(
         let event =
             Event::new(Kind::SessionAbandoned).detail(format!("{id}: {}", session::DROPPED));
         effect.events.push(event);
-        session::drop_branch(state, context, plan);
+        session::end_without_evidence(state, context, plan, session::DROPPED);
     }
     line::end_short_lived(state, context.now);
     state.header.epoch = terms.epoch;

@@ -1,10 +1,10 @@
 //! What nodes of the secondary do: start the branch from a verified genesis, begin and end its
 //! service, and drop it once the main line has sealed it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use domain::planted::{self, Fault};
-use domain::session::{Command, Phase, Plan, Sealing};
+use domain::session::{Command, Phase, Plan};
 use domain::{Digest, LineId, LineRef, NodeId, SessionId, State};
 
 use super::{main_line, seal, step};
@@ -24,7 +24,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let Some(plan) = &plan else { return Ok(()) };
     if let Some(LineId::Branch { session, .. }) = node.branch().map(|one| one.reference().line)
         && session != plan.session.id
-        && has_ended(&state, &session)
+        && (has_ended(&state, &session) || plan.is_unplanned_and_stands())
     {
         // It makes room. Whether it can be dropped yet is another question.
         node.stop_branch(&session).await;
@@ -47,9 +47,8 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
 }
 
 /// The plan whose branch is looked after: one that was opened here without the primary and that the
-/// main line has yet to take over, else the one that fences the main line, else one that was opened
-/// without it, else the last one if it was given up and its evidence may still be found and attached
-/// (LINES.md, Abandon).
+/// main line has yet to take over, else the one that stands, else the last one if it was given up and
+/// its evidence may still be found and attached (LINES.md, Abandon).
 pub(super) fn attended(node: &Node, state: &State) -> Option<Plan> {
     let epoch = node.main().reference().epoch;
     let ordered = node.orders().into_iter().find(|order| {
@@ -60,16 +59,12 @@ pub(super) fn attended(node: &Node, state: &State) -> Option<Plan> {
     if let Some(order) = ordered {
         return Some(order.plan());
     }
-    if let Some(session) = &state.header().fence {
+    if let Some(session) = state.standing_branch() {
         return state.plan(session).cloned();
     }
-    let last = || {
-        let plans = state.plans().filter(|plan| plan.boundary.is_some());
-        plans
-            .max_by_key(|plan| plan.opened_at)
-            .filter(|plan| awaits_evidence(plan, state))
-    };
-    state.unplanned().next().or_else(last).cloned()
+    let plans = state.plans().filter(|plan| plan.boundary.is_some());
+    let last = plans.max_by_key(|plan| plan.opened_at);
+    last.filter(|plan| plan.awaits_evidence(state)).cloned()
 }
 
 /// Whether the branch is of the plan's session, and the one of the two was opened without the
@@ -87,38 +82,19 @@ fn is_another(node: &Node, branch: &Line, plan: &Plan) -> bool {
     }
 }
 
-/// Whether the plan was given up, or a promotion dropped its branch, and what that did can still be
-/// sealed. Not where a majority
-/// refused to start it: nothing was ever acknowledged there.
-fn awaits_evidence(plan: &Plan, state: &State) -> bool {
-    if plan.awaits_evidence_of_dropped(state.header().epoch) {
-        return true;
-    }
-    let given_up = match plan.phase {
-        Phase::Abandoned => true,
-        Phase::Opening | Phase::Open | Phase::Closed | Phase::RolledOver => false,
-    };
-    let confirmed = plan
-        .boundary
-        .is_some_and(|boundary| boundary.digest.is_some());
-    let ends = plan.session.closes.plus(state.policy().clock_skew_ms);
-    let open = |sealed: &Sealing| sealed.evidence.is_none() && ends <= sealed.at;
-    given_up && confirmed && plan.sealed.as_ref().is_some_and(open)
-}
-
 async fn was_started(node: &Node, plan: &Plan) -> Result<bool, Error> {
-    Ok(logged(node).await?.contains(&plan.session.id))
+    Ok(logged(node).await?.contains_key(&plan.session.id))
 }
 
-/// The sessions whose branch has a log here, whether it runs or not.
-async fn logged(node: &Node) -> Result<Vec<SessionId>, Error> {
+/// The branches that have a log here, whether they run or not: session, and digest of the genesis.
+async fn logged(node: &Node) -> Result<BTreeMap<SessionId, Digest>, Error> {
     let disk = node.inner.disk.clone();
     let lines = blocking(move || Ok(disk.lines()?)).await?;
-    let session = |line: LineRef| match line.line {
+    let branch = |line: LineRef| match line.line {
         LineId::Main => None,
-        LineId::Branch { session, .. } => Some(session),
+        LineId::Branch { session, genesis } => Some((session, genesis)),
     };
-    Ok(lines.into_iter().filter_map(session).collect())
+    Ok(lines.into_iter().filter_map(branch).collect())
 }
 
 /// Whether the main line has sealed the session's branch, or given it up.
@@ -207,7 +183,7 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
 async fn kept(node: &Node) -> Result<Vec<SessionId>, Error> {
     let mut here: BTreeSet<SessionId> = node.verified().into_iter().map(|(id, _)| id).collect();
     // One that runs has a log, and one whose genesis went with a power cut may have.
-    here.extend(logged(node).await?);
+    here.extend(logged(node).await?.into_keys());
     here.extend(node.orders().into_iter().map(|order| order.session.id));
     let mut here: Vec<SessionId> = here.into_iter().collect();
     let running = node.branch();
@@ -302,7 +278,12 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
     let main = node.main();
     let is_of_main = boundary.epoch == main.reference().epoch;
     let own = is_of_main.then(|| main.digests_at(boundary.at)).flatten();
-    let expected = boundary.digest.or(own.map(|digests| digests.full));
+    // Where nobody has confirmed it, the name of its log says what this node once verified.
+    let begun = logged(node).await?.remove(session);
+    let expected = boundary
+        .digest
+        .or(own.map(|digests| digests.full))
+        .or(begun);
     let found = match node.genesis(session).await {
         Ok(Some((state, at, digest))) if at == boundary.at => Some((state, digest)),
         Ok(Some(_) | None) => None,

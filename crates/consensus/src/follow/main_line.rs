@@ -29,26 +29,44 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     {
         return Ok(());
     }
-    if unplanned::adopt(node, &main, &state).await? {
-        return Ok(());
+    let heard = hear_late(node, &main, &state).await;
+    // What cannot be taken over must not keep the next business day from opening.
+    if !matches!(heard, Ok(true)) {
+        by_timetable(node, &main, &state, now).await?;
     }
+    heard.map(drop)
+}
+
+/// Takes over what was opened without the main line, and confirms what ended before it was confirmed.
+/// Says whether it did.
+async fn hear_late(node: &Node, main: &Line, state: &State) -> Result<bool, Error> {
+    if unplanned::adopt(node, main, state).await? {
+        return Ok(true);
+    }
+    match super::branch::attended(node, state) {
+        Some(plan) if plan.branch_is_over() && plan.gives_way() => confirm(node, main, &plan).await,
+        Some(_) | None => Ok(false),
+    }
+}
+
+async fn by_timetable(node: &Node, main: &Line, state: &State, now: UnixMs) -> Result<(), Error> {
     // One that does not fence the main line goes beside what the timetable asks for.
     for plan in state.unplanned() {
         if state.header().fence.as_ref() != Some(&plan.session.id)
-            && let Err(error) = secondary(node, &main, plan, &state, now).await
+            && let Err(error) = secondary(node, main, plan, state, now).await
         {
             tracing::debug!(session = %plan.session.id, %error, "will try again");
         }
     }
     if let Some(fence) = &state.header().fence {
         return match state.plan(fence) {
-            Some(plan) => secondary(node, &main, plan, &state, now).await,
+            Some(plan) => secondary(node, main, plan, state, now).await,
             None => Ok(()),
         };
     }
     match &state.header().current {
-        Some(current) => end(node, &main, current, &state, now).await,
-        None => begin(node, &main, &state, now).await,
+        Some(current) => end(node, main, current, state, now).await,
+        None => begin(node, main, state, now).await,
     }
 }
 
@@ -125,7 +143,7 @@ pub fn rollover_due(plan: &Plan, state: &State) -> Option<UnixMs> {
 
 /// Confirms the opening once a majority of the centre's nodes has verified one genesis, and it is
 /// the state that this line had at the boundary. Says whether it did.
-pub(super) async fn confirm(node: &Node, main: &Line, plan: &Plan) -> Result<bool, Error> {
+async fn confirm(node: &Node, main: &Line, plan: &Plan) -> Result<bool, Error> {
     let Some(boundary) = plan.boundary else {
         return Ok(false);
     };

@@ -151,7 +151,7 @@ fn gathered(node: &Node, evidence: Evidence) -> Gathered {
 }
 
 /// Copies the closed branch's audit rows to this node, if it is one of the primary's and has no
-/// branch. What a promotion dropped is sealed as soon as that can be: the branch's own nodes are
+/// branch. What a move of the role dropped is sealed as soon as that can be: the branch's own nodes are
 /// the primary then, and nobody waits for an operator, who has other things to do.
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let state = node.main().state();
@@ -162,7 +162,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let Some(plan) = plan else { return Ok(()) };
     let plan = &plan;
     let is_voter = main_line::voters(node, plan).contains(&node.id());
-    if plan.awaits_evidence_of_dropped(state.header().epoch) && is_voter {
+    if plan.awaits_evidence_of_dropped(&state) && is_voter {
         note_own(node, plan).await?;
         return seal_dropped(node, plan).await;
     }
@@ -201,13 +201,7 @@ async fn seal_dropped(node: &Node, plan: &Plan) -> Result<(), Error> {
     if !main.is_leader() || !main.clock_is_ok() {
         return Ok(());
     }
-    let is_confirmed = plan
-        .boundary
-        .is_some_and(|boundary| boundary.digest.is_some());
-    if !is_confirmed {
-        main_line::confirm(node, &main, plan).await?;
-        return Ok(());
-    }
+    confirmed(node, plan)?;
     // Nobody is asked before that can come to anything: the branch may be lost for good.
     let voters = main_line::voters(node, plan);
     let have = voters.iter().filter(|of| says_copied(node, **of, plan));
@@ -301,7 +295,8 @@ fn confirmed(node: &Node, plan: &Plan) -> Result<LineRef, Error> {
     match digest {
         Some(digest) => Ok(node.branch_reference(session, digest)),
         None => Err(Error::Branch(format!(
-            "the branch of {session} was never confirmed: there is no evidence; abandon it"
+            "the branch of {session} is not confirmed: too few of its nodes are heard to have it; \
+             reach them, or abandon it"
         ))),
     }
 }

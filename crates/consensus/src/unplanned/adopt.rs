@@ -10,6 +10,7 @@ use domain::{LogId, NodeId, SessionId, State, encoding};
 
 use crate::follow;
 use crate::line::Line;
+use crate::machine::{self, Shared};
 use crate::node::{Error, Node, blocking};
 use crate::raft;
 
@@ -87,8 +88,8 @@ pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<boo
                 let follow = voters.iter().filter(|voter| nodes.contains(voter));
                 follow.count() > voters.len() / 2
             }
-            // A later main line may begin a session before it hears that its branch ran.
-            Some(plan) => plan.boundary.is_none() && order.epoch < main.reference().epoch,
+            // A new primary may begin a session before it hears that its branch ran.
+            Some(plan) => plan.boundary.is_none(),
         };
         if !wanted {
             continue;
@@ -139,21 +140,13 @@ async fn look(main: &Line, order: &Order) -> Result<Found, Error> {
     let order = order.clone();
     shared.log().barrier().await?;
     blocking(move || {
-        let mut entries: BTreeMap<u64, LogId> = BTreeMap::new();
-        let mut next = order
-            .committed
-            .index
-            .saturating_add(1)
-            .min(order.boundary.index);
-        while next <= order.boundary.index {
-            let upto = next.saturating_add(PAGE).min(order.boundary.index);
-            for entry in shared.log().entries(next, upto)? {
-                let at = raft::log_id(&entry.log_id);
-                entries.insert(at.index, at);
-            }
-            next = upto.saturating_add(1);
-        }
-        let is_there = |at: &LogId| entries.get(&at.index) == Some(at);
+        let entries = entries_after(&shared, order.committed.index, order.boundary.index)?;
+        // What one leader wrote is one history: who has an entry has those before it.
+        let is_there = |at: &LogId| {
+            let next = entries.range(at..).next();
+            *at <= order.committed
+                || next.is_some_and(|next| (next.term, next.node) == (at.term, at.node))
+        };
         if is_there(&order.boundary) {
             // By now it may be older than the digests that are kept.
             let same = shared
@@ -170,4 +163,45 @@ async fn look(main: &Line, order: &Order) -> Result<Found, Error> {
         })
     })
     .await
+}
+
+/// The line's entries after one index and up to another, and perhaps more. Of those that are purged
+/// the audit trail tells, where they changed anything. Blocks.
+fn entries_after(shared: &Shared, after: u64, upto: u64) -> Result<BTreeSet<LogId>, Error> {
+    let mut found = BTreeSet::new();
+    let mut next = after.saturating_add(1);
+    while next <= upto {
+        let end = next.saturating_add(PAGE).min(upto);
+        let entries = shared.log().entries(next, end)?;
+        found.extend(entries.iter().map(|entry| raft::log_id(&entry.log_id)));
+        next = end.saturating_add(1);
+    }
+    let (purged, _) = shared.log().bounds();
+    let Some(purged) = purged.filter(|purged| after < purged.index.min(upto)) else {
+        return Ok(found);
+    };
+    found.insert(purged);
+    let (first, trail) = (shared.base().header().audit.sequence, shared.audit());
+    let mut end = trail.head().sequence;
+    while first < end {
+        let from = end.saturating_sub(PAGE).max(first);
+        let rows = trail
+            .rows(from..end, usize::MAX)
+            .map_err(machine::Error::from)?;
+        if (rows.len() as u64) < end - from {
+            return Err(Error::Branch(
+                "audit rows are missing here, and will be fetched".to_owned(),
+            ));
+        }
+        found.extend(rows.iter().map(|row| row.log));
+        // Of those that are later, the first says all.
+        while found.iter().nth_back(1).is_some_and(|at| at.index >= upto) {
+            found.pop_last();
+        }
+        if rows.first().is_some_and(|row| row.log.index <= after) {
+            break;
+        }
+        end = from;
+    }
+    Ok(found)
 }

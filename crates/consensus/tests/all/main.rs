@@ -25,5 +25,6 @@ mod session;
 mod sizes;
 mod switchover;
 mod tls;
+mod unheard;
 mod unplanned;
 mod upgrade;

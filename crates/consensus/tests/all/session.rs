@@ -9,7 +9,7 @@ use crate::harness::{asked, purged, until};
 use consensus::line;
 use domain::account;
 use domain::protection::Mode;
-use domain::session::{Act, Command, Phase, Plan, Reply, Whose};
+use domain::session::{Command, Phase, Reply, Whose};
 use domain::{LineId, NodeId};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_saturday_and_its_monday_by_the_timetable() {
@@ -360,26 +360,7 @@ async fn what_a_session_that_was_given_up_did_is_kept_until_it_is_attached() {
     for node in 4..=6 {
         drill.cluster.stop(node).await;
     }
-    drill.set_clocks(at(5).plus(60_000));
-    drill.phase("S2", Phase::Closed).await;
-    let state = drill.cluster.main(1).state();
-    let planned = state.plan(&id("S2")).unwrap().session.clone();
-    for operator in ["op1", "op2"] {
-        let command = Command::Approve {
-            act: Act::Abandon(id("S2")),
-            plan: Plan::digest_of(&planned),
-        };
-        drill
-            .operator(operator, domain::Command::Session(command))
-            .await;
-    }
-    drill
-        .plan(Command::Abandon {
-            session: id("S2"),
-            refused: Vec::new(),
-            reason: "west does not answer".into(),
-        })
-        .await;
+    drill.give_up().await;
     // Its nodes come back after all: the branch closes, and leaves what it did behind.
     for node in 4..=6 {
         drill.cluster.start(node).await;

@@ -74,9 +74,28 @@ pub(crate) async fn primary_off(drill: &mut Drill) -> u64 {
     leader
 }
 
+/// As `primary_off`, and the leader has sent the secondary a change that is not committed.
+pub(crate) async fn leader_leaves_a_tail(drill: &mut Drill) -> u64 {
+    let leader = drill.cluster.wait_leader().await;
+    for node in (1..=3).filter(|node| *node != leader) {
+        drill.cluster.stop(node).await;
+    }
+    let main = drill.cluster.main(leader);
+    let last = main.last_log_index();
+    let asking = tokio::spawn(async move { main.propose(marking(7)).await });
+    until("the secondary has what is not committed", async || {
+        (4..=6).all(|node| drill.cluster.main(node).last_log_index() > last)
+    })
+    .await;
+    drill.cluster.stop(leader).await;
+    let _unknown = asking.await;
+    silent(drill).await;
+    leader
+}
+
 /// Who may have more than the others is there before they choose a leader: without it they would
 /// go on without what it has.
-async fn primary_on(drill: &mut Drill, last: u64) {
+pub(crate) async fn primary_on(drill: &mut Drill, last: u64) {
     let rest: Vec<u64> = (1..=3).filter(|node| *node != last).collect();
     drill.cluster.start(last).await;
     drill.cluster.start(rest[0]).await;
@@ -250,21 +269,7 @@ async fn i9_an_opening_that_was_cut_short_goes_on_with_the_order_that_was_begun(
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_returning_main_line_overwrote_is_listed_as_not_on_it() {
     let mut drill = approved().await;
-    let leader = drill.cluster.wait_leader().await;
-    let others: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
-    for node in &others {
-        drill.cluster.stop(*node).await;
-    }
-    let main = drill.cluster.main(leader);
-    let last = main.last_log_index();
-    let asking = tokio::spawn(async move { main.propose(marking(7)).await });
-    until("the secondary has what is not committed", async || {
-        (4..=6).all(|node| drill.cluster.main(node).last_log_index() > last)
-    })
-    .await;
-    drill.cluster.stop(leader).await;
-    let _unknown = asking.await;
-    silent(&drill).await;
+    let leader = leader_leaves_a_tail(&mut drill).await;
     // Both are given the same ballot there.
     let order = order_at_once(&drill, [4, 4]).await;
     assert!(order.committed < order.boundary);
@@ -274,8 +279,8 @@ async fn what_the_returning_main_line_overwrote_is_listed_as_not_on_it() {
     drill.suspend_on_branch(2).await;
 
     // Those that never had it go on without it.
-    for node in &others {
-        drill.cluster.start(*node).await;
+    for node in (1..=3).filter(|node| *node != leader) {
+        drill.cluster.start(node).await;
     }
     let taken = adopted(&drill).await;
     assert!(taken.is_off_main_line(), "{:?}", taken.found);

@@ -16,7 +16,7 @@ pub(crate) use agreed::operator;
 pub use listed::MUST_REPEAT_MAX;
 pub(crate) use plan::{apply, planned};
 pub use rollover::stands;
-pub(crate) use rollover::{DROPPED, drop_branch, give_up};
+pub(crate) use rollover::{DROPPED, end_without_evidence, give_up};
 
 use crate::approval;
 use crate::audit;
@@ -28,6 +28,7 @@ use crate::id::{AccountId, NodeId, ParticipantId, SessionId};
 use crate::line::LogId;
 use crate::notice::forgotten;
 use crate::revocation;
+use crate::state::State;
 use crate::table::Record;
 use crate::time::UnixMs;
 
@@ -101,13 +102,31 @@ impl Plan {
         Digest::of("tidemark plan", &[&encoding::encode(session)])
     }
 
-    /// Whether a promotion dropped the branch and nothing of it is sealed yet. `epoch` is the main
-    /// line's.
+    /// Whether the branch was given up or dropped, and what it did can still be sealed on this main
+    /// line. It may have served though nobody confirmed it; not where a majority refused to start it,
+    /// which alone lets a planned one be given up before its end.
     #[must_use]
-    pub fn awaits_evidence_of_dropped(&self, epoch: u64) -> bool {
-        let is_of_older = self.boundary.is_some_and(|boundary| boundary.epoch < epoch);
-        let is_open = |sealed: &Sealing| sealed.evidence.is_none();
-        self.phase == Phase::Abandoned && is_of_older && self.sealed.as_ref().is_some_and(is_open)
+    pub fn awaits_evidence(&self, main: &State) -> bool {
+        let ends = self.session.closes.plus(main.policy().clock_skew_ms);
+        let may_have_served = |sealed: &Sealing| ends <= sealed.at || self.unplanned.is_some();
+        self.awaits_evidence_of_dropped(main)
+            || self.ended_without_evidence().is_some_and(may_have_served)
+    }
+
+    /// Whether nothing of the branch is sealed yet, and the primary's role has moved since it began:
+    /// by a promotion, or to the branch's own centre.
+    #[must_use]
+    pub fn awaits_evidence_of_dropped(&self, main: &State) -> bool {
+        let is_at_primary = main
+            .primary()
+            .is_some_and(|primary| primary.name == self.session.centre);
+        let has_moved = |boundary: Boundary| boundary.epoch < main.header().epoch || is_at_primary;
+        self.ended_without_evidence().is_some() && self.boundary.is_some_and(has_moved)
+    }
+
+    fn ended_without_evidence(&self) -> Option<&Sealing> {
+        let sealed = self.sealed.as_ref();
+        sealed.filter(|sealed| self.phase == Phase::Abandoned && sealed.evidence.is_none())
     }
 
     /// Whether the main line has sealed the session's branch, or given it up: what is left of it is

@@ -372,9 +372,8 @@ fn confirm_open(
     if known.is_some() {
         return Err(Rejection::AlreadySo);
     }
-    // A branch may be confirmed late, when its plan has closed already or a promotion dropped it.
-    let dropped = plan.awaits_evidence_of_dropped(state.header.epoch);
-    if !dropped {
+    // A branch may be confirmed late, when its plan has closed already or has ended without it.
+    if !plan.awaits_evidence(state) {
         need(&plan, &[Phase::Opening, Phase::Closed])?;
     }
     if !is_majority(state, &plan.session.centre, verified) {

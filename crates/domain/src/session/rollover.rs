@@ -250,14 +250,14 @@ pub(crate) fn give_up(state: &mut State, context: &Context<'_>, mut plan: Plan, 
     end_without_evidence(state, context, plan, why);
 }
 
-/// Ends the plan of a secondary session whose main line has gone on as that of a later epoch. What
-/// the branch did is attached once it is found. A session that had not closed is not closed by
-/// this.
-pub(crate) fn drop_branch(state: &mut State, context: &Context<'_>, plan: Plan) {
-    end_without_evidence(state, context, plan, DROPPED);
-}
-
-fn end_without_evidence(state: &mut State, context: &Context<'_>, plan: Plan, why: &str) {
+/// Ends the plan of a secondary session; what the branch did is attached once it is found. A session
+/// that had not closed is not closed by this.
+pub(crate) fn end_without_evidence(
+    state: &mut State,
+    context: &Context<'_>,
+    plan: Plan,
+    why: &str,
+) {
     let sealing = Sealing {
         evidence: None,
         replies: BTreeMap::new(),

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::agreed::{approved_at, operator_or_node};
 use super::plan::{Moved, make_room, moved, planned, primary};
-use super::rollover::drop_branch;
+use super::rollover::{DROPPED, end_without_evidence};
 use super::{Act, Boundary, Phase, Plan, REASON_BYTES_MAX};
 use crate::apply::Context;
 use crate::approval;
@@ -308,12 +308,13 @@ impl State {
         })
     }
 
-    /// The session whose branch stands: the one that fences this line, else one that was opened
-    /// without the primary and is not rolled over yet.
+    /// The session whose branch stands: one that was opened without the primary and is not rolled
+    /// over yet, else the one that fences this line. A centre runs one branch at a time: what the
+    /// primary opened before it heard of an order waits for that.
     #[must_use]
     pub fn standing_branch(&self) -> Option<&SessionId> {
-        let unplanned = || self.unplanned().next().map(|plan| &plan.session.id);
-        self.header.fence.as_ref().or_else(unplanned)
+        let unplanned = self.unplanned().next().map(|plan| &plan.session.id);
+        unplanned.or(self.header.fence.as_ref())
     }
 
     /// The plans that were opened without the primary and are not rolled over yet.
@@ -383,12 +384,11 @@ fn take_over(state: &mut State, context: &Context<'_>, order: &Order, found: Fou
     }
     reason_fits(&order.reason)?;
     let id = order.session.id.clone();
-    let is_late = order.epoch < state.header.epoch;
-    let is_here = order.session.centre == *primary(state)?;
-    if order.epoch > state.header.epoch || (is_here && !is_late) {
+    if order.epoch > state.header.epoch {
         return Err(Rejection::EvidenceDiffers);
     }
     let known = state.plan(&id).cloned();
+    let dropped = why_dropped(state, order);
     let mut plan = order.plan();
     plan.unplanned = Some(Box::new(Unplanned {
         order: order.clone(),
@@ -410,7 +410,7 @@ fn take_over(state: &mut State, context: &Context<'_>, order: &Order, found: Fou
         }
         Some(known) if known.gives_way() => {}
         // The new primary had begun it by the timetable before it heard of the order.
-        Some(known) if is_late && known.boundary.is_none() => {
+        Some(known) if known.boundary.is_none() => {
             plan.started_at = known.started_at;
             plan.closed_at = known.closed_at;
         }
@@ -418,8 +418,8 @@ fn take_over(state: &mut State, context: &Context<'_>, order: &Order, found: Fou
     }
     state.approvals.remove(&Act::Open(id.clone()));
     make_room(state);
-    if is_late {
-        drop_branch(state, context, plan);
+    if let Some(why) = dropped {
+        end_without_evidence(state, context, plan, why);
         return moved(&id, Phase::Abandoned);
     }
     // The main line's own session is history as good as any: it goes on, and is not fenced.
@@ -432,6 +432,21 @@ fn take_over(state: &mut State, context: &Context<'_>, order: &Order, found: Fou
     plan.phase = Phase::Open;
     state.plans.set(plan);
     moved(&id, Phase::Open)
+}
+
+/// Why the order's branch cannot go on: the primary's role moved, or began to, before the main line
+/// heard of it.
+fn why_dropped(state: &State, order: &Order) -> Option<&'static str> {
+    if order.epoch < state.header.epoch {
+        return Some(DROPPED);
+    }
+    let centres = state.centres()?;
+    // The role may have come back since.
+    let was_held_on_main = state
+        .plan(&order.session.id)
+        .is_some_and(|plan| plan.boundary.is_none());
+    let moves = centres.switch.is_some() || centres.primary.name == order.session.centre;
+    (moves || was_held_on_main).then_some("dropped by a switchover")
 }
 
 fn reason_fits(reason: &str) -> Result<(), Rejection> {

@@ -63,7 +63,7 @@ fn lost_in_session_2() -> (World, World) {
 fn what_a_dropped_branch_did_is_sealed_on_the_new_main_line_and_held_i2_i5() {
     let (mut main, mut branch) = lost_in_session_2();
     assert_eq!(plan(&main).phase, Phase::Abandoned);
-    assert!(plan(&main).awaits_evidence_of_dropped(2));
+    assert!(plan(&main).awaits_evidence_of_dropped(&main.state));
     assert_eq!(main.state.holds().count(), 0, "nothing is known of it yet");
     // Its nodes close it, a moment later.
     branch.close("S2", SATURDAY_2200.plus(11 * MINUTE));
@@ -84,7 +84,7 @@ fn what_a_dropped_branch_did_is_sealed_on_the_new_main_line_and_held_i2_i5() {
     let item = evidence.must_repeat.first().unwrap().sequence;
     assert!(sealed.held.contains(&item));
     assert_eq!(plan(&main).phase, Phase::Abandoned);
-    assert!(!plan(&main).awaits_evidence_of_dropped(2));
+    assert!(!plan(&main).awaits_evidence_of_dropped(&main.state));
     // Both holders are told, at the address that the main line knows.
     tells_all(&mut main, &branch.rows, TOLD_MAX);
     let told: Vec<String> = main

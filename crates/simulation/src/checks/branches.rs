@@ -83,10 +83,18 @@ fn all_known(node: &Node, state: &State, record: &Record) -> Result<(), String> 
         Some(name_of(&node.branch_reference(&plan.session.id, genesis)))
     });
     let known: BTreeSet<String> = known.collect();
+    // What was given up is kept until the next session opens, and may not be heard of by then.
+    let branched = || state.plans().filter(|plan| plan.boundary.is_some());
+    let last = branched().map(|plan| plan.opened_at).max();
+    let given_up = branched().filter(|plan| plan.gives_way() && Some(plan.opened_at) < last);
+    let given_up: Vec<String> = given_up
+        .map(|plan| format!("branch {} ", plan.session.id))
+        .collect();
+    let is_given_up = |line: &str| given_up.iter().any(|name| line.starts_with(name));
     let mut done = record
         .on_branches()
         .filter(|(.., told)| *told == Told::Done);
-    match done.find(|(line, ..)| !known.contains(*line)) {
+    match done.find(|(line, ..)| !known.contains(*line) && !is_given_up(line)) {
         Some((line, mark, _)) => Err(format!(
             "I5: {mark:?} was acknowledged on {line}, of which the main line knows nothing"
         )),

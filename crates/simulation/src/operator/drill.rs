@@ -19,7 +19,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// At how many looks the primary's session, where people log in, is left once before its end.
 const LEAVES_PEOPLE: u64 = 8;
 /// Of how many drills one is to be without the primary.
-const UNPLANNED_ONCE_IN: u64 = 3;
+const UNPLANNED_ONCE_IN: u64 = 2;
+/// Of how many of those one is opened as planned all the same, while the primary goes.
+const RACES_ONCE_IN: u64 = 4;
 /// How long after a session's end everybody knows that it is over.
 const OVER_MS: u64 = 40_000;
 
@@ -60,8 +62,7 @@ pub(super) async fn begin(node: &Node, shared: &Shared, state: &State) -> Acted 
     both(node, &approve).await?;
     if dice::once_in(UNPLANNED_ONCE_IN) {
         shared.desk().sends_primary_away = true;
-        // Else it is opened as planned, while the primary goes.
-        if !dice::once_in(UNPLANNED_ONCE_IN) {
+        if !dice::once_in(RACES_ONCE_IN) {
             return Ok(Some("approved a drill without the primary"));
         }
     }

@@ -303,6 +303,28 @@ impl Drill {
         }
     }
 
+    /// Session 2 is past its end, and both operators give it up.
+    pub async fn give_up(&self) {
+        self.set_clocks(at(5).plus(60_000));
+        self.phase("S2", Phase::Closed).await;
+        let state = self.cluster.main(1).state();
+        let planned = state.plan(&id("S2")).unwrap().session.clone();
+        for operator in ["op1", "op2"] {
+            let command = Command::Approve {
+                act: Act::Abandon(id("S2")),
+                plan: Plan::digest_of(&planned),
+            };
+            self.operator(operator, domain::Command::Session(command))
+                .await;
+        }
+        self.plan(Command::Abandon {
+            session: id("S2"),
+            refused: Vec::new(),
+            reason: "west does not answer".into(),
+        })
+        .await;
+    }
+
     pub async fn branch_is_gone(&self) {
         until("nothing of the branch is left but its audit", async || {
             self.cluster.running.values().all(|running| {

@@ -1,0 +1,179 @@
+//! A branch serves while the main line has not heard of it, and the main line goes on meanwhile: what
+//! the branch did is sealed all the same, and Monday opens (I5; R41, R54).
+
+use std::collections::BTreeSet;
+
+use consensus::genesis;
+use domain::calendar::{Calendar, Timetable};
+use domain::session::unplanned::Found;
+use domain::session::{Command, Phase};
+
+use crate::disaster::{primary_lost, promote, sealed, to_repeat};
+use crate::harness::drill::{Drill, TIMETABLE, at, id, who};
+use crate::harness::hindrance::Hindrance;
+use crate::harness::{marking, purged, until};
+use crate::switchover::{is_at, start_to};
+use crate::unplanned::{adopted, approved, leader_leaves_a_tail, order, primary_off, primary_on};
+
+const SESSION_3: &str = r#"
+[[day.session]]
+id = "S3"
+centre = "west"
+opens = "23:30"
+closes = "23:50"
+purpose = "connectivity-test"
+"#;
+
+/// The secondary takes the log, and says nothing of itself.
+fn mute(drill: &Drill) {
+    for node in 4..=6 {
+        drill
+            .cluster
+            .hinder(node, "GetNodeStatus", Hindrance::Refuses);
+    }
+}
+
+fn unmute(drill: &Drill) {
+    (4..=6).for_each(|node| drill.cluster.clear(node));
+}
+
+async fn somebody_is_suspended(drill: &Drill) {
+    drill.branch_runs().await;
+    drill.serve_session_2().await;
+    drill.suspend_on_branch(1).await;
+}
+
+/// Session 2 serves without the primary, which is back and does not know.
+async fn not_taken_over(drill: &mut Drill) {
+    let last = primary_off(drill).await;
+    order(drill, 4).await.unwrap();
+    somebody_is_suspended(drill).await;
+    mute(drill);
+    primary_on(drill, last).await;
+    until("the secondary protects the main line", async || {
+        let state = drill.cluster.main(1).read_state().await;
+        state.is_ok_and(|state| state.header().protection.degraded_since.is_none())
+    })
+    .await;
+}
+
+/// Session 2 serves as planned, and the primary does not know that its branch began.
+async fn not_confirmed() -> Drill {
+    let drill = approved().await;
+    mute(&drill);
+    drill.plan(Command::Open { session: id("S2") }).await;
+    somebody_is_suspended(&drill).await;
+    assert!(
+        drill
+            .cluster
+            .main(1)
+            .state()
+            .plan(&id("S2"))
+            .unwrap()
+            .gives_way()
+    );
+    drill
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_switchover_before_an_order_is_heard_of_drops_its_branch_and_monday_opens() {
+    let mut drill = approved().await;
+    not_taken_over(&mut drill).await;
+    drill.operator("op1", start_to("west")).await;
+    unmute(&drill);
+    until("the role has moved", async || {
+        is_at(&drill.cluster.main(4), "west", &[4, 5, 6])
+    })
+    .await;
+    adopted(&drill).await;
+    assert_eq!(to_repeat(&sealed(&drill).await), [who(1)]);
+    drill.branch_is_gone().await;
+    drill.monday().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_that_is_opened_before_an_order_is_heard_of_begins_once_that_is_rolled_over() {
+    let mut drill = Drill::begin().await;
+    let timetable = Timetable::parse(&format!("{TIMETABLE}{SESSION_3}")).unwrap();
+    drill.cluster.founding.calendar = Calendar::new(timetable, BTreeSet::new());
+    let mut drill = drill.started().await;
+    drill.end_session_1().await;
+    drill.approve().await;
+    drill.cluster.agree().await;
+    not_taken_over(&mut drill).await;
+    drill.set_clocks(at(5).plus(60_000));
+    drill.branch_has_ended().await;
+    // Approvals are signed by the clock of the line, which an entry moves.
+    drill.operator("op1", marking(1).command).await;
+    drill.cluster.agree().await;
+    drill.approve_session("S3").await;
+    drill.plan(Command::Open { session: id("S3") }).await;
+    unmute(&drill);
+    drill.phase("S2", Phase::Closed).await;
+    drill.plan(drill.rollover_of("S2").await).await;
+    drill.set_clocks(at(6));
+    drill.phase("S3", Phase::Closed).await;
+    drill.plan(drill.rollover_of("S3").await).await;
+    drill.monday().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_boundary_that_the_primary_has_purged_is_found_on_the_main_line() {
+    let mut drill = approved().await;
+    let leader = leader_leaves_a_tail(&mut drill).await;
+    let order = order(&drill, 4).await.unwrap();
+    assert!(order.committed < order.boundary);
+    mute(&drill);
+    primary_on(&mut drill, leader).await;
+    until("the main line goes on", async || {
+        drill.cluster.main(leader).propose(marking(8)).await.is_ok()
+    })
+    .await;
+    let end = drill.cluster.agree().await;
+    for node in 1..=3 {
+        purged(&drill.cluster.main(node), end.index).await;
+    }
+    // With their processes go the digests of the latest entries.
+    let last = primary_off(&mut drill).await;
+    unmute(&drill);
+    primary_on(&mut drill, last).await;
+    assert_eq!(adopted(&drill).await.found, Some(Found::OnMainLine));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_branch_that_is_given_up_before_it_is_confirmed_is_kept_until_it_is_attached() {
+    let drill = not_confirmed().await;
+    drill.give_up().await;
+    drill.phase("S2", Phase::Abandoned).await;
+    unmute(&drill);
+    let attach = drill.rollover_of("S2").await;
+    assert!(
+        matches!(&attach, Command::RollOver { evidence, .. } if to_repeat(evidence) == [who(1)])
+    );
+    drill.plan(attach).await;
+    drill.branch_is_gone().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_branch_that_is_not_confirmed_is_sealed_though_one_node_alone_has_its_genesis() {
+    let mut drill = not_confirmed().await;
+    until("the genesis is in files", async || {
+        (4..=6).all(|node| !drill.cluster.node(node).geneses().is_empty())
+    })
+    .await;
+    primary_lost(&mut drill).await;
+    for node in [5, 6] {
+        let main = drill.cluster.main(node);
+        let applied = main.applied().borrow().unwrap();
+        purged(&main, applied.index).await;
+        drop(main);
+        drill.cluster.stop(node).await;
+        std::fs::remove_file(genesis::path(drill.cluster.data(node), &id("S2"))).unwrap();
+    }
+    unmute(&drill);
+    for node in [5, 6] {
+        drill.cluster.start(node).await;
+    }
+    promote(&drill).await;
+    assert_eq!(to_repeat(&sealed(&drill).await), [who(1)]);
+}
