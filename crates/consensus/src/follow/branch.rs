@@ -63,8 +63,13 @@ pub(super) fn attended(node: &Node, state: &State) -> Option<Plan> {
         return state.plan(session).cloned();
     }
     let plans = state.plans().filter(|plan| plan.boundary.is_some());
-    let last = plans.max_by_key(|plan| plan.opened_at);
-    last.filter(|plan| plan.awaits_evidence(state)).cloned()
+    let last = plans.max_by_key(|plan| plan.opened_at)?;
+    // Of two that one promotion dropped the earlier has served, and the last has waited for it.
+    let end = |plan: &Plan| plan.sealed.as_ref().map(|sealed| (sealed.log, sealed.at));
+    let ended = state
+        .plans()
+        .filter(|plan| end(plan) == end(last) && plan.awaits_evidence(state));
+    ended.min_by_key(|plan| plan.opened_at).cloned()
 }
 
 /// Whether the branch is of the plan's session, and the one of the two was opened without the

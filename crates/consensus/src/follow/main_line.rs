@@ -155,7 +155,12 @@ async fn confirm(node: &Node, main: &Line, plan: &Plan) -> Result<bool, Error> {
     let own = is_of_main.then(|| main.digests_at(boundary.at)).flatten();
     let own = own.map(|digests| digests.full);
     let confirmed = verified(node, plan).into_iter().find(|(digest, nodes)| {
-        own.is_none_or(|own| own == *digest) && nodes.len() > voters(node, plan).len() / 2
+        // Where this node has forgotten its own, that of an order is of another boundary.
+        let fits = own.map_or_else(
+            || !unplanned::begins_with(node, *digest),
+            |own| own == *digest,
+        );
+        fits && nodes.len() > voters(node, plan).len() / 2
     });
     let Some((digest, nodes)) = confirmed else {
         return Ok(false);

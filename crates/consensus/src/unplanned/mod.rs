@@ -26,7 +26,7 @@ use crate::{files, follow, genesis, identity, place, raft};
 mod adopt;
 mod open;
 
-pub(crate) use adopt::{adopt, learn};
+pub(crate) use adopt::{adopt, begins_with, learn};
 
 const CONTEXT: &[u8] = b"unplanned";
 const EXTENSION: &str = "unplanned";

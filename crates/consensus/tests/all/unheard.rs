@@ -57,6 +57,28 @@ async fn not_taken_over(drill: &mut Drill) {
     .await;
 }
 
+/// The primary has opened session 3, and then heard of session 2, which is over.
+async fn two_stand() -> Drill {
+    let mut drill = Drill::begin().await;
+    let timetable = Timetable::parse(&format!("{TIMETABLE}{SESSION_3}")).unwrap();
+    drill.cluster.founding.calendar = Calendar::new(timetable, BTreeSet::new());
+    let mut drill = drill.started().await;
+    drill.end_session_1().await;
+    drill.approve().await;
+    drill.cluster.agree().await;
+    not_taken_over(&mut drill).await;
+    drill.set_clocks(at(5).plus(60_000));
+    drill.branch_has_ended().await;
+    // Approvals are signed by the clock of the line, which an entry moves.
+    drill.operator("op1", marking(1).command).await;
+    drill.cluster.agree().await;
+    drill.approve_session("S3").await;
+    drill.plan(Command::Open { session: id("S3") }).await;
+    unmute(&drill);
+    drill.phase("S2", Phase::Closed).await;
+    drill
+}
+
 /// Session 2 serves as planned, and the primary does not know that its branch began.
 async fn not_confirmed() -> Drill {
     let drill = approved().await;
@@ -93,28 +115,20 @@ async fn a_switchover_before_an_order_is_heard_of_drops_its_branch_and_monday_op
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_that_is_opened_before_an_order_is_heard_of_begins_once_that_is_rolled_over() {
-    let mut drill = Drill::begin().await;
-    let timetable = Timetable::parse(&format!("{TIMETABLE}{SESSION_3}")).unwrap();
-    drill.cluster.founding.calendar = Calendar::new(timetable, BTreeSet::new());
-    let mut drill = drill.started().await;
-    drill.end_session_1().await;
-    drill.approve().await;
-    drill.cluster.agree().await;
-    not_taken_over(&mut drill).await;
-    drill.set_clocks(at(5).plus(60_000));
-    drill.branch_has_ended().await;
-    // Approvals are signed by the clock of the line, which an entry moves.
-    drill.operator("op1", marking(1).command).await;
-    drill.cluster.agree().await;
-    drill.approve_session("S3").await;
-    drill.plan(Command::Open { session: id("S3") }).await;
-    unmute(&drill);
-    drill.phase("S2", Phase::Closed).await;
+    let drill = two_stand().await;
     drill.plan(drill.rollover_of("S2").await).await;
     drill.set_clocks(at(6));
     drill.phase("S3", Phase::Closed).await;
     drill.plan(drill.rollover_of("S3").await).await;
     drill.monday().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_two_branches_that_a_promotion_drops_the_one_that_served_is_sealed() {
+    let mut drill = two_stand().await;
+    primary_lost(&mut drill).await;
+    promote(&drill).await;
+    assert_eq!(to_repeat(&sealed(&drill).await), [who(1)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -363,6 +363,13 @@ pub(super) fn branch_is_led(known: &[Known], id: &SessionId) -> bool {
 fn of_plan(state: &State, known: &[Known], now: domain::UnixMs, reasons: &mut Vec<Reason>) {
     let Some(plan) = waiting(state) else { return };
     let id = &plan.session.id;
+    if let Some(first) = state.standing_branch().filter(|first| *first != id) {
+        let text = format!(
+            "{id} cannot begin before {first} has ended: tidemark session rollover {first}"
+        );
+        reasons.push((Verdict::Error, text));
+        return;
+    }
     let has_leader = branch_is_led(known, id);
     let should_serve = match plan.phase {
         Phase::Opening | Phase::Open => plan.session.holds(now),
