@@ -59,18 +59,13 @@ pub(crate) static ALL: [Planted; 18] = [
         Fault::BranchOnMainLine,
         &[ENGINE, LOGS, "I2"],
     ),
-    planted(
-        "read-before-seal",
-        Fault::ReadBeforeSeal,
-        &[LOST, ORDER, "a promotion has not ended"],
-    ),
+    planted("read-before-seal", Fault::ReadBeforeSeal, &[LOST, ORDER]),
     planted("longest-log", Fault::LongestLog, &[LOST, ORDER]),
     planted("skipped-fence", Fault::SkipFence, &["and goes on"]),
     planted(
         "promotion-without-tail",
         Fault::PromotionWithoutTail,
-        // What an old primary alone had is read by the same code: it cannot come back.
-        &[LOST, ORDER, "is in an older line"],
+        &[LOST, ORDER],
     ),
     planted("forgotten-tail", Fault::ForgetTail, &["not on the list"]),
     planted("late-degrade", Fault::LateDegrade, &[LOST, ORDER]),

@@ -10,7 +10,7 @@ use domain::session::{Evidence, Phase, Plan};
 use domain::{LineRef, LogId, ParticipantId, SessionId, State, totp};
 use futures::FutureExt as _;
 
-use super::PAGE;
+use super::{PAGE, own_plans};
 use crate::client::{Mark, Record, Told, name_of};
 use crate::world::{World, data};
 
@@ -21,16 +21,10 @@ use crate::world::{World, data};
 pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String> {
     let record = world.shared.record();
     let mut whole = BTreeMap::new();
-    // The trails of what was opened before are the lost cluster's.
-    let restored = world
-        .shared
-        .founding()
-        .restored
-        .map(|restored| restored.backup.clock);
     for (id, node) in world.shared.nodes() {
         let state = node.main().state();
         all_known(&node, &state, &record)?;
-        for plan in state.plans().filter(|plan| Some(plan.opened_at) > restored) {
+        for plan in own_plans(&state) {
             leaves_accounts(&node, plan)?;
             let sealed = plan.sealed.as_ref();
             let evidence = sealed.and_then(|sealed| sealed.evidence.as_ref());

@@ -8,6 +8,7 @@ use domain::calendar::Day;
 use domain::{Digest, LineId, LogId, UnixMs, totp};
 
 use super::boundaries::Boundaries;
+use super::own_plans;
 use super::promotions::Begun;
 use crate::client::name_of;
 use crate::world::World;
@@ -196,14 +197,9 @@ impl Seen {
     /// # Errors
     /// What does not hold.
     pub(crate) fn findings(&self, world: &World) -> Result<(), String> {
-        let restored = world
-            .shared
-            .founding()
-            .restored
-            .map(|restored| restored.backup.clock);
         for main in world.shared.nodes().values().map(Node::main) {
             let (state, line) = (main.state(), main.reference());
-            let own = state.plans().filter(|plan| Some(plan.opened_at) > restored);
+            let own = own_plans(&state);
             for unplanned in own.filter_map(|plan| plan.unplanned.as_deref()) {
                 let order = &unplanned.order;
                 let of = self

@@ -29,6 +29,17 @@ pub(crate) use people::{may_be_lost, people, people_since};
 /// Rows of an audit trail that are read at once.
 const PAGE: usize = 4096;
 
+/// The plans that a cluster has opened itself: logs and trails of the others are in no backup.
+fn own_plans(state: &State) -> impl Iterator<Item = &Plan> {
+    let restored = state
+        .founding()
+        .and_then(|founding| founding.restored.as_ref());
+    let since = restored.map(|restored| restored.backup.clock);
+    state
+        .plans()
+        .filter(move |plan| Some(plan.opened_at) > since)
+}
+
 /// What holds of the nodes' processes and of what clients heard.
 ///
 /// # Errors
