@@ -292,9 +292,12 @@ async fn what_the_primary_came_back_without_is_listed_and_the_commands_end_with_
     drop(main);
     cluster.stop(others[1]).await;
     cluster.stop(leader).await;
-    let planned = ordered(&cluster, S2, false).await.unwrap_err();
-    let next = planned.next.clone().unwrap_or_default();
-    assert!(next.contains("--unplanned"), "{planned:?}");
+    // While the secondary still takes it for the leader, the outcome is unknown.
+    until("an opening as planned is told the other way", async || {
+        let planned = ordered(&cluster, S2, false).await.unwrap_err();
+        planned.next.filter(|next| next.contains("--unplanned"))
+    })
+    .await;
     let untyped = ordered(&cluster, S2, true).await.unwrap_err();
     assert_eq!(untyped.exit, Exit::Usage, "the centre's name is typed");
     until("the primary is heard no more", async || {
