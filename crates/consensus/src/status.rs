@@ -54,6 +54,7 @@ pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
             .map(|order| encoding::encode(order).into())
             .collect(),
         canaries: node.canaries_told(),
+        fenced: node.is_fenced(),
     }
 }
 

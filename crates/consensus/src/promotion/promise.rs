@@ -292,6 +292,15 @@ impl Node {
         standing.joined < terms.epoch && (is_elsewhere || standing.apart >= terms.epoch)
     }
 
+    /// Whether a certificate has stopped the main line here for good: the node begins no later one
+    /// until its place has another id.
+    #[must_use]
+    pub fn is_fenced(&self) -> bool {
+        let standing = self.standing();
+        let accepted = standing.accepted.as_ref();
+        accepted.is_some_and(|one| self.stands_for_good(one.terms.epoch, &standing))
+    }
+
     /// Whether a certificate of this epoch has stopped the main line here, an older one, for good.
     fn stands_for_good(&self, epoch: u64, standing: &Standing) -> bool {
         let accepted = standing.accepted.as_ref();

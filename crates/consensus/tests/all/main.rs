@@ -15,6 +15,7 @@ mod crash;
 mod disaster;
 mod harness;
 mod joint;
+mod left_behind;
 mod mailed;
 mod nodes;
 mod promotion;

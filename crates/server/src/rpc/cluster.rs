@@ -22,6 +22,7 @@ pub(in crate::rpc) mod checks;
 mod current;
 mod heard;
 mod outlook;
+mod reasons;
 mod status;
 pub(crate) mod tally;
 mod waiting;

@@ -195,7 +195,9 @@ fn left_behind(shared: &Shared, state: &State) -> Option<NodeId> {
     }
     nodes.values().find_map(|node| {
         let here = centres.at_place(node.id())?.id;
-        let was_replaced = node.main().reference().epoch < epoch && here < node.id();
+        let has_its_id = here == node.id() && node.is_fenced();
+        let was_replaced =
+            node.main().reference().epoch < epoch && (here < node.id() || has_its_id);
         let is_left = was_replaced || here == node.id() && waits_in_vain(node, epoch);
         is_left.then_some(here)
     })

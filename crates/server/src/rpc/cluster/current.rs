@@ -6,7 +6,8 @@ use domain::{CentreName, SessionId, State};
 use proto::operator::v1::Verdict;
 
 use super::heard::Known;
-use super::status::{branch_is_led, waiting};
+use super::reasons::branch_is_led;
+use super::status::waiting;
 use crate::edge::Edge;
 
 /// Whether a session is open.

@@ -30,6 +30,8 @@ pub(super) struct Known {
     pub(super) id: NodeId,
     /// The id that the machine at its place has, by its own word.
     pub(super) runs_as: NodeId,
+    /// Whether that machine has stopped for good, by its own word.
+    pub(super) is_fenced: bool,
     pub(super) centre: CentreName,
     pub(super) address: String,
     pub(super) heard_ms: Option<u64>,
@@ -51,6 +53,7 @@ impl Known {
         Self {
             id,
             runs_as: id,
+            is_fenced: false,
             centre: centre.clone(),
             address: String::new(),
             heard_ms: None,
@@ -159,6 +162,7 @@ fn known(edge: &Edge, centre: &Centre, node: &domain::cluster::Node) -> Known {
             | peer::ClockVerdict::Good => false,
         };
         known.runs_as = NodeId(said.node);
+        known.is_fenced = said.fenced;
         known.version = said.version;
         known.facts = said.facts.map(Facts::read).unwrap_or_default();
         known.lines = said.lines.into_iter().filter_map(heard_line).collect();

@@ -1,0 +1,118 @@
+//! Nodes that an old primary replaced, of which the line that followed it knows nothing.
+
+use domain::NodeId;
+use domain::centre::nodes::Change;
+use domain::protection::Mode;
+
+use crate::harness::hindrance::Hindrance;
+use crate::harness::{marking, until};
+use crate::nodes::{address_of, change, found_tail, has_members, say};
+use crate::promotion::{certified, certified_for, seal, seal_of, serves, show, six};
+
+/// The old primary replaced it while the west was away, and the west goes on without having heard.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_that_a_dropped_line_replaced_is_in_the_new_one_once_that_replaces_it_too() {
+    let mut cluster = six(Mode::Sync).await;
+    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.agree().await;
+    for id in 4..=6 {
+        cluster.stop(id).await;
+    }
+    cluster.lose_disk(6);
+    let again = change("west", &[(1_006, address_of(&cluster, 1, 6))], &[6]);
+    say(&cluster, 1, &again).await;
+    cluster.hinder(6, "Append", Hindrance::Refuses);
+    cluster.hinder(6, "InstallSnapshot", Hindrance::Refuses);
+    cluster.start(6).await;
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    cluster.clear(6);
+    for id in 4..=5 {
+        cluster.start(id).await;
+    }
+    let west = [4, 5, 6].map(NodeId);
+    let found = seal_of(&cluster, 4, west[..2].to_vec()).await;
+    let certificate = certified_for(&cluster, 4, "west", &west, &found);
+    show(&cluster, 4, &certificate).await;
+    serves(&cluster, &[4, 5], 2).await;
+    until("it says who it is", async || {
+        let said = cluster.node(4).heard().from(NodeId(6));
+        said.is_some_and(|(_, said)| said.node == 1_006)
+    })
+    .await;
+    say(&cluster, 4, &again).await;
+    serves(&cluster, &[6], 2).await;
+    cluster.main(6).propose(marking(2)).await.unwrap();
+    cluster.agree().await;
+}
+
+/// It was cut off from the new line, went on alone, and has other nodes there since.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_primary_that_replaced_a_node_of_the_promoted_centre_stops_for_it_i9() {
+    let mut cluster = six(Mode::Sync).await;
+    cluster.main(1).propose(marking(1)).await.unwrap();
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    let found = seal(&cluster, 4).await;
+    show(&cluster, 4, &certified(&cluster, 4, &found)).await;
+    serves(&cluster, &[4, 5, 6], 2).await;
+    for id in 4..=6 {
+        cluster.stop(id).await;
+    }
+    for id in 1..=3 {
+        cluster.start(id).await;
+    }
+    let address = address_of(&cluster, 1, 6);
+    say(&cluster, 1, &change("west", &[(1_006, address)], &[6])).await;
+    until("all of the east know", async || {
+        (1..=3).all(|id| {
+            let state = cluster.main(id).state();
+            state.secondary_nodes().any(|id| id == NodeId(1_006))
+        })
+    })
+    .await;
+    for id in 4..=5 {
+        cluster.start(id).await;
+    }
+    until("the old primary has stopped", async || {
+        (1..=3).all(|id| cluster.main(id).running().is_err())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_that_is_reinstated_under_the_id_that_it_has_says_so_and_is_replaced() {
+    let mut cluster = six(Mode::Sync).await;
+    cluster.agree().await;
+    let found = seal(&cluster, 4).await;
+    let back = [1, 2, 3].map(|id| (id + 1_000, address_of(&cluster, 1, id)));
+    say(&cluster, 1, &change("east", &back[2..], &[3])).await;
+    cluster.comes_back(3).await;
+    serves(&cluster, &[3], 1).await;
+    assert!(!cluster.node(3).is_fenced());
+    show(&cluster, 4, &certified(&cluster, 4, &found)).await;
+    serves(&cluster, &[4, 5, 6], 2).await;
+
+    let reinstatement = Change {
+        tail: Some(Box::new(found_tail(&cluster, 4).await)),
+        ..change("east", &back, &[])
+    };
+    say(&cluster, 4, &reinstatement).await;
+    for id in 1..=2 {
+        cluster.comes_back(id).await;
+    }
+    until("it says that it has stopped for good", async || {
+        let said = cluster.node(4).heard().from(NodeId(1_003));
+        said.is_some_and(|(_, said)| said.node == 1_003 && said.fenced)
+    })
+    .await;
+
+    let next = [(2_003, address_of(&cluster, 4, 1_003))];
+    say(&cluster, 4, &change("east", &next, &[1_003])).await;
+    cluster.comes_back(3).await;
+    has_members(&cluster, &[4, 5, 6], &[1_001, 1_002, 2_003]).await;
+    cluster.agree().await;
+    assert!((1..=6).all(|id| !cluster.node(id).is_fenced()));
+}
