@@ -176,7 +176,15 @@ impl Seen {
             return Err(format!("the branch of node {id} is the main line"));
         };
         let (main, state) = (node.main(), branch.state());
-        let boundary = state.plan(session).and_then(|plan| plan.boundary);
+        // Before its first entry it may show an opening of the primary's that its order took over.
+        let order = node
+            .orders()
+            .into_iter()
+            .find(|order| order.genesis == *genesis);
+        let boundary = match order {
+            Some(order) => order.plan().boundary,
+            None => state.plan(session).and_then(|plan| plan.boundary),
+        };
         let of_main = boundary.filter(|boundary| boundary.epoch == main.reference().epoch);
         let Some(digests) = of_main.and_then(|boundary| main.digests_at(boundary.at)) else {
             return Ok(());
