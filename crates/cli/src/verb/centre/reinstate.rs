@@ -84,13 +84,25 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
     Ok(())
 }
 
-/// How far a node has applied the main line.
-fn applied(node: &NodeStatus) -> Option<u64> {
-    let main = node.lines.iter().find(|line| {
-        let of = line.line.as_ref();
-        of.is_some_and(|of| of.line == "main")
-    });
-    Some(main?.applied_log_id?.index)
+/// How far a node has applied its main line: the epoch, and the index.
+fn applied(node: &NodeStatus) -> Option<(u64, u64)> {
+    node.lines.iter().find_map(|line| {
+        let main = line.line.as_ref().filter(|of| of.line == "main")?;
+        Some((main.epoch, line.applied_log_id?.index))
+    })
+}
+
+/// How many of these nodes answer and have what the latest main line has. A machine that is not wiped
+/// yet answers too, with the entries of its own line.
+fn following(nodes: &[NodeStatus], back: &[u64]) -> usize {
+    let last = nodes.iter().filter_map(applied).max().unwrap_or_default();
+    let asked = nodes
+        .iter()
+        .filter(|node| node.reachable && back.contains(&node.node_id));
+    asked
+        .filter_map(applied)
+        .filter(|(epoch, index)| (*epoch, index.saturating_add(LAG_MAX)) >= last)
+        .count()
 }
 
 /// Waits until all of these nodes answer and have what the main line has.
@@ -104,12 +116,7 @@ async fn await_back(
     while began.elapsed() < BACK_MAX {
         // A node that asks may be asked away for a moment itself.
         if let Ok(status) = operator.status().await {
-            let last = status.nodes.iter().filter_map(applied).max().unwrap_or(0);
-            let follows = |node: &&NodeStatus| {
-                let near = applied(node).is_some_and(|at| at.saturating_add(LAG_MAX) >= last);
-                node.reachable && near && back.contains(&node.node_id)
-            };
-            let count = status.nodes.iter().filter(follows).count();
+            let count = following(&status.nodes, back);
             if count == back.len() {
                 output.talk(&format!(
                     "{count} of {count} nodes are back, {:.1} s after the approval",
@@ -129,4 +136,45 @@ async fn await_back(
         "approved, and not all nodes are back yet: start those that have ended",
     )
     .next("tidemark status"))
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::line::v1::{LineReference, LogId};
+    use proto::operator::v1::LineStatus;
+
+    use super::*;
+
+    fn node(node_id: u64, epoch: u64, index: u64) -> NodeStatus {
+        let main = LineStatus {
+            line: Some(LineReference {
+                line: "main".to_owned(),
+                epoch,
+                ..LineReference::default()
+            }),
+            applied_log_id: Some(LogId {
+                index,
+                ..LogId::default()
+            }),
+            ..LineStatus::default()
+        };
+        NodeStatus {
+            node_id,
+            reachable: true,
+            lines: vec![main],
+            ..NodeStatus::default()
+        }
+    }
+
+    #[test]
+    fn a_machine_that_still_has_the_old_line_is_not_back_however_long_that_is() {
+        let nodes = [
+            node(4, 2, 500),
+            node(1_001, 1, 9_000),
+            node(1_002, 2, 490),
+            node(1_003, 2, 7),
+        ];
+        let back = [1_001, 1_002, 1_003].map(|id| following(&nodes, &[id]));
+        assert_eq!(back, [0, 1, 0]);
+    }
 }

@@ -230,15 +230,15 @@ pub(super) fn differing_from(
     nodes: &[Known],
     here: impl Fn(&LineRef, LogId) -> Option<Digest>,
 ) -> Vec<String> {
-    let mut at_entries: BTreeMap<(String, LogId), BTreeMap<Digest, Vec<NodeId>>> = BTreeMap::new();
+    let mut at_entries: BTreeMap<_, BTreeMap<Digest, Vec<NodeId>>> = BTreeMap::new();
     for node in nodes {
         for line in &node.lines {
             let (Some(at), Some(digests)) = (line.applied, &line.digests) else {
                 continue;
             };
-            let entry = at_entries
-                .entry((wire::line_reference(&line.reference).line, at))
-                .or_default();
+            // Each epoch counts its entries anew.
+            let of = wire::line_reference(&line.reference);
+            let entry = at_entries.entry((of.line, of.epoch, at)).or_default();
             entry.entry(digests.full).or_default().push(node.id);
             // What the others have applied, this node has mostly applied before or just after.
             if let Some(here) = here(&line.reference, at) {
@@ -252,7 +252,7 @@ pub(super) fn differing_from(
     at_entries
         .into_iter()
         .filter(|(_, digests)| digests.len() > 1)
-        .map(|((line, at), digests)| {
+        .map(|((line, _, at), digests)| {
             let sides: Vec<String> = digests.values().map(|nodes| listed(nodes)).collect();
             format!(
                 "{line} at entry {at}: node {}",

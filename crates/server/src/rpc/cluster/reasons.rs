@@ -6,7 +6,7 @@ use domain::id::NodeId;
 use domain::promotion::Certificate;
 use domain::protection::Mode;
 use domain::session::{Phase, Whose};
-use domain::{LineId, SessionId, State, UnixMs};
+use domain::{LineId, LineRef, SessionId, State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 
@@ -218,10 +218,10 @@ fn left_behind(node: &Known, epoch: u64) -> Option<String> {
 }
 
 fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
-    let furthest = |of: &LineId| {
+    let furthest = |of: &LineRef| {
         let lines = known.iter().flat_map(|node| &node.lines);
         lines
-            .filter(|line| line.reference.line == *of)
+            .filter(|line| line.reference == *of)
             .filter_map(|line| line.applied)
             .map(|at| at.index)
             .max()
@@ -256,7 +256,9 @@ fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
                 reasons.push((Verdict::Error, text));
             }
             let applied = line.applied.map_or(0, |at| at.index);
-            let trails = furthest(name).unwrap_or(0).saturating_sub(applied);
+            let trails = furthest(&line.reference)
+                .unwrap_or(0)
+                .saturating_sub(applied);
             if trails > TRAILS_MAX {
                 let text = format!("node {}: {name} trails by {trails} entries", node.id);
                 reasons.push((Verdict::Warning, text));
@@ -392,9 +394,9 @@ fn of_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut Ve
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
-    use domain::{CentreName, ClusterId, LineRef};
+    use domain::{CentreName, ClusterId, Digest, Digests, LogId};
 
-    use super::super::heard::Heard;
+    use super::super::heard::{Heard, differing_from};
     use super::*;
 
     fn node(id: u64, runs_as: u64, epoch: u64) -> Known {
@@ -415,6 +417,30 @@ mod tests {
                 running: true,
             }],
             ..Known::unheard(NodeId(id), &west)
+        }
+    }
+
+    #[test]
+    fn entries_of_two_epochs_are_not_compared() {
+        let at = |id: u8, epoch, index| {
+            let mut known = node(id.into(), id.into(), epoch);
+            known.lines[0].applied = Some(LogId {
+                index,
+                ..LogId::default()
+            });
+            let full = Digest([id; 32]);
+            known.lines[0].digests = Some(Digests {
+                account: full,
+                full,
+            });
+            known
+        };
+        for (epoch, told) in [(2, 1), (1, 0)] {
+            let mut reasons = Vec::new();
+            of_lines(&[at(4, 2, 7), at(5, epoch, 9_000)], 2, &mut reasons);
+            assert_eq!(reasons.len(), told, "{reasons:?}");
+            let differing = differing_from(NodeId(4), &[at(4, 2, 7), at(5, epoch, 7)], |_, _| None);
+            assert_eq!(differing.len(), told, "{differing:?}");
         }
     }
 
