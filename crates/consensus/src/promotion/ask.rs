@@ -62,8 +62,16 @@ impl Node {
         };
         answered(node, limit, client.get_node_status(at_all)).await?;
         let answer = answered(node, ANSWER_MAX, client.seal(request)).await?;
-        encoding::decode(&answer.report)
-            .map_err(|error| refused(format!("node {node} answers in another form: {error}")))
+        let report: Report = encoding::decode(&answer.report)
+            .map_err(|error| refused(format!("node {node} answers in another form: {error}")))?;
+        // Another life at its place does not have what this one has confirmed.
+        if report.node != node {
+            let other = report.node;
+            return Err(refused(format!(
+                "node {node}: its machine runs as node {other}"
+            )));
+        }
+        Ok(report)
     }
 
     /// Takes a node's promise back.

@@ -1,11 +1,11 @@
-//! Nodes that an old primary replaced, of which the line that followed it knows nothing.
+//! A promotion and the replacement of a node cross (LINES.md, "Promotion", "Reinstate").
 
 use domain::NodeId;
 use domain::centre::nodes::Change;
 use domain::protection::Mode;
 
 use crate::harness::hindrance::Hindrance;
-use crate::harness::{marking, until};
+use crate::harness::{Cluster, marking, until};
 use crate::nodes::{address_of, change, found_tail, has_members, say};
 use crate::promotion::{certified, certified_for, seal, seal_of, serves, show, six};
 
@@ -90,7 +90,10 @@ async fn a_machine_that_is_reinstated_under_the_id_that_it_has_says_so_and_is_re
     let back = [1, 2, 3].map(|id| (id + 1_000, address_of(&cluster, 1, id)));
     say(&cluster, 1, &change("east", &back[2..], &[3])).await;
     cluster.comes_back(3).await;
-    serves(&cluster, &[3], 1).await;
+    until("it has the old line", async || {
+        cluster.node(3).centre().is_some()
+    })
+    .await;
     assert!(!cluster.node(3).is_fenced());
     show(&cluster, 4, &certified(&cluster, 4, &found)).await;
     serves(&cluster, &[4, 5, 6], 2).await;
@@ -115,4 +118,69 @@ async fn a_machine_that_is_reinstated_under_the_id_that_it_has_says_so_and_is_re
     has_members(&cluster, &[4, 5, 6], &[1_001, 1_002, 2_003]).await;
     cluster.agree().await;
     assert!((1..=6).all(|id| !cluster.node(id).is_fenced()));
+}
+
+/// Node 6 is replaced and keeps its disk, for nobody tells it who has its place. The east is lost once
+/// these nodes have the entry.
+async fn replaced_and_not_wiped(cluster: &mut Cluster, knowing: &[u64]) {
+    for id in 1..=5 {
+        cluster.hinder(id, "GetNodeStatus", Hindrance::Refuses);
+    }
+    let next = [(1_006, address_of(cluster, 1, 6))];
+    say(cluster, 1, &change("west", &next, &[6])).await;
+    until("they have the entry", async || {
+        knowing.iter().all(|id| {
+            let state = cluster.main(*id).state();
+            state.secondary_nodes().any(|id| id == NodeId(1_006))
+        })
+    })
+    .await;
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+}
+
+/// The west goes on with nodes 4 and 5, where it has this one beside them.
+async fn is_promoted_without(cluster: &Cluster, third: u64) {
+    let west = [4, 5, third].map(NodeId);
+    until("its machine is sealed", async || {
+        assert!(seal_of(cluster, 4, vec![NodeId(third)]).await.is_empty());
+        cluster.node(6).standing().sealed.is_some()
+    })
+    .await;
+    (4..=6).for_each(|id| cluster.clear(id));
+    let found = seal_of(cluster, 4, west.to_vec()).await;
+    show(
+        cluster,
+        4,
+        &certified_for(cluster, 4, "west", &west, &found),
+    )
+    .await;
+    serves(cluster, &[4, 5], 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_leaves_out_a_machine_that_has_yet_to_hear_that_it_was_replaced_i9() {
+    let mut cluster = six(Mode::Sync).await;
+    cluster.agree().await;
+    cluster.stop(6).await;
+    replaced_and_not_wiped(&mut cluster, &[4, 5]).await;
+    cluster.start(6).await;
+    is_promoted_without(&cluster, 1_006).await;
+    cluster.comes_back(6).await;
+    serves(&cluster, &[6], 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_leaves_out_a_node_that_alone_knows_that_it_was_replaced_i9() {
+    let mut cluster = six(Mode::Async).await;
+    cluster.agree().await;
+    for id in 4..=5 {
+        cluster.stop(id).await;
+    }
+    replaced_and_not_wiped(&mut cluster, &[6]).await;
+    for id in 4..=5 {
+        cluster.start(id).await;
+    }
+    is_promoted_without(&cluster, 6).await;
 }
