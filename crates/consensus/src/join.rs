@@ -102,6 +102,11 @@ pub(crate) async fn settle(
     loop {
         pace.tick().await;
         let mut told = ask(&peers, place).await;
+        let named = told.iter().filter_map(|told| told.node).max();
+        if let Some(node) = named.filter(|node| former.contains(node)) {
+            // A promotion may have dropped its replacement.
+            tracing::warn!("if this stays so, {}", lost_disk(node));
+        }
         // Who says that has not heard yet.
         told.retain(|told| told.node.is_none_or(|node| !former.contains(&node)));
         let lost = told.iter().find(|told| told.had_log);

@@ -80,6 +80,7 @@ async fn whole(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
         served = edge::serve(node.clone(), shared) => Err(format!("its edge: {served:?}")),
         failed = fails(&node) => Ok(failed),
         life = node.another_life() => {
+            shared.desk().emptied.insert(node.id(), node.main().reference().epoch);
             shared.starts_anew(id);
             Ok(format!("it is node {life} now"))
         }

@@ -220,6 +220,7 @@ impl World {
         self.shared
             .note(&format!("the disk of node {node} is lost"));
         self.shared.desk().lost.insert(id, node);
+        self.shared.desk().emptied.insert(node, self.epoch);
     }
 
     /// Both centres are lost with their disks, and another cluster is founded from a backup.

@@ -59,6 +59,8 @@ pub(crate) struct Desk {
     pub(crate) promotions: Promotions,
     /// Whose disk is lost, by place, and not replaced yet.
     pub(crate) lost: BTreeMap<u64, NodeId>,
+    /// Whose disk was ever lost or given up, and in which epoch: a promotion may drop its replacement.
+    pub(crate) emptied: BTreeMap<NodeId, u64>,
     /// Whether a drill is approved for which the primary is to go away.
     pub(crate) sends_primary_away: bool,
     pub(crate) backups: Vec<Kept>,
@@ -184,7 +186,7 @@ async fn turn(node: &Node, shared: &Shared, mood: Mood) -> Acted {
     }
 }
 
-/// A node of the latest line that takes no part in it until it is replaced, as the nodes' status says: an
+/// A node of the latest line that takes no part in it until it is replaced, as status or its log says: an
 /// old primary replaced it before a promotion dropped that, or it waits in vain.
 fn left_behind(shared: &Shared, state: &State) -> Option<NodeId> {
     let (centres, epoch) = (state.centres()?, state.header().epoch);
@@ -192,6 +194,13 @@ fn left_behind(shared: &Shared, state: &State) -> Option<NodeId> {
     let epochs = nodes.values().map(|node| node.main().reference().epoch);
     if epochs.max() != Some(epoch) {
         return None;
+    }
+    let emptied = shared.desk().emptied.clone();
+    let waits = emptied.into_iter().find(|(id, then)| {
+        *then < epoch && centres.of_node(*id).is_some() && !nodes.contains_key(&id.place().0)
+    });
+    if let Some((id, _)) = waits {
+        return Some(id);
     }
     nodes.values().find_map(|node| {
         let here = centres.at_place(node.id())?.id;
