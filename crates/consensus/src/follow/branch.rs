@@ -163,7 +163,7 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
     let is_left_behind = |session: &SessionId| {
         let state = main.state();
         let plan = state.plan(session);
-        plan.is_none_or(|plan| plan.boundary.is_none()) && node.order(session).is_none()
+        plan.is_none_or(|plan| plan.boundary.is_none()) && !node.may_be_ordered(session)
     };
     let mut sessions = kept(node).await?;
     sessions.retain(is_left_behind);

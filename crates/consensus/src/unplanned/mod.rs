@@ -133,6 +133,20 @@ impl Node {
         record.accepted.as_ref().map(|(_, order)| order.clone())
     }
 
+    /// Whether an order counts on this node's genesis of the session, or may come to: one that is
+    /// accepted in this epoch can be decided without a word to this node.
+    pub(crate) fn may_be_ordered(&self, session: &SessionId) -> bool {
+        // A genesis is written before the record of its order.
+        let Ok(_unchanged) = self.inner.unplanned.change.try_lock() else {
+            return true;
+        };
+        let epoch = self.main().reference().epoch;
+        self.unplanned_records().get(session).is_some_and(|record| {
+            let accepted = record.accepted.as_ref();
+            record.decided || accepted.is_some_and(|(_, order)| order.epoch == epoch)
+        })
+    }
+
     /// All orders by which a session is open here without the primary.
     #[must_use]
     pub fn orders(&self) -> Vec<Order> {

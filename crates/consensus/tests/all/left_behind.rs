@@ -1,13 +1,17 @@
-//! A promotion and the replacement of a node cross (LINES.md, "Promotion", "Reinstate").
+//! What a promotion leaves behind, and what only looks so (LINES.md, "Promotion", "Reinstate").
 
 use domain::NodeId;
 use domain::centre::nodes::Change;
 use domain::protection::Mode;
 
+use crate::disaster::promote;
+use crate::harness::drill::{Drill, id};
 use crate::harness::hindrance::Hindrance;
 use crate::harness::{Cluster, marking, until};
 use crate::nodes::{address_of, change, found_tail, has_members, say};
 use crate::promotion::{certified, certified_for, seal, seal_of, serves, show, six};
+use crate::switchover::{is_at, start_to};
+use crate::unplanned::{order, primary_off, primary_on};
 
 /// The old primary replaced it while the west was away, and the west goes on without having heard.
 #[tokio::test(flavor = "multi_thread")]
@@ -82,13 +86,23 @@ async fn an_old_primary_that_replaced_a_node_of_the_promoted_centre_stops_for_it
     .await;
 }
 
+/// Two operators take the east back.
+async fn reinstate(cluster: &Cluster) {
+    let back = [1, 2, 3].map(|id| (id + 1_000, address_of(cluster, 4, id)));
+    let reinstatement = Change {
+        tail: Some(Box::new(found_tail(cluster, 4).await)),
+        ..change("east", &back, &[])
+    };
+    say(cluster, 4, &reinstatement).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_that_is_reinstated_under_the_id_that_it_has_says_so_and_is_replaced() {
     let mut cluster = six(Mode::Sync).await;
     cluster.agree().await;
     let found = seal(&cluster, 4).await;
-    let back = [1, 2, 3].map(|id| (id + 1_000, address_of(&cluster, 1, id)));
-    say(&cluster, 1, &change("east", &back[2..], &[3])).await;
+    let next = [(1_003, address_of(&cluster, 1, 3))];
+    say(&cluster, 1, &change("east", &next, &[3])).await;
     cluster.comes_back(3).await;
     until("it has the old line", async || {
         cluster.node(3).centre().is_some()
@@ -98,11 +112,7 @@ async fn a_machine_that_is_reinstated_under_the_id_that_it_has_says_so_and_is_re
     show(&cluster, 4, &certified(&cluster, 4, &found)).await;
     serves(&cluster, &[4, 5, 6], 2).await;
 
-    let reinstatement = Change {
-        tail: Some(Box::new(found_tail(&cluster, 4).await)),
-        ..change("east", &back, &[])
-    };
-    say(&cluster, 4, &reinstatement).await;
+    reinstate(&cluster).await;
     for id in 1..=2 {
         cluster.comes_back(id).await;
     }
@@ -116,6 +126,7 @@ async fn a_machine_that_is_reinstated_under_the_id_that_it_has_says_so_and_is_re
     say(&cluster, 4, &change("east", &next, &[1_003])).await;
     cluster.comes_back(3).await;
     has_members(&cluster, &[4, 5, 6], &[1_001, 1_002, 2_003]).await;
+    serves(&cluster, &[1, 2, 3], 2).await;
     cluster.agree().await;
     assert!((1..=6).all(|id| !cluster.node(id).is_fenced()));
 }
@@ -183,4 +194,56 @@ async fn a_promotion_leaves_out_a_node_that_alone_knows_that_it_was_replaced_i9(
         cluster.start(id).await;
     }
     is_promoted_without(&cluster, 6).await;
+}
+
+/// The west was promoted, and the east is the primary again.
+async fn in_the_second_epoch() -> Drill {
+    let mut drill = Drill::running().await;
+    promote(&drill).await;
+    serves(&drill.cluster, &[4, 5, 6], 2).await;
+    reinstate(&drill.cluster).await;
+    for node in 1..=3 {
+        drill.cluster.comes_back(node).await;
+    }
+    until("the east protects again", async || {
+        let state = drill.cluster.main(4).state();
+        state.header().protection.degraded_since.is_none()
+    })
+    .await;
+    drill.operator("op1", start_to("east")).await;
+    until("the role has moved", async || {
+        let east = [1_001, 1_002, 1_003];
+        let leads = drill.cluster.leader().is_some_and(|node| node <= 3);
+        leads && (1..=6).all(|node| is_at(&drill.cluster.main(node), "east", &east))
+    })
+    .await;
+    drill
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_genesis_of_an_order_that_is_not_decided_yet_was_left_behind_by_no_promotion_i9() {
+    let mut drill = in_the_second_epoch().await;
+    drill.end_session_1().await;
+    drill.approve().await;
+    let end = drill.cluster.agree().await;
+    let last = primary_off(&mut drill).await;
+    for node in 5..=6 {
+        drill
+            .cluster
+            .hinder(node, "AcceptUnplanned", Hindrance::Unheard);
+    }
+    order(&drill, 4).await.unwrap_err();
+    let accepted = (4..=6).find(|node| !drill.cluster.node(*node).geneses().is_empty());
+    let node = drill.cluster.node(accepted.unwrap()).clone();
+    let ordered = node.geneses();
+    // One that nobody wants shows when the node has tidied up.
+    node.fork(&id("S9"), end, &node.main().state())
+        .await
+        .unwrap();
+    primary_on(&mut drill, last).await;
+    until("what was left behind is dropped", async || {
+        node.geneses().iter().all(|(of, _)| *of != id("S9"))
+    })
+    .await;
+    assert_eq!(node.geneses(), ordered);
 }
