@@ -18,7 +18,7 @@ use domain::{Digest, NodeId, OperatorId};
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use super::{Acted, Mood, OPERATORS, Refused, approval, text};
+use super::{Acted, Mood, OPERATORS, Refused, approval, text, waits_in_vain};
 use crate::client::Mark;
 use crate::world::Shared;
 
@@ -95,11 +95,25 @@ pub(super) async fn turn(node: &Node, shared: &Shared, mood: Mood) -> Option<Act
         go_on(node, shared).await
     } else if is_under_way && (mood == Mood::Ending || dice::once_in(3)) {
         release(node, shared).await
-    } else if is_under_way || alarmed {
+    } else if is_under_way || alarmed || mood == Mood::Ending && stopped_in_vain(node, shared) {
         begin(node, shared).await
     } else {
         return None;
     })
+}
+
+/// Whether most of the primary has stopped for a promotion that was given up: only another one helps
+/// (docs/runbooks/release.md).
+fn stopped_in_vain(node: &Node, shared: &Shared) -> bool {
+    let (epoch, primary) = (node.main().reference().epoch, ids(&node.centres().primary));
+    let nodes = shared.nodes();
+    let is_latest = nodes
+        .values()
+        .all(|one| one.main().reference().epoch <= epoch);
+    let stopped = nodes
+        .values()
+        .filter(|one| primary.contains(&one.id()) && waits_in_vain(one, epoch));
+    is_latest && stopped.count() > primary.len() / 2
 }
 
 fn ids(centre: &Centre) -> BTreeSet<NodeId> {
