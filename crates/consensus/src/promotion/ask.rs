@@ -9,7 +9,7 @@ use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tonic::Status;
 
-use super::{Accepted, Answer, Report, refused};
+use super::{Accepted, Answer, Report, best, refused};
 use crate::clockwatch::WORD_AGE_MAX;
 use crate::line::Line;
 use crate::node::{Error, Node};
@@ -27,7 +27,8 @@ pub const SILENT_MAX: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Seals these nodes for the epoch, each under this name or the one that its promise has, and
-    /// gives what each of them said.
+    /// gives what each of them said. A machine that is being replaced is let go again, and counts as a
+    /// node that is away.
     pub async fn collect_seals(
         &self,
         nodes: Vec<NodeId>,
@@ -37,7 +38,13 @@ impl Node {
         let asked = nodes
             .into_iter()
             .map(|node| async move { (node, self.ask_to_seal(node, epoch, id).await) });
-        join_all(asked).await
+        let mut said = join_all(asked).await;
+        while let Some((node, seal)) = leave_one_out(&mut said) {
+            if let Err(error) = self.ask_to_release(node, seal).await {
+                tracing::warn!(%node, %error, "is left out, and stays sealed");
+            }
+        }
+        said
     }
 
     async fn ask_to_seal(&self, node: NodeId, epoch: u64, id: SealId) -> Result<Report, Error> {
@@ -62,16 +69,8 @@ impl Node {
         };
         answered(node, limit, client.get_node_status(at_all)).await?;
         let answer = answered(node, ANSWER_MAX, client.seal(request)).await?;
-        let report: Report = encoding::decode(&answer.report)
-            .map_err(|error| refused(format!("node {node} answers in another form: {error}")))?;
-        // Another life at its place does not have what this one has confirmed.
-        if report.node != node {
-            let other = report.node;
-            return Err(refused(format!(
-                "node {node}: its machine runs as node {other}"
-            )));
-        }
-        Ok(report)
+        encoding::decode(&answer.report)
+            .map_err(|error| refused(format!("node {node} answers in another form: {error}")))
     }
 
     /// Takes a node's promise back.
@@ -175,6 +174,27 @@ impl Node {
         let client = self.peers().client(node);
         client.ok_or_else(|| refused(format!("node {node} is not in the directory")))
     }
+}
+
+/// Turns one report that no line can go on with into a refusal, and gives whose promise it was: that of
+/// another life at the place that was asked, or the best one if its own log does not have its node.
+fn leave_one_out(said: &mut [(NodeId, Result<Report, Error>)]) -> Option<(NodeId, SealId)> {
+    let best = best(said.iter().flat_map(|(_, report)| report))?.node;
+    said.iter_mut().find_map(|(asked, answer)| {
+        let report = answer.as_ref().ok()?;
+        let (node, seal, last) = (report.node, report.seal.id, report.last);
+        let why = if node != *asked {
+            format!("its machine runs as node {node}")
+        } else if node == best && !report.nodes.contains(&node) {
+            "it is of no centre by its own log".to_owned()
+        } else {
+            return None;
+        };
+        *answer = Err(refused(format!(
+            "node {asked}: {why}, with entries to {last}"
+        )));
+        Some((*asked, seal))
+    })
 }
 
 /// What a node's answer comes to within this time.

@@ -30,8 +30,8 @@ impl Node {
     /// name that its promise has. Who asks names its own main line where it has a name.
     ///
     /// # Errors
-    /// `Promotion` when the epoch is not the next one, the line is another or has not begun here, a
-    /// certificate was accepted, or this node was replaced; else the disk's.
+    /// `Promotion` when the epoch is not the next one, the line is another or has not begun here, or
+    /// a certificate was accepted; else the disk's.
     pub async fn seal(
         &self,
         epoch: u64,
@@ -67,7 +67,9 @@ impl Node {
         if self.stands_for_good(epoch, &standing) {
             // A promise would add nothing, and what it has is asked for: the centre whose certificate
             // it accepted took its own promises back, and is promoted anew.
-            return self.report(&main, Seal { epoch, id }).await;
+            main.stop().await;
+            let tail = self.tail(&main).await?;
+            return Ok(Report::of(self.id(), Seal { epoch, id }, &tail));
         }
         if standing.accepted_epoch() >= epoch {
             return Err(refused(format!(
@@ -91,20 +93,10 @@ impl Node {
                 seal
             }
         };
-        self.report(&main, seal).await
-    }
-
-    /// Stops the line and says what it has. A node that its own log has replaced or removed counts as
-    /// one that is away: it can form no line that goes on from there.
-    async fn report(&self, main: &Line, seal: Seal) -> Result<Report, Error> {
         // After this nothing is written to its log any more, and nothing acknowledged.
         main.stop().await;
-        let (tail, id) = (self.tail(main).await?, self.id());
-        let centres = tail.state.centres();
-        if centres.is_some_and(|centres| centres.retired.contains_key(&id)) {
-            return Err(refused(format!("node {id} was replaced or removed")));
-        }
-        Ok(Report::of(id, seal, &tail))
+        let tail = self.tail(&main).await?;
+        Ok(Report::of(self.id(), seal, &tail))
     }
 
     /// Takes a promise back that no certificate followed, and goes on with the main line.

@@ -2,6 +2,7 @@
 
 use domain::NodeId;
 use domain::centre::nodes::Change;
+use domain::promotion::SealId;
 use domain::protection::Mode;
 
 use crate::disaster::promote;
@@ -154,11 +155,15 @@ async fn replaced_and_not_wiped(cluster: &mut Cluster, knowing: &[u64]) {
 /// The west goes on with nodes 4 and 5, where it has this one beside them.
 async fn is_promoted_without(cluster: &Cluster, third: u64) {
     let west = [4, 5, third].map(NodeId);
-    until("its machine is sealed", async || {
-        assert!(seal_of(cluster, 4, vec![NodeId(third)]).await.is_empty());
-        cluster.node(6).standing().sealed.is_some()
+    until("its machine answers", async || {
+        let said = cluster
+            .node(4)
+            .collect_seals(vec![NodeId(third)], 2, SealId([4; 16]));
+        let (_, report) = said.await.remove(0);
+        report.unwrap_err().to_string().contains("with entries to")
     })
     .await;
+    assert_eq!(cluster.node(6).standing().sealed, None);
     (4..=6).for_each(|id| cluster.clear(id));
     let found = seal_of(cluster, 4, west.to_vec()).await;
     show(
