@@ -307,17 +307,20 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
             None => return Ok(None),
         },
     };
-    let voters = formed_by(node, plan);
+    let voters = formed_by(node, plan, &genesis);
     node.start_branch(session, genesis, &voters).await.map(Some)
 }
 
-/// The nodes that form the branch's group. Nobody forms that of a branch which has ended: one that
-/// was formed before says what was done there, a new one would only say that nothing was.
-fn formed_by(node: &Node, plan: &Plan) -> BTreeSet<NodeId> {
-    match plan.phase {
-        Phase::Opening | Phase::Open | Phase::Closed => main_line::voters(node, plan),
-        Phase::RolledOver | Phase::Abandoned => BTreeSet::new(),
+/// The nodes that form the branch's group, if this is one of them: those that the branch's own state
+/// has. A primary that has not heard of an order may replace one, and the next life has nothing of what
+/// was answered. Nobody forms the group of a branch which has ended: one that was formed before says
+/// what was done there, a new one would only say that nothing was.
+fn formed_by(node: &Node, plan: &Plan, branch: &State) -> BTreeSet<NodeId> {
+    let voters: BTreeSet<NodeId> = branch.nodes_of(&plan.session.centre).collect();
+    if plan.branch_is_over() || !voters.contains(&node.id()) {
+        return BTreeSet::new();
     }
+    voters
 }
 
 /// The genesis with this digest from a peer that says to have it.
@@ -368,7 +371,7 @@ async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
     if !branch.clock_is_ok() {
         return Ok(());
     }
-    let voters = formed_by(node, plan);
+    let voters = formed_by(node, plan, &state);
     if branch.membership().voters.is_empty() && !voters.is_empty() {
         branch.initialize(&voters).await?;
     }

@@ -12,6 +12,7 @@ use crate::disaster::{primary_lost, promote, sealed, to_repeat};
 use crate::harness::drill::{Drill, TIMETABLE, at, id, who};
 use crate::harness::hindrance::Hindrance;
 use crate::harness::{marking, purged, until};
+use crate::nodes::{address_of, change, ids, say};
 use crate::switchover::{is_at, start_to};
 use crate::unplanned::{adopted, approved, leader_leaves_a_tail, order, primary_off, primary_on};
 
@@ -190,4 +191,42 @@ async fn a_dropped_branch_that_is_not_confirmed_is_sealed_though_one_node_alone_
     }
     promote(&drill).await;
     assert_eq!(to_repeat(&sealed(&drill).await), [who(1)]);
+}
+
+/// Of the two that have what the branch answered, the primary replaces one. The new node and the one
+/// that was away would be a majority with nothing.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_replaced_before_an_order_is_heard_of_forms_no_second_group_i11() {
+    let mut drill = approved().await;
+    drill.cluster.stop(5).await;
+    not_taken_over(&mut drill).await;
+    // Approvals are signed by the clock of the line, which an entry moves.
+    drill.operator("op1", marking(1).command).await;
+    drill.cluster.agree().await;
+    let next = [(1_006, address_of(&drill.cluster, 1, 6))];
+    say(&drill.cluster, 1, &change("west", &next, &[6])).await;
+    drill.cluster.comes_back(6).await;
+    unmute(&drill);
+    adopted(&drill).await;
+    until("the new node has the genesis", async || {
+        drill.cluster.node(6).branch().is_some()
+    })
+    .await;
+    drill.cluster.stop(4).await;
+    drill.cluster.start(5).await;
+    let voters = |node| Some(drill.cluster.node(node).branch()?.membership().voters);
+    until("who was away forms the group", async || {
+        voters(5).is_some_and(|voters| !voters.is_empty())
+    })
+    .await;
+    assert_eq!(voters(5), Some(ids(&[4, 5, 6])));
+    assert_eq!(voters(6), Some(ids(&[])));
+
+    drill.cluster.start(4).await;
+    let rollover = drill.to_roll_over().await;
+    assert!(
+        matches!(&rollover, Command::RollOver { evidence, .. } if to_repeat(evidence) == [who(1)])
+    );
+    drill.plan(rollover).await;
+    drill.branch_is_gone().await;
 }

@@ -109,7 +109,7 @@ pub(super) async fn go_on(
             // nothing to wait for.
             let confirmed = plan.boundary.and_then(|boundary| boundary.digest);
             let never_begins = confirmed.is_none() || shared.desk().refused.contains(session);
-            if rolled.is_err() && never_begins {
+            if rolled.is_err() && (never_begins || is_lost(node, shared, plan)) {
                 if now < end {
                     shared.pass_until(end);
                 }
@@ -150,6 +150,15 @@ pub(super) async fn go_on(
         },
         Phase::RolledOver | Phase::Abandoned => Ok(None),
     }
+}
+
+/// Whether most of the voters of the branch that runs here have lost their disks: it never closes.
+fn is_lost(node: &Node, shared: &Shared, plan: &Plan) -> bool {
+    node.branch().is_some_and(|branch| {
+        let (state, desk) = (branch.state(), shared.desk());
+        let voters = || state.nodes_of(&plan.session.centre);
+        voters().filter(|id| desk.emptied.contains_key(id)).count() > voters().count() / 2
+    })
 }
 
 async fn abandon(node: &Node, shared: &Shared, plan: &Plan, is_over: bool) -> Acted {
