@@ -308,7 +308,10 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
         },
     };
     let voters = formed_by(node, plan, &genesis);
-    node.start_branch(session, genesis, &voters).await.map(Some)
+    // On the heap: it holds a state across awaits.
+    Box::pin(node.start_branch(session, genesis, &voters))
+        .await
+        .map(Some)
 }
 
 /// The nodes that form the branch's group, if this is one of them: those that the branch's own state

@@ -178,9 +178,8 @@ impl Seen {
         let (main, state) = (node.main(), branch.state());
         // Before its first entry it may show an opening of the primary's that its order took over.
         let order = node
-            .orders()
-            .into_iter()
-            .find(|order| order.genesis == *genesis);
+            .order(session)
+            .filter(|order| order.genesis == *genesis);
         let boundary = match order {
             Some(order) => order.plan().boundary,
             None => state.plan(session).and_then(|plan| plan.boundary),
