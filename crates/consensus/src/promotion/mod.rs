@@ -141,7 +141,8 @@ impl Node {
             epoch: terms.epoch,
             ..old.reference()
         };
-        if old.reference().epoch >= terms.epoch {
+        // Another certificate may have come while this one waited for its turn (I12).
+        if old.reference().epoch >= terms.epoch || self.standing().stops(terms.epoch) {
             return Ok(());
         }
         // Who joined has nothing to go on from.

@@ -252,3 +252,28 @@ async fn the_genesis_of_an_order_that_is_not_decided_yet_was_left_behind_by_no_p
     .await;
     assert_eq!(node.geneses(), ordered);
 }
+
+/// On one thread, so that the two certificates come in this order, and before the line begins.
+#[tokio::test]
+async fn a_node_that_is_fenced_before_it_began_a_line_does_not_begin_it_i12() {
+    let mut cluster = six(Mode::Sync).await;
+    cluster.agree().await;
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    cluster.hinder(6, "ShowCertificate", Hindrance::Refuses);
+    let two = [4, 5].map(NodeId);
+    let second = certified(&cluster, 4, &seal_of(&cluster, 4, two.to_vec()).await);
+    show(&cluster, 4, &second).await;
+    serves(&cluster, &[4, 5], 2).await;
+    // Who slept through an epoch judges by the signatures and the centre alone.
+    let found = seal_of(&cluster, 4, two.to_vec()).await;
+    let third = certified_for(&cluster, 4, "east", &two, &found);
+
+    let late = cluster.node(6);
+    let (begins, stops) = tokio::join!(late.accept(second), late.accept(third.clone()));
+    assert!(!begins.unwrap().fenced && stops.unwrap().fenced);
+    // This waits for whatever the first one set going.
+    late.accept(third).await.unwrap();
+    assert_eq!(late.main().reference().epoch, 1);
+}
