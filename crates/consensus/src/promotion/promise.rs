@@ -204,6 +204,14 @@ impl Node {
                 return Ok(Answer::Another(Box::new(known)));
             }
             None => {
+                // What it has stopped for counts, whichever line it had come to (I12).
+                let later = standing.accepted_epoch();
+                if later > epoch {
+                    let id = self.id();
+                    return Err(refused(format!(
+                        "node {id} has accepted a certificate for epoch {later}"
+                    )));
+                }
                 let mine = main.reference().epoch;
                 if mine >= epoch {
                     let id = self.id();

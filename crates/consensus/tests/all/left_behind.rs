@@ -2,7 +2,7 @@
 
 use domain::NodeId;
 use domain::centre::nodes::Change;
-use domain::promotion::SealId;
+use domain::promotion::{Certificate, SealId};
 use domain::protection::Mode;
 
 use crate::disaster::promote;
@@ -253,9 +253,8 @@ async fn the_genesis_of_an_order_that_is_not_decided_yet_was_left_behind_by_no_p
     assert_eq!(node.geneses(), ordered);
 }
 
-/// On one thread, so that the two certificates come in this order, and before the line begins.
-#[tokio::test]
-async fn a_node_that_is_fenced_before_it_began_a_line_does_not_begin_it_i12() {
+/// Node 6 is in the first epoch still. It belongs to the line of the second, which the third stops.
+async fn two_epochs_missed() -> (Cluster, Certificate, Certificate) {
     let mut cluster = six(Mode::Sync).await;
     cluster.agree().await;
     for id in 1..=3 {
@@ -269,7 +268,22 @@ async fn a_node_that_is_fenced_before_it_began_a_line_does_not_begin_it_i12() {
     // Who slept through an epoch judges by the signatures and the centre alone.
     let found = seal_of(&cluster, 4, two.to_vec()).await;
     let third = certified_for(&cluster, 4, "east", &two, &found);
+    (cluster, second, third)
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_that_comes_late_does_not_take_a_later_ones_place_i12() {
+    let (cluster, second, third) = two_epochs_missed().await;
+    let late = cluster.node(6);
+    assert!(late.accept(third.clone()).await.unwrap().fenced);
+    late.accept(second).await.unwrap_err();
+    assert_eq!(late.standing().accepted, Some(third));
+}
+
+/// On one thread, so that the two certificates come in this order, and before the line begins.
+#[tokio::test]
+async fn a_node_that_is_fenced_before_it_began_a_line_does_not_begin_it_i12() {
+    let (cluster, second, third) = two_epochs_missed().await;
     let late = cluster.node(6);
     let (begins, stops) = tokio::join!(late.accept(second), late.accept(third.clone()));
     assert!(!begins.unwrap().fenced && stops.unwrap().fenced);
