@@ -20,7 +20,7 @@ const ACCEPT_MAX: Duration = Duration::from_secs(60);
 impl Node {
     /// Opens the session at this node's centre without the primary: from the best node's last
     /// entry, once a majority of the centre has the genesis and the order durably. May be repeated,
-    /// and then goes on with the order that was begun.
+    /// and then goes on with the order that was begun, if a majority may have accepted that.
     ///
     /// # Errors
     /// `Branch` when too few nodes take part, and why each of them does not.
@@ -56,7 +56,7 @@ impl Node {
                 against.join("; ")
             )));
         }
-        let (source, order) = chosen(promises)?;
+        let (source, order) = chosen(promises, nodes.len())?;
         // The others may have to fetch the genesis from this one.
         self.ask_to_accept(source, &order, ballot, source).await?;
         let others = nodes.iter().filter(|node| **node != source);
@@ -167,7 +167,11 @@ impl Node {
 
 /// What was accepted in the latest ballot; else the best node's order: the greatest last log id, by
 /// leader before index. With the node that has its genesis.
-fn chosen(promises: Vec<(NodeId, Promise)>) -> Result<(NodeId, Order), Error> {
+///
+/// Where a majority of the centre's `size` nodes has accepted nothing, no earlier order counts or can
+/// come to. It gives way then to more of the main line, and to a primary that is heard.
+fn chosen(promises: Vec<(NodeId, Promise)>, size: usize) -> Result<(NodeId, Order), Error> {
+    let mut without_order = promises.len();
     let mut accepted: Option<(Ballot, NodeId, Order)> = None;
     let mut best: Option<(LogId, NodeId, Result<Order, String>)> = None;
     let mut committed = LogId::default();
@@ -175,6 +179,7 @@ fn chosen(promises: Vec<(NodeId, Promise)>) -> Result<(NodeId, Order), Error> {
     for (node, promise) in promises {
         let (last, said) = match promise {
             Promise::Accepted(ballot, order) => {
+                without_order -= 1;
                 if accepted
                     .as_ref()
                     .is_none_or(|(latest, ..)| *latest < ballot)
@@ -203,7 +208,12 @@ fn chosen(promises: Vec<(NodeId, Promise)>) -> Result<(NodeId, Order), Error> {
         }
     }
     if let Some((_, node, order)) = accepted {
-        return Ok((node, order));
+        let is_behind = best
+            .as_ref()
+            .is_some_and(|(last, ..)| order.boundary < *last);
+        if without_order <= size / 2 || !(is_behind || heard.is_some()) {
+            return Ok((node, order));
+        }
     }
     if let Some(why) = heard {
         return Err(refused(why));

@@ -67,13 +67,22 @@ fn free(committed: LogId, beyond: &[LogId]) -> Promise {
     Promise::Free(Box::new(order(committed, beyond)))
 }
 
+fn accepted(round: u64, at: LogId) -> Promise {
+    let ballot = Ballot { round, node: 4 };
+    Promise::Accepted(ballot, Box::new(order(at, &[])))
+}
+
+fn heard() -> Promise {
+    Promise::PrimaryHeard("node 5 hears node 1 of the primary".to_owned())
+}
+
 /// Nodes 4, 5 and 6 say this; whichever answers first, the same is chosen.
 fn chosen_of(said: [Promise; 3]) -> Result<(NodeId, Order), String> {
     let mut promises: Vec<(NodeId, Promise)> = (4..).map(NodeId).zip(said).collect();
-    let first = chosen(promises.clone()).map_err(|error| error.to_string());
+    let first = chosen(promises.clone(), 3).map_err(|error| error.to_string());
     for _ in 0..2 {
         promises.rotate_left(1);
-        let again = chosen(promises.clone()).map_err(|error| error.to_string());
+        let again = chosen(promises.clone(), 3).map_err(|error| error.to_string());
         assert_eq!(again, first);
     }
     first
@@ -118,11 +127,7 @@ fn what_any_node_knows_to_be_committed_is_not_in_doubt() {
 }
 
 #[test]
-fn an_order_that_a_node_has_accepted_goes_on_whoever_has_more_or_hears_the_primary() {
-    let accepted = |round: u64, at: LogId| {
-        let ballot = Ballot { round, node: 4 };
-        Promise::Accepted(ballot, Box::new(order(at, &[])))
-    };
+fn an_order_that_a_majority_may_have_accepted_goes_on_whoever_has_more_or_hears_the_primary() {
     let (node, order) = chosen_of([
         accepted(2, entry(2, 10)),
         accepted(1, entry(2, 11)),
@@ -130,11 +135,19 @@ fn an_order_that_a_node_has_accepted_goes_on_whoever_has_more_or_hears_the_prima
     ])
     .unwrap();
     assert_eq!((node, order.boundary), (NodeId(4), entry(2, 10)));
-    let heard = || Promise::PrimaryHeard("node 5 hears node 1 of the primary".to_owned());
-    let (node, _) = chosen_of([accepted(1, entry(2, 10)), heard(), heard()]).unwrap();
+    let two = vec![(NodeId(4), accepted(1, entry(2, 10))), (NodeId(5), heard())];
+    let (node, _) = chosen(two, 3).unwrap();
     assert_eq!(node, NodeId(4), "a majority may have had it");
     let refused = chosen_of([free(entry(2, 10), &[]), heard(), free(entry(2, 11), &[])]);
     assert!(refused.unwrap_err().contains("hears node 1"));
+}
+
+#[test]
+fn an_order_that_no_majority_accepted_gives_way_to_who_has_more_or_hears_the_primary() {
+    let beside = |last| chosen_of([accepted(1, entry(2, 10)), free(entry(2, 9), &[]), last]);
+    assert_eq!(beside(free(entry(2, 10), &[])).unwrap().0, NodeId(4));
+    assert_eq!(beside(free(entry(2, 11), &[])).unwrap().0, NodeId(6));
+    assert!(beside(heard()).unwrap_err().contains("hears node 1"));
 }
 
 #[test]
