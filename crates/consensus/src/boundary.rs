@@ -122,7 +122,7 @@ async fn make_up(node: &Node) -> Result<(), Error> {
         let Some(session) = plan.map(|plan| plan.session.id.clone()) else {
             continue;
         };
-        if is_wanted(node, &session) && !node.geneses().iter().any(|(id, _)| *id == session) {
+        if is_wanted(node, &session) && !node.has_written(&session, pin.boundary) {
             let rebuilding = Arc::clone(&shared);
             let at = pin.boundary;
             rebuilding.log().barrier().await?;

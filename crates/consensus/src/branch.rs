@@ -15,6 +15,7 @@ use futures::stream::BoxStream;
 use tonic::Status;
 
 use crate::blocking::to_its_end;
+use crate::genesis::Verified;
 use crate::line::{self, Line};
 use crate::machine::{self, Machine};
 use crate::node::{Error, Fork, Node, blocking};
@@ -53,12 +54,15 @@ impl Node {
     /// The genesis files that were found whole here, with their full digests.
     #[must_use]
     pub fn geneses(&self) -> Vec<(SessionId, Digest)> {
-        let known = &self.inner.geneses;
-        let known = known.lock().unwrap_or_else(PoisonError::into_inner);
-        known
+        self.genesis_files()
             .iter()
-            .map(|(id, digest)| (id.clone(), *digest))
+            .map(|(id, file)| (id.clone(), file.digest))
             .collect()
+    }
+
+    fn genesis_files(&self) -> MutexGuard<'_, BTreeMap<SessionId, Verified>> {
+        let known = &self.inner.geneses;
+        known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Keeps the state at a boundary that was applied here, so that the branch need not wait for
@@ -76,21 +80,33 @@ impl Node {
 
     /// The sessions whose state at the boundary this node has verified, in memory or on its disk.
     #[must_use]
-    pub fn verified(&self) -> Vec<(SessionId, Digest)> {
-        let mut verified: BTreeMap<SessionId, Digest> = self.geneses().into_iter().collect();
+    pub fn verified(&self) -> BTreeMap<SessionId, Verified> {
+        let mut verified = self.genesis_files().clone();
         for (session, fork) in self.forks().iter() {
-            verified.insert(session.clone(), fork.digest);
+            let (boundary, digest) = (fork.at, fork.digest);
+            verified.insert(session.clone(), Verified { boundary, digest });
         }
-        verified.into_iter().collect()
+        verified
     }
 
-    pub(crate) fn note_genesis(&self, session: &SessionId, digest: Option<Digest>) {
-        let known = &self.inner.geneses;
-        let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
-        match digest {
-            Some(digest) => known.insert(session.clone(), digest),
-            None => known.remove(session),
-        };
+    /// The full digest of the session's genesis that this node has verified, if it is of this boundary.
+    #[must_use]
+    pub fn verified_at(&self, session: &SessionId, boundary: LogId) -> Option<Digest> {
+        let verified = self.verified().remove(session)?;
+        (verified.boundary == boundary).then_some(verified.digest)
+    }
+
+    /// Whether the session's genesis file is here, and is of this boundary.
+    pub(crate) fn has_written(&self, session: &SessionId, boundary: LogId) -> bool {
+        let files = self.genesis_files();
+        files
+            .get(session)
+            .is_some_and(|file| file.boundary == boundary)
+    }
+
+    pub(crate) fn note_genesis(&self, session: &SessionId, boundary: LogId, digest: Digest) {
+        self.genesis_files()
+            .insert(session.clone(), Verified { boundary, digest });
     }
 
     /// Writes the state at a boundary as the genesis of the session's branch, durably, and gives
@@ -116,7 +132,7 @@ impl Node {
             Ok(())
         })
         .await?;
-        self.note_genesis(session, Some(full));
+        self.note_genesis(session, boundary, full);
         Ok(full)
     }
 
@@ -144,8 +160,8 @@ impl Node {
         let Some(image) = image else {
             return Ok(None);
         };
-        self.note_genesis(session, Some(image.digests.full));
         let boundary = image.header.last.unwrap_or_default();
+        self.note_genesis(session, boundary, image.digests.full);
         Ok(Some((image.state, boundary, image.digests.full)))
     }
 
@@ -272,7 +288,21 @@ impl Node {
     /// # Errors
     /// The disk's.
     pub async fn drop_branch(&self, session: &SessionId) -> Result<(), Error> {
+        self.drop_branch_if(session, || true).await.map(drop)
+    }
+
+    /// As `drop_branch`, if it is still unwanted once no branch can start and no order be accepted.
+    /// Says whether it was.
+    pub(crate) async fn drop_branch_if(
+        &self,
+        session: &SessionId,
+        is_unwanted: impl FnOnce() -> bool,
+    ) -> Result<bool, Error> {
         let _one_at_a_time = self.inner.branch_change.lock().await;
+        let _no_order_meanwhile = self.inner.unplanned.change.lock().await;
+        if !is_unwanted() {
+            return Ok(false);
+        }
         self.stop_running(session).await;
         let disk = self.inner.disk.clone();
         let lines = blocking(move || Ok(disk.lines()?)).await?;
@@ -290,10 +320,11 @@ impl Node {
             Ok(())
         })
         .await?;
-        self.note_genesis(session, None);
+        self.genesis_files().remove(session);
         self.forks().remove(session);
         genesis::remove(self.data(), session)?;
-        self.forget_order(session).await
+        self.forget_order(session).await?;
+        Ok(true)
     }
 
     /// Promises durably never to start the session's branch here, so that it can be given up

@@ -56,7 +56,7 @@ impl Node {
         };
         match checked {
             Ok(image) => {
-                self.note_genesis(session, Some(full));
+                self.note_genesis(session, boundary, full);
                 Ok(image.state)
             }
             Err(error) => {

@@ -10,6 +10,16 @@ use crate::image::{self, Error, Header, Image, Kind};
 use crate::place;
 use crate::raft::Members;
 
+/// A state that a node has, and has verified. A session may have had more boundaries than one: an
+/// opening can be cut short, or be left behind by a promotion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Verified {
+    /// The entry after which the main line had it.
+    pub boundary: LogId,
+    /// Its full digest.
+    pub digest: Digest,
+}
+
 /// Where the genesis of a session's branch is.
 #[must_use]
 pub fn path(data: &Path, session: &SessionId) -> PathBuf {

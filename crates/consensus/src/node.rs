@@ -22,6 +22,7 @@ use crate::clock::{Clock, NodeClock};
 use crate::clockwatch::{self, ClockVerdict, Heard, LastGood};
 use crate::facts;
 use crate::follow::{self, Copied};
+use crate::genesis::Verified;
 use crate::line::{self, Line};
 use crate::machine::{self, Machine};
 use crate::mailed::Mailed;
@@ -161,7 +162,7 @@ pub(crate) struct Inner {
     /// The states at boundaries that this node has applied since it started.
     pub(crate) forks: Mutex<BTreeMap<SessionId, Fork>>,
     /// The genesis files found whole on this node.
-    pub(crate) geneses: Mutex<BTreeMap<SessionId, Digest>>,
+    pub(crate) geneses: Mutex<BTreeMap<SessionId, Verified>>,
     pub(crate) builders: Arc<Semaphore>,
     copied: Copied,
     pub(crate) mailed: Mailed,

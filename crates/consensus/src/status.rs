@@ -28,9 +28,10 @@ pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
         geneses: node
             .verified()
             .into_iter()
-            .map(|(session, digest)| peer::GenesisStatus {
+            .map(|(session, genesis)| peer::GenesisStatus {
                 session: session.as_str().to_owned(),
-                digest: digest.0.to_vec().into(),
+                digest: genesis.digest.0.to_vec().into(),
+                boundary: Some(wire::log_id(genesis.boundary)),
             })
             .collect(),
         version: VERSION.to_owned(),

@@ -10,7 +10,7 @@ use domain::{Digest, LineId, LineRef, NodeId, SessionId, State};
 use super::{main_line, seal, step};
 use crate::line::{self, Line};
 use crate::node::{Error, FIRST_EPOCH, Node, blocking};
-use crate::unplanned;
+use crate::{unplanned, wire};
 
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let state = node.main().state();
@@ -172,13 +172,11 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
     }
     // The entry that opened one of them here may have yet to show in the state.
     main.read_index().await.map_err(unsafe_yet)?;
-    sessions.retain(is_left_behind);
     for session in sessions {
-        if node.main().reference() != main.reference() {
-            return Ok(());
+        let still = || node.main().reference() == main.reference() && is_left_behind(&session);
+        if node.drop_branch_if(&session, still).await? {
+            tracing::warn!(%session, "dropped a branch whose opening the promotion left behind");
         }
-        node.drop_branch(&session).await?;
-        tracing::warn!(%session, "dropped a branch whose opening the promotion left behind");
     }
     Ok(())
 }
@@ -186,7 +184,7 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
 /// The sessions of whose branches something is here, the one that runs first: it may have nothing
 /// to mail, and is not to make room for another before that is seen.
 async fn kept(node: &Node) -> Result<Vec<SessionId>, Error> {
-    let mut here: BTreeSet<SessionId> = node.verified().into_iter().map(|(id, _)| id).collect();
+    let mut here: BTreeSet<SessionId> = node.verified().into_keys().collect();
     // One that runs has a log, and one whose genesis went with a power cut may have.
     here.extend(logged(node).await?.into_keys());
     here.extend(node.orders().into_iter().map(|order| order.session.id));
@@ -238,8 +236,7 @@ async fn run_for_mail(
     unmailed: &BTreeSet<SessionId>,
 ) -> Result<(), Error> {
     for plan in unmailed.iter().filter_map(|session| state.plan(session)) {
-        let mut verified = node.verified().into_iter();
-        let is_here = verified.any(|(session, _)| session == plan.session.id);
+        let is_here = node.verified().contains_key(&plan.session.id);
         match node.branch() {
             Some(branch) if is_of(&branch, &plan.session.id) => return Ok(()),
             Some(branch) => match branch.reference().line {
@@ -299,7 +296,7 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
     };
     let genesis = match found {
         Some((state, digest)) if expected.is_none_or(|expected| expected == digest) => state,
-        Some(_) | None => match expected {
+        Some(_) | None => match expected.or_else(|| verified_by_primary(node, plan)) {
             Some(expected) => match fetch(node, plan, expected).await? {
                 Some(state) => state,
                 None => return Ok(None),
@@ -334,10 +331,7 @@ async fn fetch(node: &Node, plan: &Plan, expected: Digest) -> Result<Option<Stat
     };
     let mut failed = None;
     for peer in node.peers().others() {
-        let has = geneses_of(node, peer.node)
-            .into_iter()
-            .any(|(of, digest)| of == *session && digest == expected);
-        if has {
+        if verified_by(node, plan, peer.node) == Some(expected) {
             match node
                 .fetch_genesis(session, boundary.at, expected, peer.node)
                 .await
@@ -350,20 +344,30 @@ async fn fetch(node: &Node, plan: &Plan, expected: Digest) -> Result<Option<Stat
     failed.map_or(Ok(None), Err)
 }
 
-/// The geneses that a node says to have verified.
-pub(super) fn geneses_of(node: &Node, of: NodeId) -> Vec<(SessionId, Digest)> {
-    if of == node.id() {
-        return node.verified();
+/// The digest of the state at the plan's boundary, if a node says to have verified that.
+pub(super) fn verified_by(node: &Node, plan: &Plan, by: NodeId) -> Option<Digest> {
+    let (session, boundary) = (&plan.session.id, plan.boundary?.at);
+    if by == node.id() {
+        return node.verified_at(session, boundary);
     }
-    let heard = node.heard().from(of);
-    heard
-        .into_iter()
-        .flat_map(|(_, status)| status.geneses)
-        .filter_map(|genesis| {
-            let digest = <[u8; 32]>::try_from(genesis.digest.as_ref()).ok()?;
-            Some((SessionId::parse(&genesis.session).ok()?, Digest(digest)))
-        })
-        .collect()
+    let (_, status) = node.heard().from(by)?;
+    let genesis = status.geneses.into_iter().find(|genesis| {
+        // An earlier program names none (decision 18).
+        let named = genesis.boundary.map(wire::read_log_id);
+        genesis.session == session.as_str() && named.is_none_or(|named| named == boundary)
+    })?;
+    genesis.digest.as_ref().try_into().ok().map(Digest)
+}
+
+/// The digest of a genesis that is not confirmed yet, as the primary has it. A node that passed the
+/// boundary by a snapshot has no other, and the confirmation may wait for that node.
+fn verified_by_primary(node: &Node, plan: &Plan) -> Option<Digest> {
+    if plan.phase != Phase::Opening {
+        return None;
+    }
+    let primary = node.centres().primary;
+    let mut nodes = primary.nodes.iter();
+    nodes.find_map(|by| verified_by(node, plan, by.id))
 }
 
 /// What the branch's leader proposes.

@@ -155,11 +155,7 @@ async fn confirm(node: &Node, main: &Line, plan: &Plan) -> Result<bool, Error> {
     let own = is_of_main.then(|| main.digests_at(boundary.at)).flatten();
     let own = own.map(|digests| digests.full);
     let confirmed = verified(node, plan).into_iter().find(|(digest, nodes)| {
-        // Where this node has forgotten its own, that of an order is of another boundary.
-        let fits = own.map_or_else(
-            || !unplanned::begins_with(node, *digest),
-            |own| own == *digest,
-        );
+        let fits = own.is_none_or(|own| own == *digest);
         fits && nodes.len() > voters(node, plan).len() / 2
     });
     let Some((digest, nodes)) = confirmed else {
@@ -180,14 +176,12 @@ pub(super) fn voters(node: &Node, plan: &Plan) -> BTreeSet<NodeId> {
     state.nodes_of(&plan.session.centre).collect()
 }
 
-/// Who says to have verified a genesis of the session, by its digest.
+/// Who says to have verified the state at the plan's boundary, by its digest.
 fn verified(node: &Node, plan: &Plan) -> BTreeMap<Digest, BTreeSet<NodeId>> {
     let mut verified: BTreeMap<Digest, BTreeSet<NodeId>> = BTreeMap::new();
     for voter in voters(node, plan) {
-        for (session, digest) in super::branch::geneses_of(node, voter) {
-            if session == plan.session.id {
-                verified.entry(digest).or_default().insert(voter);
-            }
+        if let Some(digest) = super::branch::verified_by(node, plan, voter) {
+            verified.entry(digest).or_default().insert(voter);
         }
     }
     verified

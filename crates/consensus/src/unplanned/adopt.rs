@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use domain::session::Command;
 use domain::session::unplanned::{Found, Order};
-use domain::{Digest, LogId, NodeId, SessionId, State, encoding};
+use domain::{LogId, NodeId, SessionId, State, encoding};
 
 use crate::follow;
 use crate::line::Line;
@@ -49,13 +49,6 @@ impl Node {
             .iter()
             .any(|(order, _)| order.session.id == *session)
     }
-}
-
-/// Whether any node follows an order with this genesis.
-pub(crate) fn begins_with(node: &Node, genesis: Digest) -> bool {
-    heard(node)
-        .iter()
-        .any(|(order, _)| order.genesis == genesis)
 }
 
 /// Follows an order that this node was not there for.

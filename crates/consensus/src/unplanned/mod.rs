@@ -3,8 +3,10 @@
 //!
 //! The centre's nodes agree on one order among themselves, by ballots: an order counts once a
 //! majority has accepted it in one ballot, with its genesis durable, and whoever repeats the
-//! opening goes on with the order that was accepted before. So a crash at any step leaves either no
-//! order or the same one. The main line is only read: it goes on from where it is, and what reaches
+//! opening goes on with an order that a majority may have accepted. So a crash at any step leaves
+//! either no order or the same one.
+//!
+//! The main line is only read: it goes on from where it is, and what reaches
 //! it later is no part of the branch. Where the primary opened the session after all, the main line
 //! decides which of the two stands: it confirms the one, or takes over the other. Deliberately
 //! absent: what the branch does once it is open (`follow`).
@@ -26,7 +28,7 @@ use crate::{files, follow, genesis, identity, place, raft};
 mod adopt;
 mod open;
 
-pub(crate) use adopt::{adopt, begins_with, learn};
+pub(crate) use adopt::{adopt, learn};
 
 const CONTEXT: &[u8] = b"unplanned";
 const EXTENSION: &str = "unplanned";
@@ -85,7 +87,8 @@ pub(crate) struct Unplanned {
     records: Mutex<BTreeMap<SessionId, Record>>,
     /// The main line's tail, as it was read last.
     tail: Mutex<Option<Fork>>,
-    change: tokio::sync::Mutex<()>,
+    /// Held while a record changes, and while the genesis that it counts on is written or dropped.
+    pub(crate) change: tokio::sync::Mutex<()>,
 }
 
 fn path(data: &Path, session: &SessionId) -> PathBuf {
@@ -136,10 +139,6 @@ impl Node {
     /// Whether an order counts on this node's genesis of the session, or may come to: one that is
     /// accepted in this epoch can be decided without a word to this node.
     pub(crate) fn may_be_ordered(&self, session: &SessionId) -> bool {
-        // A genesis is written before the record of its order.
-        let Ok(_unchanged) = self.inner.unplanned.change.try_lock() else {
-            return true;
-        };
         let epoch = self.main().reference().epoch;
         self.unplanned_records().get(session).is_some_and(|record| {
             let accepted = record.accepted.as_ref();
@@ -183,9 +182,9 @@ impl Node {
         Ok(())
     }
 
-    /// Forgets what was promised and ordered of a session whose branch is gone.
+    /// Forgets what was promised and ordered of a session whose branch is gone. The caller holds
+    /// `Unplanned::change`.
     pub(crate) async fn forget_order(&self, session: &SessionId) -> Result<(), Error> {
-        let _one_at_a_time = self.inner.unplanned.change.lock().await;
         let path = path(self.data(), session);
         blocking(move || Ok(place::remove_file(&path)?)).await?;
         self.unplanned_records().remove(session);
@@ -403,7 +402,7 @@ impl Node {
         let is_here =
             blocking(move || Ok(genesis::verify(&path, boundary, &digest).is_ok())).await?;
         if is_here {
-            self.note_genesis(&order.session.id, Some(digest));
+            self.note_genesis(&order.session.id, boundary, digest);
         }
         Ok(is_here)
     }

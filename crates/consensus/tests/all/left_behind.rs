@@ -1,5 +1,6 @@
 //! What a promotion leaves behind, and what only looks so (LINES.md, "Promotion", "Reinstate").
 
+use consensus::genesis;
 use domain::NodeId;
 use domain::centre::nodes::Change;
 use domain::promotion::{Certificate, SealId};
@@ -12,7 +13,8 @@ use crate::harness::{Cluster, marking, until};
 use crate::nodes::{address_of, change, found_tail, has_members, say};
 use crate::promotion::{certified, certified_for, seal, seal_of, serves, show, six};
 use crate::switchover::{is_at, start_to};
-use crate::unplanned::{order, primary_off, primary_on};
+use crate::undecided::cut_short;
+use crate::unplanned::{order, primary_on, silent};
 
 /// The old primary replaced it while the west was away, and the west goes on without having heard.
 #[tokio::test(flavor = "multi_thread")]
@@ -231,13 +233,7 @@ async fn the_genesis_of_an_order_that_is_not_decided_yet_was_left_behind_by_no_p
     drill.end_session_1().await;
     drill.approve().await;
     let end = drill.cluster.agree().await;
-    let last = primary_off(&mut drill).await;
-    for node in 5..=6 {
-        drill
-            .cluster
-            .hinder(node, "AcceptUnplanned", Hindrance::Unheard);
-    }
-    order(&drill, 4).await.unwrap_err();
+    let last = cut_short(&mut drill, Hindrance::Unheard).await;
     let accepted = (4..=6).find(|node| !drill.cluster.node(*node).geneses().is_empty());
     let node = drill.cluster.node(accepted.unwrap()).clone();
     let ordered = node.geneses();
@@ -251,6 +247,44 @@ async fn the_genesis_of_an_order_that_is_not_decided_yet_was_left_behind_by_no_p
     })
     .await;
     assert_eq!(node.geneses(), ordered);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_order_that_is_accepted_while_a_drop_waits_its_turn_keeps_its_genesis_i9() {
+    let drill = in_the_second_epoch().await;
+    drill.end_session_1().await;
+    drill.approve().await;
+    let end = drill.cluster.agree().await;
+    let node = drill.cluster.node(5).clone();
+    // A refusal that is written to a pipe keeps all other changes of branches waiting for its reader.
+    let pipe = genesis::path(node.data(), &id("S8")).with_extension("refused");
+    std::fs::create_dir_all(pipe.parent().unwrap()).unwrap();
+    let made = std::process::Command::new("mkfifo").arg(&pipe).status();
+    assert!(made.unwrap().success());
+    let slow = node.clone();
+    tokio::spawn(async move { slow.refuse_branch(&id("S8")).await });
+    for session in ["S2", "S9"] {
+        let state = node.main().state();
+        node.fork(&id(session), end, &state).await.unwrap();
+    }
+    for of in 1..=6 {
+        let method = if of <= 3 {
+            "GetNodeStatus"
+        } else {
+            "DecideUnplanned"
+        };
+        drill.cluster.hinder(of, method, Hindrance::Refuses);
+    }
+    // It is not to learn the order anew.
+    drill.cluster.hinder(4, "GetNodeStatus", Hindrance::Refuses);
+    silent(&drill).await;
+    let opened = order(&drill, 4).await;
+    std::fs::read(&pipe).unwrap();
+    until("what was left behind is dropped", async || {
+        node.geneses().iter().all(|(of, _)| *of != id("S9"))
+    })
+    .await;
+    assert_eq!(node.geneses(), [(id("S2"), opened.unwrap().genesis)]);
 }
 
 /// Node 6 is in the first epoch still. It belongs to the line of the second, which the third stops.

@@ -26,6 +26,7 @@ mod session;
 mod sizes;
 mod switchover;
 mod tls;
+mod undecided;
 mod unheard;
 mod unplanned;
 mod upgrade;

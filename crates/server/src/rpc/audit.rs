@@ -179,13 +179,7 @@ pub(super) fn branch(edge: &Edge, state: &State, session: &SessionId) -> Option<
     let genesis = sealed
         .map(|evidence| evidence.genesis)
         .or(boundary.digest)
-        .or_else(|| {
-            let known = edge.node().geneses();
-            known
-                .into_iter()
-                .find(|(id, _)| id == session)
-                .map(|(_, digest)| digest)
-        })?;
+        .or_else(|| edge.node().verified_at(session, boundary.at))?;
     Some(edge.node().branch_reference(session, genesis))
 }
 

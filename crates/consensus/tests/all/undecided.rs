@@ -1,0 +1,124 @@
+//! An opening without the primary was cut short, and the primary is back: what it has left at nodes
+//! is not taken for the boundary of the next opening (I1, I9; R41).
+
+use std::fs;
+
+use domain::session::{Command, Phase};
+use domain::{Digest, NodeId};
+
+use crate::harness::drill::{Drill, id};
+use crate::harness::hindrance::Hindrance;
+use crate::harness::{asked, marking, purged, until};
+use crate::unplanned::{approved, order, primary_off, primary_on};
+
+/// The order is accepted by node 4 alone where the others refuse, and by all where they are not heard.
+/// Gives the node of the primary that went last.
+pub(crate) async fn cut_short(drill: &mut Drill, others: Hindrance) -> u64 {
+    let last = primary_off(drill).await;
+    for node in 5..=6 {
+        drill.cluster.hinder(node, "AcceptUnplanned", others);
+    }
+    order(drill, 4).await.unwrap_err();
+    (5..=6).for_each(|node| drill.cluster.clear(node));
+    last
+}
+
+/// Opens session 2 as planned, and has these nodes purge its boundary. Gives the digest there.
+async fn opened_and_purged(drill: &Drill, nodes: &[u64]) -> Digest {
+    let leader = drill.cluster.main(drill.cluster.wait_leader().await);
+    let open = domain::Command::Session(Command::Open { session: id("S2") });
+    let opened = leader.propose(asked(&leader, "op1", open)).await;
+    let boundary = opened.unwrap().at;
+    for node in nodes {
+        let main = drill.cluster.main(*node);
+        until("the boundary is applied", async || {
+            main.digests_at(boundary).is_some()
+        })
+        .await;
+        purged(&main, boundary.index).await;
+    }
+    leader.digests_at(boundary).unwrap().full
+}
+
+/// From its next connection on the secondary says what it has, and takes nothing of the log.
+fn take_no_log(drill: &Drill) {
+    for node in 4..=6 {
+        for method in ["Append", "InstallSnapshot"] {
+            drill.cluster.hinder(node, method, Hindrance::Refuses);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_order_that_no_majority_took_gives_way_to_what_the_main_line_did_since_i3() {
+    let mut drill = approved().await;
+    let last = cut_short(&mut drill, Hindrance::Refuses).await;
+    primary_on(&mut drill, last).await;
+    let change = drill.operator("op1", marking(1).command).await.at;
+    drill.cluster.agree().await;
+    primary_off(&mut drill).await;
+    let opened = order(&drill, 4).await.unwrap();
+    assert!(change <= opened.boundary, "{change} is not in the branch");
+    assert_eq!(drill.branch_runs().await, opened.genesis);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_genesis_that_was_not_written_is_rebuilt_over_that_of_an_order_i9() {
+    let mut drill = approved().await;
+    let last = cut_short(&mut drill, Hindrance::Unheard).await;
+    // A file in the place of the folder: node 4 cannot write the next genesis.
+    let folder = drill.cluster.data(4).join("genesis");
+    let aside = folder.with_extension("aside");
+    fs::rename(&folder, &aside).unwrap();
+    fs::write(&folder, b"").unwrap();
+    primary_on(&mut drill, last).await;
+    let genesis = opened_and_purged(&drill, &[4]).await;
+    // Nobody is left to fetch it from.
+    for node in 1..=6 {
+        drill.cluster.stop(node).await;
+    }
+    fs::remove_file(&folder).unwrap();
+    fs::rename(&aside, &folder).unwrap();
+    drill.cluster.start(4).await;
+    until("the genesis was rebuilt", async || {
+        drill.cluster.node(4).geneses() == [(id("S2"), genesis)]
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_has_forgotten_the_digest_confirms_no_genesis_of_an_order_i1() {
+    let mut drill = approved().await;
+    let last = cut_short(&mut drill, Hindrance::Unheard).await;
+    take_no_log(&drill);
+    primary_on(&mut drill, last).await;
+    let genesis = opened_and_purged(&drill, &[1, 2, 3]).await;
+    // With their processes go the digests of what was purged.
+    let last = primary_off(&mut drill).await;
+    primary_on(&mut drill, last).await;
+    let leader = drill.cluster.node(drill.cluster.wait_leader().await);
+    until("the leader has heard what the secondary has", async || {
+        (4..=6).all(|node| leader.heard().from(NodeId(node)).is_some())
+    })
+    .await;
+    (4..=6).for_each(|node| drill.cluster.clear(node));
+    drill.phase("S2", Phase::Open).await;
+    let state = leader.main().state();
+    let boundary = state.plan(&id("S2")).unwrap().boundary.unwrap();
+    assert_eq!(boundary.digest, Some(genesis));
+    assert_eq!(drill.branch_runs().await, genesis);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secondary_that_passes_the_boundary_by_a_snapshot_fetches_its_genesis_i9() {
+    let mut drill = approved().await;
+    for node in 4..=6 {
+        drill.cluster.stop(node).await;
+    }
+    let genesis = opened_and_purged(&drill, &[1, 2, 3]).await;
+    for node in 4..=6 {
+        drill.cluster.start(node).await;
+    }
+    assert_eq!(drill.branch_runs().await, genesis);
+    drill.phase("S2", Phase::Open).await;
+}
