@@ -190,26 +190,30 @@ async fn flood_with_activations(cluster: &Cluster, from: &str, calls: usize) -> 
     served
 }
 
+fn why_refused<T>(answer: Result<T, Status>) -> Option<String> {
+    refusal::reason(&answer.err()?)
+}
+
 /// Whatever somebody without a token can ask, one after the other, with what is invented; why each
-/// was refused.
-async fn everything(cluster: &Cluster, channel: &Channel, who: &str) -> Vec<String> {
+/// was refused, if it was.
+async fn everything(cluster: &Cluster, channel: &Channel, who: &str) -> Vec<Option<String>> {
     let mut client = AuthServiceClient::new(channel.clone());
     let address = || FLOOD.to_owned();
     let login = begin(channel, cluster.id(), (who.to_owned(), FLOOD), CARD);
-    let mut reasons = vec![refused(login.await)];
+    let mut reasons = vec![why_refused(login.await)];
     let verify = VerifyFactorRequest {
         request_id: cluster.id(),
         login_id: INVENTED.to_owned(),
         factor: None,
         client_address: address(),
     };
-    reasons.push(refused(client.verify_factor(request(verify)).await));
+    reasons.push(why_refused(client.verify_factor(request(verify)).await));
     let resend = ResendCodeRequest {
         request_id: cluster.id(),
         login_id: INVENTED.to_owned(),
         client_address: address(),
     };
-    reasons.push(refused(client.resend_code(request(resend)).await));
+    reasons.push(why_refused(client.resend_code(request(resend)).await));
     let initiation = BeginInitiationRequest {
         request_id: cluster.id(),
         user_id: who.to_owned(),
@@ -219,7 +223,9 @@ async fn everything(cluster: &Cluster, channel: &Channel, who: &str) -> Vec<Stri
         client_address: address(),
         proof: None,
     };
-    reasons.push(refused(client.begin_initiation(request(initiation)).await));
+    reasons.push(why_refused(
+        client.begin_initiation(request(initiation)).await,
+    ));
     let confirmation = ConfirmInitiationRequest {
         request_id: cluster.id(),
         initiation_id: INVENTED.to_owned(),
@@ -227,14 +233,16 @@ async fn everything(cluster: &Cluster, channel: &Channel, who: &str) -> Vec<Stri
         new_password: OTP.to_owned(),
         client_address: address(),
     };
-    reasons.push(refused(
+    reasons.push(why_refused(
         client.confirm_initiation(request(confirmation)).await,
     ));
     let logout = LogoutRequest {
         request_id: cluster.id(),
         client_address: address(),
     };
-    reasons.push(refused(client.logout(request_as(logout, "invented")).await));
+    reasons.push(why_refused(
+        client.logout(request_as(logout, "invented")).await,
+    ));
     reasons
 }
 
@@ -250,7 +258,10 @@ async fn an_address_that_spent_its_allowance_fills_no_log_and_others_log_in_s13_
     while flood_with_activations(&cluster, FLOOD, 20).await > 0 {}
     for who in [CHAN.id, "NOBODY"] {
         let reasons = everything(&cluster, &channel, who).await;
-        let waits = reasons.iter().filter(|reason| *reason == "RATE_LIMITED");
+        let waits = reasons
+            .iter()
+            .flatten()
+            .filter(|reason| *reason == "RATE_LIMITED");
         assert!(waits.count() + 1 >= reasons.len(), "{who}: {reasons:?}");
     }
     let entries = || {
