@@ -200,6 +200,7 @@ impl Line {
         let network = Network::new(
             start.peers.clone(),
             wire::line_ref_from(&start.reference, beginning),
+            start.log.clone(),
         );
         let raft = Raft::new(
             start.peers.me().0,

@@ -8,6 +8,7 @@
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use domain::{CentreName, NodeId, encoding};
@@ -31,6 +32,7 @@ use tonic::{Code, Status};
 
 use crate::peers::{self, Client, Peers};
 use crate::raft::{self, Snapshot, TypeConfig, Vote};
+use crate::store::Log;
 use crate::{snapshot, transfer};
 
 /// How long a stream of appends may take to be accepted.
@@ -53,13 +55,14 @@ type Answer<T> = Result<T, RPCError<TypeConfig>>;
 pub(crate) struct Network {
     peers: Peers,
     line: peer::LineRef,
+    log: Log,
 }
 
 impl Network {
     /// The links of a line.
     #[must_use]
-    pub(crate) fn new(peers: Peers, line: peer::LineRef) -> Self {
-        Self { peers, line }
+    pub(crate) fn new(peers: Peers, line: peer::LineRef, log: Log) -> Self {
+        Self { peers, line, log }
     }
 }
 
@@ -88,6 +91,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
                 ..self.line.clone()
             },
             target,
+            log: self.log.clone(),
         }
     }
 }
@@ -98,6 +102,7 @@ pub(crate) struct Link {
     peers: Peers,
     line: peer::LineRef,
     target: NodeId,
+    log: Log,
 }
 
 impl Link {
@@ -192,6 +197,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             // The transport reads the requests by itself, and would go on waiting for one after
             // the answers are gone: with it, openraft's place in the log would stay taken.
             let (unanswered, dropped) = oneshot::channel::<()>();
+            let input = until_deposed(input, self.log.clone(), self.peers.me());
             let requests = until_purged(input).take_until(dropped).map(move |request| {
                 counted.fetch_add(1, Ordering::SeqCst);
                 peer::AppendRequest {
@@ -327,6 +333,18 @@ pub(crate) fn snapshot_limit(length: u64) -> Duration {
     SNAPSHOT_BASE.saturating_add(SNAPSHOT_EACH_MIB.saturating_mul(mebibytes))
 }
 
+/// The requests until this node follows another. The transport may ask for one long after, when the
+/// log has become shorter than what was sent: openraft asserts that it has not before it looks who leads.
+fn until_deposed<S>(mut requests: S, log: Log, me: NodeId) -> impl Stream<Item = S::Item>
+where
+    S: Stream + Unpin,
+{
+    stream::poll_fn(move |context| match log.follows_another(me) {
+        true => Poll::Ready(None),
+        false => requests.poll_next_unpin(context),
+    })
+}
+
 /// The requests until the log lacks what comes next. From there on openraft would send nothing again
 /// and again, and looks for another order, of a snapshot, only once the stream has ended.
 fn until_purged<S>(requests: S) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>>
@@ -393,11 +411,14 @@ impl<'s> Answers<'s> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail loudly")]
 mod tests {
+    use openraft::storage::RaftLogStorage;
+    use tempfile::TempDir;
     use tokio::time::Instant;
 
     use super::*;
     use crate::peers::Dialer;
     use crate::sample;
+    use crate::store::Disk;
     use crate::versions::Versions;
 
     fn request(prev: u64, indexes: &[u64], commit: u64) -> AppendEntriesRequest<TypeConfig> {
@@ -407,6 +428,25 @@ mod tests {
             entries: indexes.iter().map(|index| sample::blank(*index)).collect(),
             leader_commit: Some(raft::raft_log_id(sample::at(commit))),
         }
+    }
+
+    fn empty_log() -> (TempDir, Log) {
+        let folder = tempfile::tempdir().unwrap();
+        let log = Disk::open(folder.path()).unwrap().log(&sample::main_line());
+        (folder, log.unwrap())
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_follows_another_is_asked_for_no_more_appends() {
+        let (_folder, mut log) = empty_log();
+        log.save_vote(&Vote::new_committed(1, 1)).await.unwrap();
+        let mut all = stream::iter(1..);
+        let mut sent = until_deposed(&mut all, log.clone(), NodeId(1));
+        assert_eq!(sent.next().await, Some(1));
+        log.save_vote(&Vote::new_committed(2, 4)).await.unwrap();
+        assert_eq!(sent.next().await, None);
+        drop(sent);
+        assert_eq!(all.next().await, Some(2), "it was not even made");
     }
 
     #[test]
@@ -435,10 +475,12 @@ mod tests {
     async fn a_member_that_is_not_in_the_directory_is_left_alone_for_a_while() {
         let (cluster, me) = (sample::main_line().cluster, NodeId(1));
         let peers = Peers::new(cluster, me, Dialer::plaintext(), &Versions::default(), []);
+        let (_folder, log) = empty_log();
         let mut link = Link {
             peers: peers.unwrap(),
             line: peer::LineRef::default(),
             target: NodeId(1_003),
+            log,
         };
         let began = Instant::now();
         let option = RPCOption::new(STREAM_SETUP_MAX);

@@ -7,7 +7,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use domain::planted::{self, Fault};
-use domain::{LineRef, LogId};
+use domain::{LineRef, LogId, NodeId};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
@@ -53,6 +53,13 @@ impl Log {
     #[must_use]
     pub fn disk(&self) -> &Disk {
         &self.disk
+    }
+
+    /// Whether the vote is for another node than this one. It is durable before any entry of that
+    /// node is taken.
+    pub(crate) fn follows_another(&self, me: NodeId) -> bool {
+        let vote = self.line.index().vote;
+        vote.is_some_and(|vote| vote.leader_id.node_id != me.0)
     }
 
     /// The last entry that is known to be committed.
