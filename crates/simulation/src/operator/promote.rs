@@ -294,6 +294,15 @@ async fn decide(node: &Node, shared: &Shared, signed: &Signed) -> Result<(), Ref
     }
     if !acknowledged && !terms.accepts_split_brain {
         let _later = let_go(node, shared, &old).await;
+        // It has changed this centre's nodes unheard: to repeat is of no use (docs/runbooks/promotion.md).
+        let refusals = answers.iter().filter_map(|(_, shown)| shown.as_ref().err());
+        if let Some(why) = refusals
+            .map(text)
+            .find(|why| why.contains("these are not the nodes of"))
+        {
+            shared.desk().promotions.signed = None;
+            return Err(why);
+        }
         return Err("the old primary is not fenced".to_owned());
     }
     let found = Found {
