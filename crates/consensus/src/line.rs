@@ -197,10 +197,12 @@ impl Line {
     async fn start_whole(start: Start, beginning: Option<Digest>) -> Result<Self, Error> {
         let config = config(&start.reference, start.clock_is_ok)?;
         let shared = start.machine.shared();
+        let stopped = watch::Sender::new(false);
         let network = Network::new(
             start.peers.clone(),
             wire::line_ref_from(&start.reference, beginning),
             start.log.clone(),
+            stopped.subscribe(),
         );
         let raft = Raft::new(
             start.peers.me().0,
@@ -230,7 +232,7 @@ impl Line {
                 persisted: persisted.clone(),
                 clock_is_ok: AtomicBool::new(start.clock_is_ok),
                 last_good: start.last_good,
-                stopped: watch::Sender::new(false),
+                stopped,
                 tasks: Mutex::new(Vec::new()),
             }),
         };
@@ -446,6 +448,17 @@ impl Line {
         let mut stopped = self.inner.stopped.subscribe();
         // The sender lives as long as this handle does.
         let _closed = stopped.wait_for(|stopped| *stopped).await;
+    }
+
+    /// Runs a call into the engine, and abandons it once the line is stopped. openraft logs an
+    /// error for every call that it finds pending after its shutdown.
+    pub(crate) async fn unless_stopped<T>(&self, call: impl Future<Output = T>) -> Option<T> {
+        let mut stopped = self.inner.stopped.subscribe();
+        tokio::select! {
+            biased;
+            _ = stopped.wait_for(|stopped| *stopped) => None,
+            result = call => Some(result),
+        }
     }
 
     /// Waits until this node has applied the entry at `index`; false if the deadline came first.

@@ -154,6 +154,11 @@ impl Line {
     /// # Errors
     /// `Stopped` and `Storage`.
     pub async fn is_initialized(&self) -> Result<bool, Error> {
+        self.running()?;
+        // This is polled. openraft logs an error if its caller is cancelled, as it is at shutdown.
+        if !self.membership().voters.is_empty() {
+            return Ok(true);
+        }
         Ok(self.inner.raft.is_initialized().await?)
     }
 

@@ -27,7 +27,7 @@ use openraft::raft::{
 };
 use proto::peer::v1 as peer;
 use serde::de::DeserializeOwned;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tonic::{Code, Status};
 
 use crate::peers::{self, Client, Peers};
@@ -56,13 +56,24 @@ pub(crate) struct Network {
     peers: Peers,
     line: peer::LineRef,
     log: Log,
+    stopped: watch::Receiver<bool>,
 }
 
 impl Network {
-    /// The links of a line.
+    /// The links of a line. `stopped` turns true before the line's engine is shut down.
     #[must_use]
-    pub(crate) fn new(peers: Peers, line: peer::LineRef, log: Log) -> Self {
-        Self { peers, line, log }
+    pub(crate) fn new(
+        peers: Peers,
+        line: peer::LineRef,
+        log: Log,
+        stopped: watch::Receiver<bool>,
+    ) -> Self {
+        Self {
+            peers,
+            line,
+            log,
+            stopped,
+        }
     }
 }
 
@@ -92,7 +103,14 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             },
             target,
             log: self.log.clone(),
+            heartbeats_until: None,
         }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &raft::Peer) -> Link {
+        let mut link = self.new_client(target, node).await;
+        link.heartbeats_until = Some(self.stopped.clone());
+        link
     }
 }
 
@@ -103,6 +121,8 @@ pub(crate) struct Link {
     line: peer::LineRef,
     target: NodeId,
     log: Log,
+    /// Set on a link that carries heartbeats: whether the line is stopped on this node.
+    heartbeats_until: Option<watch::Receiver<bool>>,
 }
 
 impl Link {
@@ -216,8 +236,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
                     return Err(failed(self.target, &status));
                 }
             };
+            let link: &'s Self = self;
             let answers = Answers {
-                link: self,
+                link,
                 inbound,
                 sent,
                 received: 0,
@@ -227,7 +248,16 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 Box::pin(stream::unfold(Some(answers), |answers| async move {
                     answers?.next().await
                 }));
-            Ok(answers)
+            let Some(stopped) = &link.heartbeats_until else {
+                return Ok(answers);
+            };
+            // openraft's heartbeat worker outlives the engine, and logs an error if it then has a
+            // response to report. It reads the stream to its end first, so check after the end.
+            let responses: Vec<_> = answers.collect().await;
+            if *stopped.borrow() {
+                return Err(link.unreachable("the line is stopped on this node"));
+            }
+            Ok(stream::iter(responses).boxed())
         })
     }
 
@@ -481,6 +511,7 @@ mod tests {
             line: peer::LineRef::default(),
             target: NodeId(1_003),
             log,
+            heartbeats_until: None,
         };
         let began = Instant::now();
         let option = RPCOption::new(STREAM_SETUP_MAX);

@@ -13,7 +13,7 @@ use domain::planted::{self, Fault};
 use domain::state::State;
 use domain::{ClusterId, Digest, LineId, LineRef, LogId, NodeId, SessionId, UnixMs};
 use tokio::sync::{Semaphore, watch};
-use tokio::task::AbortHandle;
+use tokio::task::JoinHandle;
 
 use crate::audit::Trails;
 use crate::boundary;
@@ -167,7 +167,7 @@ pub(crate) struct Inner {
     copied: Copied,
     pub(crate) mailed: Mailed,
     pub(crate) facts: facts::Noted,
-    tasks: Mutex<Vec<AbortHandle>>,
+    tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl fmt::Debug for Node {
@@ -279,17 +279,17 @@ impl Node {
         };
         let promised = node.inner.promotion.promised();
         let watched = clockwatch::watch(peers, last_good, heard, promised, sender);
-        node.keep(tokio::spawn(watched).abort_handle());
-        node.keep(tokio::spawn(duties::follow_clock(node.clone(), verdict)).abort_handle());
-        node.keep(tokio::spawn(duties::see_to_main(node.clone())).abort_handle());
-        node.keep(tokio::spawn(duties::see_to_place(node.clone())).abort_handle());
-        node.keep(tokio::spawn(boundary::keep(node.clone(), passed)).abort_handle());
-        node.keep(tokio::spawn(follow::follow(node.clone())).abort_handle());
-        node.keep(tokio::spawn(promotion::follow(node.clone())).abort_handle());
+        node.keep(tokio::spawn(watched));
+        node.keep(tokio::spawn(duties::follow_clock(node.clone(), verdict)));
+        node.keep(tokio::spawn(duties::see_to_main(node.clone())));
+        node.keep(tokio::spawn(duties::see_to_place(node.clone())));
+        node.keep(tokio::spawn(boundary::keep(node.clone(), passed)));
+        node.keep(tokio::spawn(follow::follow(node.clone())));
+        node.keep(tokio::spawn(promotion::follow(node.clone())));
         Ok(node)
     }
 
-    fn keep(&self, task: AbortHandle) {
+    fn keep(&self, task: JoinHandle<()>) {
         self.inner
             .tasks
             .lock()
@@ -320,9 +320,9 @@ impl Node {
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner),
         );
-        for task in tasks {
-            task.abort();
-        }
+        tasks.iter().for_each(JoinHandle::abort);
+        // An aborted task runs on until its next await, and would report the stop as a failure.
+        let _cancelled = futures::future::join_all(tasks).await;
         self.inner.promotion.end().await;
         self.main().stop().await;
         let _none_starts = self.inner.branch_change.lock().await;

@@ -202,7 +202,11 @@ impl Line {
 
     async fn submit(&self, envelope: Envelope, deadline: Instant) -> Attempt {
         let written = self.inner.raft.client_write(Proposed::from(envelope));
-        match tokio::time::timeout_at(deadline, written).await {
+        let written = tokio::time::timeout_at(deadline, written);
+        let Some(written) = self.unless_stopped(written).await else {
+            return Attempt::Unclear;
+        };
+        match written {
             Ok(Ok(written)) => match written.data.0 {
                 Some(outcome) => Attempt::Done(raft::log_id(&written.log_id), outcome),
                 None => Attempt::Unclear,

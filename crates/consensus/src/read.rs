@@ -188,12 +188,8 @@ impl Line {
     }
 
     async fn leading_at(&self) -> Result<LogId, Error> {
-        match self
-            .inner
-            .raft
-            .get_read_linearizer(ReadPolicy::ReadIndex)
-            .await
-        {
+        let read = self.inner.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+        match self.unless_stopped(read).await.ok_or(Error::Stopped)? {
             Ok(linearizer) => Ok(raft::log_id(linearizer.read_log_id().log_id())),
             Err(RaftError::APIError(_)) => Err(Error::NoLeader),
             Err(RaftError::Fatal(fatal)) => Err(fatal.into()),

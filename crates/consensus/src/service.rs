@@ -162,10 +162,11 @@ impl PeerService for Service {
         let vote = decoded(&request.request)?;
         let raft = &line.inner.raft;
         let answer = if request.pre_vote {
-            raft.pre_vote(vote).await
+            line.unless_stopped(raft.pre_vote(vote)).await
         } else {
-            raft.vote(vote).await
+            line.unless_stopped(raft.vote(vote)).await
         };
+        let answer = answer.ok_or_else(|| stopped(Fatal::Stopped))?;
         let answer = answer.map_err(|error| stopped(error.unwrap_fatal()))?;
         Ok(Response::new(peer::VoteResponse {
             response: encoding::encode(&answer).into(),

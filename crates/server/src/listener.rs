@@ -293,10 +293,15 @@ impl Serving {
             .spawn(plain::serve(bound, page, self.stop.subscribe()));
     }
 
-    /// Takes no more calls, gives those under way a few seconds to end, and returns.
-    pub async fn stop(mut self) {
+    /// Takes no more calls, and notifies everything that watches `stopping`.
+    pub(crate) fn begin_stop(&self) {
         // Nobody may be listening any more; then nothing is left to stop.
         self.stop.send_replace(true);
+    }
+
+    /// Takes no more calls, gives those under way a few seconds to end, and returns.
+    pub async fn stop(mut self) {
+        self.begin_stop();
         let all = async { while self.tasks.join_next().await.is_some() {} };
         if tokio::time::timeout(GRACE, all).await.is_err() {
             self.tasks.shutdown().await;

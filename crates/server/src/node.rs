@@ -38,6 +38,8 @@ use crate::rpc::{self, export};
 use crate::shown::Shown;
 use crate::table::{self, Table};
 use crate::unheard;
+
+mod shutdown;
 use crate::web::Pages;
 
 /// How often a node looks whether its engines run.
@@ -190,11 +192,8 @@ impl Default for Environment {
 /// A running node.
 #[derive(Debug)]
 pub struct Node {
-    post: JoinHandle<()>,
-    keys: JoinHandle<()>,
-    checkpoints: JoinHandle<()>,
-    unheard: JoinHandle<()>,
-    facts: JoinHandle<()>,
+    /// Background tasks, by name. They end once the listeners begin to stop.
+    tasks: Vec<(&'static str, JoinHandle<()>)>,
     edge: Edge,
     addresses: Addresses,
     serving: Serving,
@@ -299,11 +298,13 @@ impl Node {
         let post = tokio::spawn(post::run(edge.clone(), environment.mail_pace));
         let keys = tokio::spawn(keys::keep(edge.clone(), config.keys.clone()));
         let mut node = Self {
-            post,
-            keys,
-            checkpoints,
-            unheard,
-            facts,
+            tasks: vec![
+                ("mail", post),
+                ("attempt counts", unheard),
+                ("checkpoints", checkpoints),
+                ("keys", keys),
+                ("node facts", facts),
+            ],
             edge,
             addresses,
             serving,
@@ -408,32 +409,6 @@ impl Node {
             let line = line.reference().line;
             Some(Fault::Line { line, source })
         })
-    }
-
-    /// Takes no more calls, lets those under way end, and stops the lines. What is on its disk
-    /// stays.
-    pub async fn stop(self) {
-        // Once it has left, this node hears no more who leads.
-        unheard::record(&self.edge).await;
-        self.edge.node().leave().await;
-        self.serving.stop().await;
-        unheard::note_outside_session(&self.edge);
-        if let Err(error) = self.post.await {
-            tracing::error!(%error, "mailing notices ended badly");
-        }
-        if let Err(error) = self.unheard.await {
-            tracing::error!(%error, "the counts of attempts ended badly");
-        }
-        if let Err(error) = self.checkpoints.await {
-            tracing::error!(%error, "the checkpoints ended badly");
-        }
-        if let Err(error) = self.keys.await {
-            tracing::error!(%error, "seeing to the keys ended badly");
-        }
-        if let Err(error) = self.facts.await {
-            tracing::error!(%error, "what the node says of itself ended badly");
-        }
-        self.edge.node().stop().await;
     }
 }
 

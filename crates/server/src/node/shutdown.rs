@@ -1,0 +1,47 @@
+//! The order in which a node, or a whole cluster in one process, shuts down.
+
+use futures::future::join_all;
+use tokio::task::JoinHandle;
+
+use super::Node;
+use crate::unheard;
+
+impl Node {
+    /// Takes no more calls, lets those under way end, and stops the lines. What is on its disk
+    /// stays.
+    pub async fn stop(self) {
+        // Once it has left, this node hears no more who leads.
+        unheard::record(&self.edge).await;
+        self.edge.node().leave().await;
+        self.serving.stop().await;
+        unheard::note_outside_session(&self.edge);
+        join_tasks(self.tasks).await;
+        self.edge.node().stop().await;
+    }
+
+    /// Stops all nodes of a cluster together. No leadership is transferred: no successor remains.
+    pub async fn stop_cluster(mut nodes: Vec<Self>) {
+        join_all(nodes.iter().map(|node| unheard::record(&node.edge))).await;
+        for node in &mut nodes {
+            node.serving.begin_stop();
+        }
+        for node in &mut nodes {
+            join_tasks(std::mem::take(&mut node.tasks)).await;
+        }
+        // Lines before listeners: a listener would wait for the open replication streams.
+        join_all(nodes.iter().map(|node| node.lines().stop())).await;
+        join_all(nodes.into_iter().map(|node| async move {
+            node.serving.stop().await;
+            unheard::note_outside_session(&node.edge);
+        }))
+        .await;
+    }
+}
+
+async fn join_tasks(tasks: Vec<(&'static str, JoinHandle<()>)>) {
+    for (name, task) in tasks {
+        if let Err(error) = task.await {
+            tracing::error!(task = name, %error, "a background task failed");
+        }
+    }
+}
