@@ -12,6 +12,7 @@ use crate::encoding;
 use crate::factor::Method;
 use crate::id::{AccountId, ParticipantId, SessionId};
 use crate::line::LogId;
+use crate::planted::{self, Fault};
 use crate::portal::Portal;
 use crate::time::UnixMs;
 
@@ -509,6 +510,9 @@ impl Row {
     /// Whether it changed what an account is, or took access away in another way.
     #[must_use]
     pub fn is_change(&self) -> bool {
+        if planted::is(Fault::UnlistedPasswordChange) && self.kind == Kind::PasswordChanged {
+            return false;
+        }
         let takes_away = self.repeat.is_some();
         self.verdict == Verdict::Done && (self.kind.changes_account() || takes_away)
     }

@@ -2,6 +2,8 @@
 //! in debug builds, which tests are, and in those of the simulation; in what is released `is` is a
 //! constant. Nothing but a test's own code can turn one on.
 
+use crate::state::State;
+
 /// A fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -44,6 +46,22 @@ pub enum Fault {
     AnyLine = 18,
     /// A branch is sealed before it has closed, and before its records are in both centres.
     EarlyEvidence = 19,
+    /// A node changes the genesis after verifying it, and starts the branch from the result.
+    AlteredGenesis = 20,
+    /// Rollover removes the second factors that were set up on the main line.
+    RolloverLosesInitiations = 21,
+    /// Every node writes a value to an account that does not follow from the log.
+    UnloggedAccountChange = 22,
+    /// Password changes are missing from the list of changes that a rollover discards.
+    UnlistedPasswordChange = 23,
+    /// A closed branch keeps its tokens, is not dropped, and still serves calls.
+    ClosedBranchServes = 24,
+    /// One node applies one login with a different token expiry than the others.
+    DivergentToken = 25,
+    /// One node applies one login with a different account record than the others.
+    DivergentAccount = 26,
+    /// A login in a connectivity test leaves no completion record in the audit trail.
+    MissingCompletionRecord = 27,
 }
 
 #[cfg(debug_assertions)]
@@ -70,4 +88,29 @@ pub fn is(fault: Fault) -> bool {
 #[cfg(not(debug_assertions))]
 pub const fn is(_fault: Fault) -> bool {
     false
+}
+
+/// Whether the fault is on; turns it off, so that one node alone is affected.
+#[must_use]
+#[cfg(debug_assertions)]
+pub(crate) fn take(fault: Fault) -> bool {
+    use std::sync::atomic::Ordering::SeqCst;
+    is(fault)
+        && PLANTED
+            .compare_exchange(fault as u8, 0, SeqCst, SeqCst)
+            .is_ok()
+}
+
+/// Whether the fault is on: never, in this build.
+#[must_use]
+#[cfg(not(debug_assertions))]
+pub(crate) const fn take(_fault: Fault) -> bool {
+    false
+}
+
+/// Applies [`Fault::AlteredGenesis`] if it is on. Other crates cannot change a state themselves.
+pub fn alter_genesis(genesis: &mut State) {
+    if is(Fault::AlteredGenesis) {
+        genesis.header.generation = genesis.header.generation.saturating_add(1);
+    }
 }

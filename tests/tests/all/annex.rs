@@ -15,6 +15,8 @@ use tidemark::exit::Exit;
 use tidemark::output::{Format, Output};
 use tidemark::verb;
 
+mod proofs;
+
 /// The drills and the data beside them.
 fn deploy() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy")

@@ -85,13 +85,9 @@ pub struct Demo {
     /// Where the evidence report goes.
     #[arg(long, value_name = "DIR")]
     pub report: Option<PathBuf>,
-    /// The drill to play.
-    #[arg(
-        long,
-        value_name = "FILE",
-        default_value = "deploy/drills/annex-1.toml"
-    )]
-    pub drill: PathBuf,
+    /// The drill to play, instead of the built-in one. Its data files are relative to it.
+    #[arg(long, value_name = "FILE")]
+    pub drill: Option<PathBuf>,
     /// Leave the cluster up afterwards, and print how to go on with it.
     #[arg(long)]
     pub keep: bool,

@@ -46,7 +46,10 @@ pub enum Action {
     BranchIsBoundary(OfSession),
     /// What the evidence says is forgotten is what the drill's people did (I5).
     ForgottenIsDone(OfSession),
-    /// No token or password of the branch is accepted by any rpc that takes one (I6).
+    /// Records which tokens the open branch accepts, and when each would expire.
+    BranchTokensLive(Nothing),
+    /// No node holds the branch, and no RPC accepts one of its tokens (I6). After
+    /// `branch-tokens-live`, the recorded tokens are tried, and must not have expired yet.
     BranchSecretsDead(OfSession),
     /// The digests of all nodes are equal at one entry of the main line.
     NodesAgree(Nothing),

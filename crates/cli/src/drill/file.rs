@@ -305,6 +305,7 @@ impl<'d> Check<'d> {
             | Action::Close(_)
             | Action::BranchIsBoundary(_)
             | Action::ForgottenIsDone(_)
+            | Action::BranchTokensLive(_)
             | Action::BranchSecretsDead(_)
             | Action::NodesAgree(_)
             | Action::ReplayAgrees(_)

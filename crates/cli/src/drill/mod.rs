@@ -4,9 +4,10 @@
 //! would read it.
 
 pub mod action;
+mod branch_tokens;
+mod builtin;
 mod change;
 pub(crate) mod clock;
-mod dead;
 pub(crate) mod evidence;
 pub mod file;
 mod import;
@@ -19,9 +20,11 @@ mod play;
 mod proof;
 mod replay;
 pub mod report;
+mod rpc_catalog;
 mod stage;
 pub(crate) mod words;
 
+pub(crate) use builtin::BuiltinDrill;
 pub use clock::Clock;
 pub use file::Drill;
 pub use people::Mailbox;

@@ -10,6 +10,7 @@ use domain::{CentreName, SessionId, UnixMs};
 use tonic::Status;
 
 use super::action::Action;
+use super::branch_tokens::LiveTokens;
 use super::clock::Clock;
 use super::file::{Carry, Drill, Step};
 use super::people::{Mailbox, People};
@@ -109,6 +110,8 @@ pub(super) struct Player {
     pub(super) rolled_over: bool,
     /// Changes that were acknowledged on the branch: kind and account.
     pub(super) branch_changes: Vec<(&'static str, String)>,
+    /// The result of `branch-tokens-live`; none if the drill has had no such step.
+    pub(super) live_tokens: Option<LiveTokens>,
     pub(super) passed: Vec<Passed>,
     pub(super) carried: Vec<Carried>,
     pub(super) proofs: Vec<Proof>,
@@ -138,6 +141,7 @@ impl Player {
             boundary: None,
             rolled_over: false,
             branch_changes: Vec::new(),
+            live_tokens: None,
             passed: Vec::new(),
             carried: Vec::new(),
             proofs: Vec::new(),
@@ -232,6 +236,7 @@ impl Player {
             Action::Rollover(act) => self.roll_over(act).await,
             Action::BranchIsBoundary(act) => self.branch_is_boundary(act).await,
             Action::ForgottenIsDone(act) => self.forgotten_is_done(act).await,
+            Action::BranchTokensLive(_) => self.branch_tokens_live().await,
             Action::BranchSecretsDead(act) => self.branch_secrets_dead(act).await,
             Action::NodesAgree(_) => self.nodes_agree().await,
             Action::ReplayAgrees(_) => self.replay_agrees().await,

@@ -18,6 +18,7 @@ use proto::token::v1::token_service_client::TokenServiceClient;
 use tonic::Status;
 
 use super::action::{Introspect, OfSession};
+use super::branch_tokens::{self, LiveTokens};
 use super::people::Held;
 use super::play::{Done, Passed, Player, Told, Trouble, full_digest, millis};
 use super::report::{Proof, Verdict};
@@ -194,9 +195,13 @@ impl Player {
                 equal.insert(format!("node {} branch at start", door.node), genesis);
             }
         }
-        self.confirmed(act.session.as_str()).await?;
         let what = "the branch starts on each node from the main line's state at the boundary";
-        self.prove(Proof::of_equality("I1", what, equal))
+        let proof = Proof::of_equality("I1", what, equal);
+        // A wrong branch may never be confirmed, and the failed proof must reach the report.
+        if proof.result == Verdict::Pass {
+            self.confirmed(act.session.as_str()).await?;
+        }
+        self.prove(proof)
     }
 
     /// Waits until the main line knows that the branch stands: a simulated clock could outrun it.
@@ -263,16 +268,18 @@ impl Player {
             account.insert(from.clone(), found.account);
             full.insert(from, found.full);
         }
-        self.prove(Proof::of_equality(
+        // Both are recorded: the full digest covers the account digest, so it fails with it.
+        let full = self.prove(Proof::of_equality(
             "nodes, full",
             "all nodes have the same full digest at one entry of the main line",
             full,
-        ))?;
-        self.prove(Proof::of_equality(
+        ));
+        let account = self.prove(Proof::of_equality(
             "nodes, account",
             "all nodes have the same account digest at one entry of the main line",
             account,
-        ))
+        ));
+        full.and(account)
     }
 
     /// The sealed evidence of a session.
@@ -382,9 +389,8 @@ impl Player {
         Ok(answer.completions)
     }
 
-    /// No node holds the branch any more. Cleaning up is done behind the rollover, so it is
-    /// waited for.
-    async fn branch_is_gone(&mut self, session: &str) -> Result<(), Trouble> {
+    /// The nodes that still hold the branch. Clean-up follows the rollover, so it is waited for.
+    async fn nodes_with_branch(&self, session: &str) -> Result<Vec<String>, Trouble> {
         let began = Instant::now();
         let mut held = Vec::new();
         for door in self.stage.operator(None)?.to_vec() {
@@ -406,29 +412,41 @@ impl Player {
                 tokio::time::sleep(LOOK).await;
             }
         }
-        let what = "no node holds the branch after the rollover";
-        self.proofs
-            .push(Proof::of_finding("branch gone", what, held.is_empty()));
-        if held.is_empty() {
-            Ok(())
-        } else {
-            Err(Failure::mismatch(format!("nodes {} hold the branch", held.join(", "))).into())
-        }
+        Ok(held)
+    }
+
+    pub(super) async fn branch_tokens_live(&mut self) -> Done {
+        // If this step fails, I6 must fail too, and not fall back to expired tokens.
+        self.live_tokens = Some(LiveTokens::default());
+        let live = LiveTokens::query(self).await?;
+        let told = Told::new(live.summary()?);
+        self.live_tokens = Some(live);
+        Ok(told)
     }
 
     pub(super) async fn branch_secrets_dead(&mut self, act: &OfSession) -> Done {
-        self.branch_is_gone(act.session.as_str()).await?;
-        let tried = super::dead::try_all(self).await?;
-        let what = format!(
-            "no rpc accepts a token of the branch; {} tries",
-            tried.count
-        );
-        let holds = tried.accepted.is_empty() && tried.count > 0;
-        self.proofs.push(Proof::of_finding("I6", &what, holds));
-        if holds {
-            Ok(Told::new(what))
+        let holders = self.nodes_with_branch(act.session.as_str()).await?;
+        let trial = branch_tokens::try_all(self).await?;
+        let what = "no node holds the branch after the rollover";
+        self.proofs
+            .push(Proof::of_finding("branch gone", what, holders.is_empty()));
+        let mut problems = trial.problems;
+        self.proofs
+            .push(Proof::of_finding("I6", &trial.claim, problems.is_empty()));
+        if self.live_tokens.is_none() {
+            self.anomalies.push(
+                "I6 may have tried expired tokens only: close the session early, and add a \
+                 branch-tokens-live step before the close"
+                    .to_owned(),
+            );
+        }
+        if !holders.is_empty() {
+            problems.push(format!("nodes {} hold the branch", holders.join(", ")));
+        }
+        if problems.is_empty() {
+            Ok(Told::new(trial.claim))
         } else {
-            Err(Failure::mismatch(format!("accepted: {}", tried.accepted.join(", "))).into())
+            Err(Failure::mismatch(problems.join("; ")).into())
         }
     }
 }

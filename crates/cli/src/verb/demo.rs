@@ -9,7 +9,7 @@ use server::node::Node;
 
 use super::{drill as verb, init, serve};
 use crate::args::cluster::Demo;
-use crate::drill::{self, Drill, Report};
+use crate::drill::{self, BuiltinDrill, Drill, Report};
 use crate::exit::{Failure, file_failure};
 use crate::founding::{self, Plan, PlannedNode};
 use crate::output::Output;
@@ -37,22 +37,28 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
         (None, Some(temporary)) => temporary.path().to_path_buf(),
         (None, None) => return Err(Failure::internal("there is no folder")),
     };
-    let drill = Drill::read(&flags.drill)?;
-    let plan = plan(&drill, &flags.drill)?;
+    let builtin;
+    let file = match &flags.drill {
+        Some(file) => file.clone(),
+        None => {
+            builtin = BuiltinDrill::extract()?;
+            builtin.path()
+        }
+    };
+    let drill = Drill::read(&file)?;
+    let plan = plan(&drill, &file)?;
     founding::found(&plan, &folder)?;
     output.talk(&format!("six nodes in {}", folder.display()));
     let mut nodes = Vec::new();
     let played = match start_all(&plan, &folder, &mut nodes).await {
-        Ok(()) => Box::pin(play(flags, &folder, output)).await,
+        Ok(()) => Box::pin(play(&file, &folder, output)).await,
         Err(failure) => Err(failure),
     };
     if flags.keep && played.is_ok() {
         output.talk(&how_to_go_on(&plan, &drill, &folder));
         serve::stopped().await?;
     }
-    for node in nodes {
-        node.stop().await;
-    }
+    Node::stop_cluster(nodes).await;
     if flags.keep
         && let Some(temporary) = temporary
     {
@@ -61,18 +67,25 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
     verb::finish(&played?, flags.report.as_deref(), output)
 }
 
+/// Starts the first node, which the others join, then the secondary, then the rest of the primary.
+/// A primary that has a quorum while the secondary is still starting degrades to asynchronous
+/// replication, and warns.
 async fn start_all(plan: &Plan, folder: &Path, nodes: &mut Vec<Node>) -> Result<(), Failure> {
-    for node in &plan.nodes {
+    let mut order: Vec<&PlannedNode> = plan.nodes.iter().collect();
+    if let Some((_first, rest)) = order.split_first_mut() {
+        rest.sort_by_key(|node| node.centre == plan.primary);
+    }
+    for node in order {
         let config = folder.join(format!("nodes/{}/node.toml", node.id));
         nodes.push(serve::start(&config).await?);
     }
     Ok(())
 }
 
-async fn play(flags: &Demo, folder: &Path, output: Output) -> Result<Report, Failure> {
+async fn play(file: &Path, folder: &Path, output: Output) -> Result<Report, Failure> {
     let profile = Profile::read(&folder.join("profile.toml"))?;
-    let setting = verb::setting(profile, &flags.drill)?;
-    drill::play(&flags.drill, setting, output).await
+    let setting = verb::setting(profile, file)?;
+    drill::play(file, setting, output).await
 }
 
 fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {

@@ -11,6 +11,7 @@ mod backup;
 mod centres;
 mod cluster;
 mod dark;
+mod demo;
 mod desk;
 mod drills;
 mod dry_runs;

@@ -16,7 +16,7 @@ const ON_SUNDAY: &str = "A login on Sunday is refused";
 fn passed(cluster: &Cluster, drill: Running) {
     let (code, told) = drill.end();
     assert_eq!(code, 0, "{told}");
-    assert!(told.contains("PASS  88 steps, 9 proofs"), "{told}");
+    assert!(told.contains("PASS  92 steps, 9 proofs"), "{told}");
     let report = cluster.path("report/report.json");
     let (code, told) = cluster::said(&cluster::tidemark(&[
         "drill",

@@ -35,7 +35,7 @@ fn the_annex_passes_with_one_node_a_centre_and_its_role_moves_both_ways() {
     let cluster = two();
     let (code, told) = cluster.annex().end();
     assert_eq!(code, 0, "{told}");
-    assert!(told.contains("PASS  88 steps, 9 proofs"), "{told}");
+    assert!(told.contains("PASS  92 steps, 9 proofs"), "{told}");
     cluster.expect(&CREATE, 0, &[]);
     switchover(&cluster, "west", "1");
     is_served_at(&cluster, "west");

@@ -112,7 +112,7 @@ pub(crate) fn has_ended(state: &State, session: &SessionId) -> bool {
 /// it, and would want the branch. So the main line is read first, which waits until it is protected.
 /// What has mail left stays, and another session does not wait for it.
 pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
-    if planted::is(Fault::SkipDiscard) {
+    if planted::is(Fault::SkipDiscard) || planted::is(Fault::ClosedBranchServes) {
         return Ok(());
     }
     let main = node.main();
@@ -294,7 +294,7 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
             None
         }
     };
-    let genesis = match found {
+    let mut genesis = match found {
         Some((state, digest)) if expected.is_none_or(|expected| expected == digest) => state,
         Some(_) | None => match expected.or_else(|| verified_by_primary(node, plan)) {
             Some(expected) => match fetch(node, plan, expected).await? {
@@ -304,6 +304,7 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
             None => return Ok(None),
         },
     };
+    planted::alter_genesis(&mut genesis);
     let voters = formed_by(node, plan, &genesis);
     // On the heap: it holds a state across awaits.
     Box::pin(node.start_branch(session, genesis, &voters))

@@ -10,6 +10,7 @@ use crate::id::LoginId;
 use crate::migration;
 use crate::outcome::{Answer, Functions, Issued, Rejection};
 use crate::participant;
+use crate::planted::{self, Fault};
 use crate::portal::Portal;
 use crate::revocation;
 use crate::session::Plan;
@@ -195,6 +196,9 @@ fn note_success(mut account: Account, login: &Login, proof: &Proof, now: UnixMs)
         otp.failures = 0;
     }
     account.last_login = Some(now);
+    if planted::is(Fault::UnloggedAccountChange) || planted::take(Fault::DivergentAccount) {
+        account.last_login = Some(now.plus(1));
+    }
     account
 }
 
@@ -241,6 +245,9 @@ fn issue(
         ends_at,
         idle_until: now.plus(state.policy.token_idle_ms),
     });
+    if planted::take(Fault::DivergentToken) {
+        state.short.tokens.touch(id, ends_at);
+    }
     let mut effect = Effect::done(
         Answer::TokenIssued(Box::new(Issued {
             account: account.id.clone(),
@@ -258,7 +265,7 @@ fn issue(
         event,
     )
     .with_secret();
-    if tests {
+    if tests && !planted::is(Fault::MissingCompletionRecord) {
         let completed = Event::of(Kind::ConnectivityCompleted, account)
             .by(&account.id)
             .at(portal, method);

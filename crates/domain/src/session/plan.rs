@@ -15,6 +15,7 @@ use crate::envelope::Actor;
 use crate::id::{CentreName, NodeId, SessionId};
 use crate::line::{self, LineId};
 use crate::outcome::{Answer, Rejection};
+use crate::planted::{self, Fault};
 use crate::script::{self, Deed};
 use crate::state::State;
 use crate::time::UnixMs;
@@ -516,7 +517,9 @@ fn close(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
     if is_current {
         state.header.current = None;
     }
-    line::end_short_lived(state, context.now);
+    if !planted::is(Fault::ClosedBranchServes) {
+        line::end_short_lived(state, context.now);
+    }
     // A branch's close is its last entry: the evidence is taken here.
     state.header.ended = matches!(state.header.line, LineId::Branch { .. });
     moved(id, phase)

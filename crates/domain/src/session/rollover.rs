@@ -16,6 +16,7 @@ use crate::line;
 use crate::migration::Switch;
 use crate::notice::forgotten::Telling;
 use crate::outcome::Rejection;
+use crate::planted::{self, Fault};
 use crate::script::Deed;
 use crate::state::State;
 use crate::time::UnixMs;
@@ -78,6 +79,13 @@ pub(super) fn roll_over(
             ..plan
         });
         return moved(id, Phase::Abandoned);
+    }
+    if planted::is(Fault::RolloverLosesInitiations) {
+        let accounts: Vec<_> = state.accounts().cloned().collect();
+        for mut account in accounts {
+            account.otp = None;
+            state.put_account(account);
+        }
     }
     let closed_at = evidence.closed_at;
     end_plan(state, context, plan, Phase::RolledOver, sealing, closed_at);

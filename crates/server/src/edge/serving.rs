@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use consensus::{Line, line};
+use domain::planted::{self, Fault};
 use domain::session::Phase;
 use domain::{CentreName, LineId, NodeId, Rejection, SessionId, State};
 use futures::FutureExt;
@@ -125,6 +126,7 @@ impl Edge {
                 let state = branch.state();
                 // One that was given up may still run, to be closed: it serves nobody.
                 match &state.header().line {
+                    LineId::Branch { .. } if planted::is(Fault::ClosedBranchServes) => true,
                     LineId::Branch { session, .. } => {
                         let line = &state.header().line;
                         !state.header().ended

@@ -1,0 +1,53 @@
+//! `demo` by the built binary, away from the repository: it passes, and logs nothing.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use crate::cluster::{TIDEMARK, repository, said};
+
+/// Runs the demo in a folder with the default log filter, checks it, and returns its output.
+fn passes_quietly(folder: &Path, arguments: &[&str]) -> String {
+    let temporary = tempfile::tempdir().unwrap();
+    let output = Command::new(TIDEMARK)
+        .arg("demo")
+        .args(arguments)
+        .current_dir(folder)
+        .env_remove("TIDEMARK_LOG")
+        .env("TMPDIR", temporary.path())
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    let (code, text) = said(&output);
+    assert_eq!(code, 0, "{text}");
+    assert!(text.contains("PASS  92 steps, 9 proofs"), "{text}");
+    assert!(!text.contains("WARN") && !text.contains("ERROR"), "{text}");
+    let left: Vec<_> = fs::read_dir(temporary.path()).unwrap().collect();
+    assert!(left.is_empty(), "temporary files remain: {left:?}");
+    text
+}
+
+#[test]
+fn the_demo_passes_in_an_empty_folder_without_a_warning() {
+    let folder = tempfile::tempdir().unwrap();
+    passes_quietly(folder.path(), &[]);
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn the_demo_plays_a_drill_file_with_data_relative_to_that_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("own/data");
+    fs::create_dir_all(&data).unwrap();
+    for entry in fs::read_dir(repository("deploy/demo")).unwrap() {
+        let entry = entry.unwrap();
+        fs::copy(entry.path(), data.join(entry.file_name())).unwrap();
+    }
+    let drill = fs::read_to_string(repository("deploy/drills/annex-1.toml")).unwrap();
+    let drill = drill
+        .replace("../demo/", "data/")
+        .replace("The timetable is set", "A step of the given file");
+    fs::write(folder.path().join("own/drill.toml"), drill).unwrap();
+    let text = passes_quietly(folder.path(), &["--drill", "own/drill.toml"]);
+    assert!(text.contains("A step of the given file"), "{text}");
+}
