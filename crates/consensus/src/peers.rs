@@ -59,6 +59,8 @@ pub struct BadAddress {
 #[derive(Clone)]
 pub struct Dialer {
     security: Security,
+    /// Addresses that are dialled instead of the registered ones, by node slot.
+    overrides: BTreeMap<NodeId, String>,
 }
 
 #[derive(Clone)]
@@ -91,6 +93,7 @@ impl Dialer {
     pub fn plaintext() -> Self {
         Self {
             security: Security::Plaintext,
+            overrides: BTreeMap::new(),
         }
     }
 
@@ -99,6 +102,7 @@ impl Dialer {
     pub fn through(connect: impl Fn(Endpoint) -> Channel + Send + Sync + 'static) -> Self {
         Self {
             security: Security::Through(Arc::new(connect)),
+            overrides: BTreeMap::new(),
         }
     }
 
@@ -111,7 +115,15 @@ impl Dialer {
                 config: Box::new(config),
                 name,
             },
+            overrides: BTreeMap::new(),
         }
+    }
+
+    /// Dials these node slots at the given addresses instead of the registered ones. Registered
+    /// addresses are part of the stored state, so a copied data folder needs this to use other ports.
+    #[must_use]
+    pub fn with_overrides(self, overrides: BTreeMap<NodeId, String>) -> Self {
+        Self { overrides, ..self }
     }
 
     /// A channel to the peer, not connected yet.
@@ -119,21 +131,21 @@ impl Dialer {
     /// # Errors
     /// `BadAddress` when the address is no host and port, or the TLS settings are unusable.
     pub fn channel(&self, peer: &Peer) -> Result<Channel, BadAddress> {
+        let address = self.overrides.get(&peer.node.place());
+        let address = address.unwrap_or(&peer.address);
         let bad = |source| BadAddress {
             node: peer.node,
-            address: peer.address.clone(),
+            address: address.clone(),
             source,
         };
         let endpoint = match &self.security {
             Security::Plaintext | Security::Through(_) => {
-                Endpoint::from_shared(format!("http://{}", peer.address)).map_err(bad)?
+                Endpoint::from_shared(format!("http://{address}")).map_err(bad)?
             }
-            Security::Tls { config, name } => {
-                Endpoint::from_shared(format!("https://{}", peer.address))
-                    .map_err(bad)?
-                    .tls_config(config.as_ref().clone().domain_name(name(peer.node.place())))
-                    .map_err(bad)?
-            }
+            Security::Tls { config, name } => Endpoint::from_shared(format!("https://{address}"))
+                .map_err(bad)?
+                .tls_config(config.as_ref().clone().domain_name(name(peer.node.place())))
+                .map_err(bad)?,
         };
         let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT)

@@ -1,6 +1,7 @@
 //! A node as a whole: its lines, its edge and its listeners. `serve` and `demo` start the
 //! same one.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -176,6 +177,8 @@ pub struct Environment {
     pub params: Params,
     /// How soon a mail that failed is tried again.
     pub mail_pace: post::Pace,
+    /// Peer addresses to dial instead of the registered ones, by node slot.
+    pub peer_overrides: BTreeMap<NodeId, String>,
 }
 
 impl Default for Environment {
@@ -185,6 +188,7 @@ impl Default for Environment {
             entropy: Arc::new(SystemEntropy::new()),
             params: Params::STANDARD,
             mail_pace: post::Pace::default(),
+            peer_overrides: BTreeMap::new(),
         }
     }
 }
@@ -254,7 +258,8 @@ impl Node {
             others: config.others.clone(),
             base: read_base(&config.founding, &founding).await?,
             founding: founding.clone(),
-            dialer: Dialer::tls(credentials.client(), peer_name),
+            dialer: Dialer::tls(credentials.client(), peer_name)
+                .with_overrides(environment.peer_overrides),
             base_clock: environment.clock,
             judge: Arc::new(crate::promotion::signatures_hold),
             mails_notices: true,
