@@ -240,13 +240,22 @@ impl Cluster {
     /// # Panics
     /// If the folder holds no cluster that answers.
     pub async fn elsewhere(folder: &Path) -> Self {
+        let cluster = Self::attach(folder).await;
+        let (participants, accounts) = cast::rows(Params::STANDARD);
+        cluster.imports(participants, accounts).await;
+        cluster
+    }
+
+    /// Clients of a cluster that is already running. Imports nothing.
+    ///
+    /// # Panics
+    /// If the folder holds no cluster that answers.
+    pub async fn attach(folder: &Path) -> Self {
         let profile = Profile::read(&folder.join("profile.toml")).unwrap();
         let pockets = Pockets::with_cards(&profile, local("2023-06-10 17:55"));
         let own = (tempfile::tempdir().unwrap(), profile);
         let cluster = Self::of(Vec::new(), own, pockets, cheap());
         cluster.clock.now().await.unwrap();
-        let (participants, accounts) = cast::rows(Params::STANDARD);
-        cluster.imports(participants, accounts).await;
         cluster
     }
 

@@ -10,6 +10,7 @@
 mod backup;
 mod centres;
 mod cluster;
+mod compat;
 mod dark;
 mod demo;
 mod desk;

@@ -39,7 +39,12 @@ pub fn repository(path: &str) -> PathBuf {
 
 /// Runs the binary to its end.
 pub fn tidemark(arguments: &[&str]) -> Output {
-    Command::new(TIDEMARK)
+    run(Path::new(TIDEMARK), arguments)
+}
+
+/// Runs the given build of the binary to its end.
+pub fn run(binary: &Path, arguments: &[&str]) -> Output {
+    Command::new(binary)
         .args(arguments)
         .stdin(Stdio::null())
         .output()
@@ -78,6 +83,7 @@ pub fn until_said(what: &str, mut holds: impl FnMut() -> Result<(), String>) {
 /// A founded cluster and the processes of it that run. They end with it.
 pub struct Cluster {
     folder: tempfile::TempDir,
+    binary: PathBuf,
     running: BTreeMap<u64, Child>,
 }
 
@@ -89,8 +95,13 @@ impl Cluster {
 
     /// As `found`, with a timetable of its own and more flags.
     pub fn found_as(timetable: &Path, flags: &[&str]) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let dir = folder.path().join("cluster");
+        Self::found_with(Path::new(TIDEMARK), timetable, flags)
+    }
+
+    /// As `found_as`, with another build of the binary.
+    pub fn found_with(binary: &Path, timetable: &Path, flags: &[&str]) -> Self {
+        let cluster = Self::empty(binary);
+        let dir = cluster.parent().join("cluster");
         let (port, holidays) = (free_ports(), repository("deploy/demo/holidays.txt"));
         let init = [
             "init",
@@ -105,12 +116,28 @@ impl Cluster {
             "--simulated-clock",
             "2023-06-10T17:55",
         ];
-        let output = tidemark(&[&init[..], flags].concat());
+        let output = run(binary, &[&init[..], flags].concat());
         assert!(output.status.success(), "{}", said(&output).1);
+        cluster
+    }
+
+    /// A cluster whose folder does not exist yet: the caller initialises or restores it.
+    pub fn empty(binary: &Path) -> Self {
         Self {
-            folder,
+            folder: tempfile::tempdir().expect("a temporary folder"),
+            binary: binary.to_owned(),
             running: BTreeMap::new(),
         }
+    }
+
+    /// The build that nodes and commands are started from.
+    pub fn binary(&self) -> &Path {
+        &self.binary
+    }
+
+    /// Starts later nodes and commands from another build. Running nodes are left alone.
+    pub fn use_binary(&mut self, binary: &Path) {
+        binary.clone_into(&mut self.binary);
     }
 
     /// Founds a cluster and starts every node.
@@ -136,6 +163,11 @@ impl Cluster {
         self.folder.path().join("cluster").join(path)
     }
 
+    /// The temporary folder that holds the cluster's folder.
+    pub fn parent(&self) -> &Path {
+        self.folder.path()
+    }
+
     /// The profile, as an argument.
     pub fn profile(&self) -> String {
         self.path("profile.toml").to_str().unwrap().to_owned()
@@ -154,7 +186,7 @@ impl Cluster {
                 .append(true)
                 .open(self.log_path(*node))
                 .unwrap();
-            let child = Command::new(TIDEMARK)
+            let child = Command::new(&self.binary)
                 .arg("serve")
                 .arg("--config")
                 .arg(self.path(&format!("nodes/{node}/node.toml")))
@@ -202,7 +234,7 @@ impl Cluster {
         let mut all = vec!["status", "--profile", &profile, "--node", &node];
         all.extend(["--timeout", "2s"]);
         all.extend(more);
-        tidemark(&all)
+        run(&self.binary, &all)
     }
 
     /// Runs an operator's command.
@@ -210,7 +242,7 @@ impl Cluster {
         let profile = self.profile();
         let mut all = arguments.to_vec();
         all.extend(["--profile", &profile]);
-        said(&tidemark(&all))
+        said(&run(&self.binary, &all))
     }
 
     /// Runs an operator's command that must end with this code and say each word.
@@ -358,7 +390,7 @@ impl Cluster {
 
     /// Starts an operator's command that tells as it goes.
     pub fn begin(&self, arguments: &[&str]) -> Running {
-        let mut command = Command::new(TIDEMARK);
+        let mut command = Command::new(&self.binary);
         command.args(arguments).args(["--profile", &self.profile()]);
         Running::start(command)
     }

@@ -1,0 +1,84 @@
+//! Released keys of `node.toml`, the profile and drill files.
+//!
+//! These parsers reject an unknown key and list the known ones, which is how a release's keys are
+//! recorded. An entry is `kind path`, such as `node peer[].address`. The keys of timetables,
+//! policies and key files are checked in `stored`, with files that use all of them.
+
+use std::fs;
+use std::path::Path;
+
+use super::assert_all_exist;
+use crate::cluster::{run, said};
+
+/// Each kind of file, and a command that parses the file named next.
+const KINDS: [(&str, [&str; 2]); 3] = [
+    ("node", ["serve", "--config"]),
+    ("profile", ["status", "--profile"]),
+    ("drill", ["drill", "check"]),
+];
+
+#[test]
+fn released_config_keys_are_still_known() {
+    assert_all_exist("config-keys.txt", |entry| {
+        let (kind, path) = entry.split_once(' ').unwrap();
+        let key = path.rsplit('.').next().unwrap();
+        // An unknown key gets the same error as any other unknown key of its length.
+        let unknown = "z".repeat(key.len());
+        let sibling = format!("{}{unknown}", path.strip_suffix(key).unwrap());
+        let error = |path| parse_error(kind, &document(path)).replace(key, &unknown);
+        error(path) != error(&sibling)
+    });
+}
+
+/// The current parser's error, or an empty string if it accepts the text.
+fn parse_error(kind: &str, text: &str) -> String {
+    let error = match kind {
+        "node" => server::Config::parse(text, Path::new(""))
+            .err()
+            .map(|error| error.to_string()),
+        "profile" => toml::from_str::<tidemark::profile::File>(text)
+            .err()
+            .map(|error| error.to_string()),
+        "drill" => toml::from_str::<tidemark::drill::Drill>(text)
+            .err()
+            .map(|error| error.to_string()),
+        _ => panic!("unknown kind in config-keys.txt: {kind}"),
+    };
+    error.unwrap_or_default()
+}
+
+/// A TOML document that sets only this key: `a[].b` gives `a = [{ b = 1 }]`.
+fn document(path: &str) -> String {
+    let Some((table, rest)) = path.split_once('.') else {
+        return format!("{path} = 1");
+    };
+    match table.strip_suffix("[]") {
+        Some(array) => format!("{array} = [{{ {} }}]", document(rest)),
+        None => format!("{table} = {{ {} }}", document(rest)),
+    }
+}
+
+/// Lists every key that the binary knows.
+pub(super) fn record(binary: &Path) -> Vec<String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut entries = Vec::new();
+    for (kind, [verb, flag]) in KINDS {
+        let keys_of = |prefix: &str| {
+            fs::write(file.path(), document(&format!("{prefix}zzz"))).unwrap();
+            let (_, error) = said(&run(binary, &[verb, flag, file.path().to_str().unwrap()]));
+            let (_, known) = error.split_once("`zzz`, expected")?;
+            let keys = known.split('`').skip(1).step_by(2);
+            Some(keys.map(|key| format!("{prefix}{key}")).collect::<Vec<_>>())
+        };
+        let mut pending = keys_of("").expect("the error lists the known keys");
+        while let Some(path) = pending.pop() {
+            // A table, an array of tables, or a map from names to tables.
+            let mut shapes = [".", "[].", ".name."].into_iter();
+            let children = shapes.find_map(|shape| keys_of(&format!("{path}{shape}")));
+            pending.extend(children.unwrap_or_default());
+            entries.push(format!("{kind} {path}"));
+        }
+    }
+    entries.sort();
+    entries
+}

@@ -1,0 +1,151 @@
+//! Scenario directives that call the gRPC API: logins, 2FA setup, password changes and the clock.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use credential::authority::Validity;
+use proto::account::v1::Channel;
+use proto::auth::v1::VerifyFactorResponse;
+use proto::auth::v1::begin_initiation_request::Proof;
+use tests::cast::{self, APP, CARD, OTP, Person};
+use tests::cluster::{refused, settled};
+use tests::{By, Token};
+use tokio::runtime::Runtime;
+use tonic::Status;
+
+const DAY_MS: u64 = 86_400_000;
+
+type Variables = BTreeMap<String, String>;
+
+/// The clients of a scenario. Authenticator seeds and the last token are kept in its variables, so
+/// that a later scenario can use what a release issued.
+pub(super) struct People {
+    clients: Option<tests::Cluster>,
+    pub(super) runtime: Runtime,
+}
+
+impl People {
+    pub(super) fn new() -> Self {
+        Self {
+            clients: None,
+            runtime: Runtime::new().unwrap(),
+        }
+    }
+
+    pub(super) fn clients(&self) -> &tests::Cluster {
+        self.clients.as_ref().expect("@connect comes first")
+    }
+
+    /// Carries out a directive.
+    pub(super) fn act(&mut self, words: &[&str], folder: &Path, variables: &mut Variables) {
+        let cluster = folder.join("cluster");
+        let clients = match words {
+            ["@connect"] => self.runtime.block_on(tests::Cluster::attach(&cluster)),
+            ["@connect", "and-import"] => {
+                let connected = Box::pin(tests::Cluster::elsewhere(&cluster));
+                self.runtime.block_on(connected)
+            }
+            _ => {
+                let action = act(self.clients(), words, folder, variables);
+                return self.runtime.block_on(Box::pin(action));
+            }
+        };
+        for (name, seed) in &*variables {
+            if let Some(id) = name.strip_prefix("SEED_") {
+                clients.pockets().keep(person(id), APP, seed);
+            }
+        }
+        self.clients = Some(clients);
+    }
+}
+
+async fn act(clients: &tests::Cluster, words: &[&str], folder: &Path, variables: &mut Variables) {
+    match *words {
+        ["@clock", time] => clients.at(time).await,
+        ["@serving", centre, time] => {
+            clients.send_to(centre);
+            clients.serves_at(time).await;
+        }
+        ["@initiate", id, channel] => {
+            let person = person(id);
+            let proof = if person.card.is_some() {
+                Proof::CardPassword(CARD.to_owned())
+            } else {
+                let issued = clients.issue_half(&token(variables), person).await;
+                Proof::SecondHalf(issued.unwrap().second_half)
+            };
+            let channel = match channel {
+                "app" => Channel::Authenticator,
+                "email" => Channel::Email,
+                _ => panic!("unknown channel: {channel}"),
+            };
+            clients.initiate(person, proof, channel, OTP).await.unwrap();
+            if channel == Channel::Authenticator {
+                let seed = clients.pockets().seeds().last().unwrap().clone();
+                variables.insert(format!("SEED_{id}"), seed);
+            }
+        }
+        ["@login", id, factor, password] => {
+            let token = log_in(clients, id, factor, password).await.unwrap();
+            assert!(clients.good(&token, token.scope()).await, "{words:?}");
+            variables.insert("TOKEN_SCOPE".to_owned(), token.scope().to_owned());
+            variables.insert("TOKEN_OWNER".to_owned(), id.to_owned());
+            variables.insert("TOKEN".to_owned(), token.text);
+        }
+        ["@login", id, factor, password, "refused", reason] => {
+            let result = log_in(clients, id, factor, password).await;
+            assert_eq!(refused(result), reason, "{words:?}");
+        }
+        ["@token-is-active"] => {
+            let token = token(variables);
+            assert!(clients.good(&token, token.scope()).await, "{words:?}");
+        }
+        ["@change-password", current, new] => {
+            let token = token(variables);
+            clients.change_password(&token, current, new).await.unwrap();
+        }
+        ["@revocation-list", file] => {
+            let now = clients.now().await;
+            let validity = Validity {
+                not_before: now.minus(DAY_MS),
+                not_after: now.plus(90 * DAY_MS),
+            };
+            let list = clients.card_authority().revoke(1, &[], validity).unwrap();
+            std::fs::write(folder.join(file), list).unwrap();
+        }
+        _ => panic!("unknown directive: {words:?}"),
+    }
+}
+
+async fn log_in(
+    clients: &tests::Cluster,
+    id: &str,
+    factor: &str,
+    password: &str,
+) -> Result<Token, Status> {
+    let person = person(id);
+    let (option, by) = match factor {
+        "card" => (person.card_option(), By::Card),
+        "app" => (person.otp_option(), By::App(APP)),
+        "email" => (person.otp_option(), By::Mail),
+        _ => panic!("unknown factor: {factor}"),
+    };
+    settled(|| clients.log_in(person, option, password, by.clone())).await
+}
+
+/// The token of the last login.
+fn token(variables: &Variables) -> Token {
+    Token {
+        person: person(&variables["TOKEN_OWNER"]),
+        text: variables["TOKEN"].clone(),
+        answer: VerifyFactorResponse {
+            scopes: vec![variables["TOKEN_SCOPE"].clone()],
+            ..VerifyFactorResponse::default()
+        },
+    }
+}
+
+fn person(id: &str) -> &'static Person {
+    let found = cast::ALL.into_iter().find(|person| person.id == id);
+    found.unwrap_or_else(|| panic!("{id} is not in the cast"))
+}

@@ -1,0 +1,194 @@
+//! Runs scenarios against one build of the binary, to record facts or to check recorded ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use super::facts::{self, Facts};
+use super::people::People;
+use super::scenario::{Scenario, Step};
+use super::{copy_files, files_below, read};
+use crate::cluster::{Cluster, free_ports, said};
+
+/// How long a step marked `~` is repeated.
+const RETRY_DEADLINE: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Most runs of a `@repeat-until-snapshot` command.
+const FILL_ROUNDS_MAX: usize = 200;
+
+/// A cluster folder, its processes and clients, and the variables that steps have set.
+pub(super) struct Runner {
+    pub(super) people: People,
+    pub(super) cluster: Cluster,
+    pub(super) variables: BTreeMap<String, String>,
+    last_output: Option<Output>,
+}
+
+impl Runner {
+    /// A runner in a new folder that holds a copy of `inputs`.
+    pub(super) fn new(binary: &Path, inputs: &Path) -> Self {
+        let cluster = Cluster::empty(binary);
+        copy_files(inputs, &cluster.parent().join("inputs"));
+        Self {
+            people: People::new(),
+            cluster,
+            variables: BTreeMap::new(),
+            last_output: None,
+        }
+    }
+
+    /// Runs a scenario file and returns it with the facts that each step produced.
+    ///
+    /// Panics if a step ends with another exit code or lacks a fact that the file lists.
+    pub(super) fn run(&mut self, path: &Path) -> Scenario {
+        let mut scenario = Scenario::read(path);
+        for step in &mut scenario.steps {
+            let began = Instant::now();
+            let mut failures = BTreeSet::new();
+            step.facts = loop {
+                match self.attempt(step) {
+                    Ok(facts) => break facts,
+                    Err(failure) => failures.insert(failure),
+                };
+                // A repeat may fail only because an earlier attempt took effect: show them all.
+                assert!(
+                    step.line.starts_with('~') && began.elapsed() < RETRY_DEADLINE,
+                    "{}: `{}`:\n{}",
+                    path.display(),
+                    step.line,
+                    Vec::from_iter(failures).join("\n")
+                );
+                std::thread::sleep(RETRY_PAUSE);
+            };
+            // Shown if the test fails: a panic in a client belongs to the step after the last one.
+            eprintln!("{:>6} ms  {}", began.elapsed().as_millis(), step.line);
+        }
+        scenario
+    }
+
+    fn attempt(&mut self, step: &Step) -> Result<Facts, String> {
+        let words = step.words().into_iter().map(|word| self.expand(word));
+        let words: Vec<String> = words.collect();
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        let found = match words[..] {
+            [] => Facts::new(),
+            [first, ..] if first.starts_with('@') => self.directive(&words),
+            [expected, ref arguments @ ..] => self.command(expected, arguments)?,
+        };
+        match facts::missing(&step.facts, &found)[..] {
+            [] => Ok(found),
+            ref missing => Err(format!("the output lacks:\n{}", missing.join("\n"))),
+        }
+    }
+
+    fn expand(&self, word: &str) -> String {
+        match word.strip_prefix('$') {
+            Some(name) => self.variables[name].clone(),
+            None => word.to_owned(),
+        }
+    }
+
+    fn command(&mut self, expected: &str, arguments: &[&str]) -> Result<Facts, String> {
+        let output = self.execute(arguments);
+        let (code, text) = said(&output);
+        let expected_code = expected.trim_start_matches(['~', '=', '-']);
+        if code.to_string() != expected_code {
+            return Err(format!("exit code {code}, not {expected_code}\n{text}"));
+        }
+        let found = if expected.contains('=') {
+            facts::values(&output)
+        } else if expected.contains('-') {
+            Facts::new()
+        } else {
+            facts::keys(&output)
+        };
+        self.last_output = Some(output);
+        Ok(found)
+    }
+
+    /// Runs the binary in the folder that holds `cluster/` and `inputs/`.
+    fn execute(&self, arguments: &[&str]) -> Output {
+        let mut command = Command::new(self.cluster.binary());
+        command.args(arguments);
+        if !arguments.contains(&"--output") {
+            command.args(["--output", "json"]);
+        }
+        command
+            .current_dir(self.folder())
+            .env("TIDEMARK_PROFILE", "cluster/profile.toml")
+            .stdin(Stdio::null())
+            .output()
+            .unwrap()
+    }
+
+    /// The working directory of commands.
+    pub(super) fn folder(&self) -> &Path {
+        self.cluster.parent()
+    }
+
+    fn directive(&mut self, words: &[&str]) -> Facts {
+        let folder = self.folder().to_owned();
+        match *words {
+            ["@port"] => {
+                let port = free_ports().to_string();
+                self.variables.insert("PORT".to_owned(), port);
+            }
+            ["@start", ref nodes @ ..] => {
+                let nodes: Vec<u64> = nodes.iter().map(|node| node.parse().unwrap()).collect();
+                self.cluster.spawn(&nodes);
+            }
+            ["@pause", node] => self.cluster.goes_dark(&[node.parse().unwrap()]),
+            ["@set", name, pointer] => {
+                let document = &facts::documents(self.last_output.as_ref().unwrap())[0];
+                let value = document.pointer(pointer);
+                let value = value.unwrap_or_else(|| panic!("no {pointer} in {document}"));
+                let text = value.as_str().map_or_else(|| value.to_string(), Into::into);
+                self.variables.insert(name.to_owned(), text);
+            }
+            ["@save", file] => {
+                let stdout = &self.last_output.as_ref().unwrap().stdout;
+                fs::write(folder.join(file), stdout).unwrap();
+            }
+            ["@copy", from, to] => {
+                // Renamed into place, because a running node may be reading the target.
+                let (temporary, to) = (folder.join("copy.tmp"), folder.join(to));
+                fs::copy(folder.join(from), &temporary).unwrap();
+                fs::create_dir_all(to.parent().unwrap()).unwrap();
+                fs::rename(temporary, to).unwrap();
+            }
+            ["@metrics", node] => return facts::metrics(&self.scrape(node)),
+            ["@repeat-until-snapshot", node, ref arguments @ ..] => self.fill(node, arguments),
+            _ => self.people.act(words, &folder, &mut self.variables),
+        }
+        Facts::new()
+    }
+
+    fn scrape(&self, node: &str) -> String {
+        let config = read(&self.cluster.path(&format!("nodes/{node}/node.toml")));
+        let config: toml::Table = config.parse().unwrap();
+        let address = config["listen"]["metrics"].as_str().unwrap();
+        let mut stream = TcpStream::connect(address).unwrap();
+        stream.set_read_timeout(Some(RETRY_DEADLINE)).unwrap();
+        let request = b"GET /metrics HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
+        stream.write_all(request).unwrap();
+        let mut page = String::new();
+        stream.read_to_string(&mut page).unwrap();
+        page
+    }
+
+    /// Repeats a command until the node has written a snapshot.
+    fn fill(&mut self, node: &str, arguments: &[&str]) {
+        let snapshots = self.cluster.path(&format!("nodes/{node}/data/snapshots"));
+        for _ in 0..FILL_ROUNDS_MAX {
+            if snapshots.exists() && !files_below(&snapshots).is_empty() {
+                return;
+            }
+            self.command("0", arguments).unwrap();
+        }
+        panic!("node {node} wrote no snapshot");
+    }
+}

@@ -1,0 +1,172 @@
+//! Opens the data that a release wrote with the current code.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+
+use consensus::clock::OffsetClock;
+use domain::calendar::Timetable;
+use domain::policy::Policy;
+use domain::{Digests, LogId, NodeId, UnixMs};
+use serde::{Deserialize, Serialize};
+use server::node::{Environment, Node};
+use tests::cluster::{EAST, balancer, until};
+
+use super::runner::Runner;
+use super::{certificates, read, releases};
+use crate::cluster::{TIDEMARK, free_ports};
+
+/// The nodes of the recorded cluster: one in each centre.
+pub(super) const NODES: [u64; 2] = [1, 2];
+
+/// `manifest.json`: what the release reported just before its nodes stopped.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Manifest {
+    /// The machine's time when the nodes had stopped.
+    pub(super) stopped_at: UnixMs,
+    /// The scenario's variables: first port, authenticator seeds, last token, audit key.
+    pub(super) variables: BTreeMap<String, String>,
+    pub(super) lines: Vec<LineDigests>,
+}
+
+/// The digests of one line at one node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct LineDigests {
+    pub(super) node: u64,
+    pub(super) line: String,
+    pub(super) applied: LogId,
+    pub(super) account: String,
+    pub(super) full: String,
+}
+
+#[test]
+fn released_data_folders_replay_to_the_same_digests_and_serve_logins() {
+    for release in releases() {
+        let (mut runner, manifest) = unpack(&release, "cluster");
+        let cluster = runner.cluster.path("");
+        certificates::renew_all(&cluster);
+        move_to_free_ports(&cluster, manifest.variables["PORT"].parse().unwrap());
+
+        let nodes = runner.people.runtime.block_on(async {
+            let nodes = Box::pin(start_nodes(&cluster, manifest.stopped_at)).await;
+            for recorded in &manifest.lines {
+                assert_digests(&nodes[&recorded.node], recorded).await;
+            }
+            nodes
+        });
+        // The fixture covers what it is meant to cover.
+        for node in nodes.values() {
+            let main = node.lines().main();
+            assert_eq!(main.reference().epoch, 2);
+            assert!(main.snapshot_index().is_some(), "no snapshot");
+            assert!(main.purged_index().is_some(), "the log is not purged");
+        }
+        assert!(manifest.lines.iter().any(|one| one.line != "main"));
+
+        runner.run(&release.join("reopen.txt"));
+        for node in nodes.into_values() {
+            runner.people.runtime.block_on(node.stop());
+        }
+    }
+}
+
+#[test]
+fn released_backups_restore_and_serve_logins() {
+    for release in releases() {
+        unpack(&release, "files")
+            .0
+            .run(&release.join("restore.txt"));
+    }
+}
+
+#[test]
+fn released_logs_exports_and_reports_verify_with_the_same_results() {
+    for release in releases() {
+        unpack(&release, "files").0.run(&release.join("files.txt"));
+    }
+}
+
+/// Both parsers reject unknown keys, and both files use every released key.
+#[test]
+fn released_timetables_and_policies_parse() {
+    for release in releases() {
+        Timetable::parse(&read(&release.join("inputs/timetable-all-keys.toml"))).unwrap();
+        toml::from_str::<Policy>(&read(&release.join("inputs/policy.toml"))).unwrap();
+    }
+}
+
+/// Unpacks one of a release's archives into the folder of a new runner.
+fn unpack(release: &Path, archive: &str) -> (Runner, Manifest) {
+    let mut runner = Runner::new(Path::new(TIDEMARK), &release.join("inputs"));
+    let unpacked = Command::new("tar")
+        .arg("-xmJf")
+        .arg(release.join(format!("{archive}.tar.xz")))
+        .args(["--no-same-owner", "-C"])
+        .arg(runner.folder())
+        .status();
+    assert!(unpacked.unwrap().success(), "tar or xz failed");
+    let manifest: Manifest = serde_json::from_str(&read(&release.join("manifest.json"))).unwrap();
+    runner.variables.clone_from(&manifest.variables);
+    (runner, manifest)
+}
+
+/// Rewrites the addresses in the profile and the node configs to ones that no other test uses.
+fn move_to_free_ports(cluster: &Path, recorded_base: u32) {
+    const RECORDED_HOST: &str = "127.0.0.1:";
+    let (host, base) = (balancer(EAST).ip(), free_ports());
+    let configs = NODES.map(|node| format!("nodes/{node}/node.toml"));
+    for file in configs.iter().map(String::as_str).chain(["profile.toml"]) {
+        let text = read(&cluster.join(file));
+        let mut parts = text.split(RECORDED_HOST);
+        let mut moved = parts.next().unwrap().to_owned();
+        for part in parts {
+            let (port, rest) = part.split_once('"').unwrap();
+            let port = port.parse::<u32>().unwrap() - recorded_base + base;
+            moved.push_str(&format!("{host}:{port}\"{rest}"));
+        }
+        fs::write(cluster.join(file), moved).unwrap();
+    }
+}
+
+/// Starts the nodes in this process. Their clock resumes where the recording stopped, so the open
+/// session and its tokens are still current.
+async fn start_nodes(cluster: &Path, stopped_at: UnixMs) -> BTreeMap<u64, Node> {
+    let configs = NODES.map(|node| {
+        server::Config::read(&cluster.join(format!("nodes/{node}/node.toml"))).unwrap()
+    });
+    let peers: BTreeMap<NodeId, String> = configs
+        .iter()
+        .map(|config| (NodeId(config.node), config.listen.peer.to_string()))
+        .collect();
+    let clock = OffsetClock::starting_at(stopped_at);
+    let mut nodes = BTreeMap::new();
+    for config in configs {
+        let environment = Environment {
+            clock: Arc::new(clock.clone()),
+            peer_overrides: peers.clone(),
+            ..Environment::default()
+        };
+        let number = config.node;
+        let node = Box::pin(Node::start_in(config, environment)).await;
+        nodes.insert(number, node.unwrap());
+    }
+    nodes
+}
+
+async fn assert_digests(node: &Node, recorded: &LineDigests) {
+    let what = format!("replay up to {recorded:?}");
+    let replayed = until(&what, async || {
+        let line = match recorded.line.as_str() {
+            "main" => node.lines().main(),
+            _ => node.lines().branch()?,
+        };
+        line.digests_at(recorded.applied)
+    });
+    let expected = Digests {
+        account: recorded.account.parse().unwrap(),
+        full: recorded.full.parse().unwrap(),
+    };
+    assert_eq!(replayed.await, expected, "{recorded:?}");
+}

@@ -1,0 +1,126 @@
+//! A rolling upgrade of six processes from the previous release to this build, under load.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use tests::Recorder;
+use tests::cast::LAU;
+use tests::cluster::{EAST, S2};
+use tests::record::Answer;
+
+use crate::cluster::{
+    ALL, Cluster, PRIMARY, SECONDARY, TIDEMARK, repository, run, said, until, until_said,
+};
+use crate::exit::{DONE, LOSS};
+use crate::outside::Outside;
+
+#[test]
+#[ignore = "needs the previous release's binary: scripts/upgrade"]
+fn rolling_upgrade_from_previous_release_loses_nothing_i11() {
+    let previous = std::env::var("TIDEMARK_PREVIOUS_BIN").expect("TIDEMARK_PREVIOUS_BIN");
+    let (previous, current) = (PathBuf::from(previous), PathBuf::from(TIDEMARK));
+    let timetable = repository("deploy/demo/timetable.toml");
+    let mut cluster = Cluster::start_of(&ALL, || Cluster::found_with(&previous, &timetable, &[]));
+    let outside = Outside::of(&cluster);
+    let clients = outside.clients(&LAU);
+    let mut operators = Operators {
+        profile: cluster.profile(),
+        binaries: [&previous, &current],
+        created: BTreeSet::new(),
+    };
+    operators.use_every_node();
+    // Signed by the old CLI and stored by old nodes; completed after the upgrade.
+    operators.expect(&previous, &["session", "approve", S2]);
+
+    let began = Instant::now();
+    cluster.use_binary(&current);
+    for node in SECONDARY.into_iter().chain(PRIMARY) {
+        let (code, log) = cluster.terminate(node);
+        assert_eq!(code, DONE, "node {node}: {log}");
+        await_progress(&outside, &clients);
+        cluster.spawn(&[node]);
+        let number = node.to_string();
+        until("the node rejoins", || cluster.is_well(EAST, &number));
+        await_progress(&outside, &clients);
+        operators.use_every_node();
+    }
+    let ended = Instant::now();
+    let record = outside.runtime.block_on(clients.end());
+
+    outside.has_kept(EAST, &record, |_| true);
+    let doors = outside.cluster.operators_at(EAST);
+    let firms = outside.runtime.block_on(outside.cluster.firms_at(&doors));
+    let lost: Vec<&String> = operators.created.difference(&firms).collect();
+    assert!(lost.is_empty(), "created by a CLI, and lost: {lost:?}");
+    operators.expect(&current, &["session", "approve", S2, "--as", "bob"]);
+    for binary in operators.binaries {
+        let session = operators.expect(binary, &["session", "show", S2]);
+        assert!(session.contains("alice, bob"), "{session}");
+        operators.expect(binary, &["audit", "verify", "--all-nodes"]);
+    }
+
+    let count = |kind: fn(&Answer) -> bool| record.acknowledged().filter(|one| kind(one)).count();
+    eprintln!(
+        "upgraded 6 nodes in {:.1?}; acknowledged {} logins, {} password changes, {} participants; \
+         longest gap between logins {:.1?}",
+        ended - began,
+        count(Answer::is_login),
+        count(Answer::is_password),
+        count(Answer::is_firm) + operators.created.len(),
+        record.longest_gap(began, ended),
+    );
+}
+
+/// Returns once new logins and a new password change were acknowledged.
+fn await_progress(outside: &Outside, clients: &Recorder) {
+    outside.are_served(clients, EAST);
+    let changed = clients.acknowledged("a password is changed", 1, Answer::is_password);
+    outside.runtime.block_on(changed);
+}
+
+/// Operators who use the old and the new CLI side by side.
+struct Operators<'a> {
+    profile: String,
+    binaries: [&'a Path; 2],
+    created: BTreeSet<String>,
+}
+
+impl Operators<'_> {
+    /// Each CLI reads the status of every node and writes through every node of the primary. The
+    /// other CLI reads each write back.
+    fn use_every_node(&mut self) {
+        let [old, new] = self.binaries;
+        for (writer, reader) in [(old, new), (new, old)] {
+            for node in ALL.map(|node| node.to_string()) {
+                // Exit code 0 includes that no two nodes' digests differ.
+                until_said("the status is OK", || {
+                    let (code, text) = self.run(writer, &["status", "--node", &node]);
+                    (code == DONE).then_some(()).ok_or(text)
+                });
+            }
+            for node in PRIMARY.map(|node| node.to_string()) {
+                let id = format!("U{:05}", self.created.len());
+                let title = format!("Firm {id}");
+                let create = ["participant", "create", &id, &title, "--node", &node];
+                self.expect(writer, &create);
+                let shown = self.expect(reader, &["participant", "show", &id, "--node", &node]);
+                assert!(shown.contains(&title), "{shown}");
+                self.created.insert(id);
+            }
+        }
+    }
+
+    /// Runs a command that must succeed, if only with degraded replication.
+    fn expect(&self, binary: &Path, arguments: &[&str]) -> String {
+        let (code, text) = self.run(binary, arguments);
+        let succeeded = [DONE, LOSS].contains(&code);
+        assert!(succeeded, "{} {arguments:?}: {text}", binary.display());
+        text
+    }
+
+    fn run(&self, binary: &Path, arguments: &[&str]) -> (i32, String) {
+        let arguments = [arguments, &["--profile", &self.profile]].concat();
+        said(&run(binary, &arguments))
+    }
+}
