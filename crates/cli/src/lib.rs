@@ -22,6 +22,7 @@ use exit::{Exit, Failure};
 use output::Output;
 
 /// Does what the flags say, and says how it ended.
+#[consensus::boxed(?Send)]
 pub async fn run(flags: Tidemark) -> Exit {
     let output = Output::new(flags.output);
     match act(flags.verb, output).await {

@@ -114,6 +114,7 @@ impl Node {
     ///
     /// # Errors
     /// `Image` and `File`: the disk's.
+    #[crate::boxed]
     pub async fn fork(
         &self,
         session: &SessionId,
@@ -141,6 +142,7 @@ impl Node {
     ///
     /// # Errors
     /// `Image` when the file is damaged; it may be fetched from a peer then.
+    #[crate::boxed]
     pub async fn genesis(
         &self,
         session: &SessionId,
@@ -192,6 +194,7 @@ impl Node {
     ///
     /// # Errors
     /// `Branch` when another branch runs, or this node refused this one before.
+    #[crate::boxed]
     pub async fn start_branch(
         &self,
         session: &SessionId,
@@ -287,6 +290,7 @@ impl Node {
     ///
     /// # Errors
     /// The disk's.
+    #[crate::boxed]
     pub async fn drop_branch(&self, session: &SessionId) -> Result<(), Error> {
         self.drop_branch_if(session, || true).await.map(drop)
     }
@@ -332,6 +336,7 @@ impl Node {
     ///
     /// # Errors
     /// `Branch` when it runs here; else the disk's.
+    #[crate::boxed]
     pub async fn refuse_branch(&self, session: &SessionId) -> Result<(), Error> {
         let (node, session) = (self.clone(), session.clone());
         to_its_end(async move { node.refuse_whole(&session).await }).await

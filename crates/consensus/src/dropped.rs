@@ -94,6 +94,7 @@ impl Node {
     ///
     /// # Errors
     /// `Promotion` when none of them can be asked, or this node cannot tell where they part.
+    #[crate::boxed]
     pub async fn find_tail(&self, nodes: Vec<NodeId>) -> Result<Found, Error> {
         let mut said = BTreeMap::new();
         let mut problems = BTreeMap::new();
@@ -211,6 +212,7 @@ impl Node {
     }
 
     /// Has these nodes keep the tail, each from the node that has it; gives those that did.
+    #[crate::boxed]
     pub async fn have_tail_kept(&self, tail: &Tail, nodes: Vec<NodeId>) -> Vec<NodeId> {
         let asked = nodes.into_iter().map(|node| async move {
             match self.ask_to_keep(tail, node).await {
@@ -242,6 +244,7 @@ impl Node {
     ///
     /// # Errors
     /// `Promotion` when it is not there as it was described.
+    #[crate::boxed]
     pub async fn keep_tail(&self, tail: &Tail) -> Result<(), Error> {
         let trail = self.kept_trail(tail).await?;
         let line = self.main_of(tail.epoch);
@@ -285,6 +288,7 @@ impl Node {
     ///
     /// # Errors
     /// `Promotion` when it is not kept here, or damaged.
+    #[crate::boxed]
     pub async fn kept_tail(&self, tail: &Tail, from: u64, max: usize) -> Result<Vec<Row>, Error> {
         let trail = self.kept_trail(tail).await?;
         let end = tail.head.sequence;
@@ -303,6 +307,7 @@ impl Node {
     ///
     /// # Errors
     /// `Promotion` when no such trail is kept here, or it is damaged.
+    #[crate::boxed]
     pub async fn dropped_rows(&self, name: &str, from: u64, max: usize) -> Result<Vec<Row>, Error> {
         let folder = place::dropped(self.data(), name);
         if !place::is_dropped(name) || !files::is_dir(&folder) {

@@ -30,6 +30,7 @@ impl Node {
     ///
     /// # Errors
     /// `Branch` when the peer has none or cannot be reached; `Image` when what came is another.
+    #[crate::boxed]
     pub async fn fetch_genesis(
         &self,
         session: &SessionId,

@@ -263,7 +263,12 @@ pub fn read_header(path: &Path) -> Result<Header, Error> {
 ///
 /// # Errors
 /// As `read`.
-pub fn read_from(path: &Path, from: impl Read) -> Result<Image, Error> {
+pub fn read_from(path: &Path, mut from: impl Read) -> Result<Image, Error> {
+    read_image(path, &mut from)
+}
+
+/// Not generic, so that the decoder of the whole state is compiled once.
+fn read_image(path: &Path, from: &mut dyn Read) -> Result<Image, Error> {
     let mut pieces = Pieces::new(path, from);
     let header = pieces.header()?;
     let state = built(&mut pieces);

@@ -184,6 +184,7 @@ impl Line {
     ///
     /// # Errors
     /// `Storage` when the disk cannot be read.
+    #[crate::boxed]
     pub async fn start(start: Start) -> Result<Self, Error> {
         Self::start_as(start, None).await
     }
@@ -344,6 +345,7 @@ impl Line {
     }
 
     /// Notified whenever the leader, this node's role or the membership changes.
+    #[crate::boxed]
     pub async fn changed(&self) {
         let mut metrics = self.inner.raft.server_metrics();
         drop(metrics.borrow_and_update());
@@ -355,6 +357,7 @@ impl Line {
 
     /// Resolves once the engine has ended by a fault of its own, and with what. It answers nothing
     /// any more then, and only a new start of the process helps.
+    #[crate::boxed]
     pub async fn failed(&self) -> Error {
         let mut metrics = self.inner.raft.metrics();
         loop {
@@ -395,6 +398,7 @@ impl Line {
     ///
     /// # Errors
     /// `Stopped` and `Storage`.
+    #[crate::boxed]
     pub async fn trigger_snapshot(&self) -> Result<(), Error> {
         Ok(self.inner.raft.trigger().snapshot().await?)
     }
@@ -411,6 +415,7 @@ impl Line {
     ///
     /// # Errors
     /// `Stopped` and `Storage`.
+    #[crate::boxed]
     pub async fn trigger_purge(&self, up_to: u64) -> Result<(), Error> {
         Ok(self.inner.raft.trigger().purge_log(up_to).await?)
     }
@@ -432,6 +437,7 @@ impl Line {
     }
 
     /// Stops this node's member of the group. What is on its disk stays.
+    #[crate::boxed]
     pub async fn stop(&self) {
         self.inner.stopped.send_replace(true);
         for task in self.tasks().drain(..) {
@@ -444,6 +450,7 @@ impl Line {
 
     /// Resolves once the line is stopped here. What waits for messages must wait for this too, or
     /// it keeps the data folder in use.
+    #[crate::boxed]
     pub async fn stopped(self) {
         let mut stopped = self.inner.stopped.subscribe();
         // The sender lives as long as this handle does.
@@ -462,6 +469,7 @@ impl Line {
     }
 
     /// Waits until this node has applied the entry at `index`; false if the deadline came first.
+    #[crate::boxed]
     pub async fn wait_applied(&self, index: u64, deadline: tokio::time::Instant) -> bool {
         let mut applied = self.applied();
         let reached = applied.wait_for(|applied| applied.is_some_and(|at| at.index >= index));

@@ -133,6 +133,7 @@ impl Line {
     ///
     /// # Errors
     /// `Stopped` and `Storage`.
+    #[crate::boxed]
     pub async fn initialize(&self, voters: &BTreeSet<NodeId>) -> Result<(), Error> {
         let members: BTreeMap<u64, raft::Peer> = voters
             .iter()
@@ -153,6 +154,7 @@ impl Line {
     ///
     /// # Errors
     /// `Stopped` and `Storage`.
+    #[crate::boxed]
     pub async fn is_initialized(&self) -> Result<bool, Error> {
         self.running()?;
         // This is polled. openraft logs an error if its caller is cancelled, as it is at shutdown.
@@ -167,6 +169,7 @@ impl Line {
     ///
     /// # Errors
     /// `NoLeader` when this node does not lead or another change is under way.
+    #[crate::boxed]
     pub async fn add_learner(&self, node: NodeId) -> Result<(), Error> {
         let added = self
             .inner
@@ -233,6 +236,7 @@ impl Line {
 
     /// Stands for no election any more and hands over what this node leads, so that a planned stop
     /// costs the others no election. Waits for a successor, `LEAVE_MAX` at most.
+    #[crate::boxed]
     pub async fn leave(&self) {
         let mut changes = self.inner.raft.server_metrics();
         self.inner.raft.runtime_config().elect(false);
@@ -247,6 +251,7 @@ impl Line {
     }
 
     /// Hands leadership to the voter with the longest log. Nothing happens when there is none.
+    #[crate::boxed]
     pub async fn hand_over(&self) {
         let voters = self.membership().voters;
         let best = self

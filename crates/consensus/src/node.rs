@@ -184,6 +184,7 @@ impl Node {
     ///
     /// # Errors
     /// When the folder is in use, damaged, or another node's.
+    #[crate::boxed]
     pub async fn open(config: Config) -> Result<Self, Error> {
         // On the heap: what opens a node holds states across many awaits.
         Box::pin(Self::open_whole(config)).await
@@ -298,6 +299,7 @@ impl Node {
     }
 
     /// Asks every other node how it is, now; gives those that answered.
+    #[crate::boxed]
     pub async fn hear(&self) -> BTreeSet<NodeId> {
         let base = self.inner.clock.base().as_ref();
         let answered = clockwatch::poll(self.peers(), base, self.heard()).await;
@@ -305,6 +307,7 @@ impl Node {
     }
 
     /// Hands over what this node leads, before a planned stop.
+    #[crate::boxed]
     pub async fn leave(&self) {
         for line in std::iter::once(self.main()).chain(self.branch()) {
             line.leave().await;
@@ -312,6 +315,7 @@ impl Node {
     }
 
     /// Stops the lines and all that the node does. What is on its disk stays.
+    #[crate::boxed]
     pub async fn stop(&self) {
         let tasks = std::mem::take(
             &mut *self
@@ -357,6 +361,7 @@ impl Node {
 
     /// Resolves once the main line has another id for this node's place, and what is on its disk is
     /// given up: the node must be opened again.
+    #[crate::boxed]
     pub async fn another_life(&self) -> NodeId {
         let mut life = self.inner.another_life.subscribe();
         loop {
@@ -434,6 +439,7 @@ impl Node {
     }
 
     /// Resolves once another main line runs here than this one.
+    #[crate::boxed]
     pub async fn another_main(&self, than: &Line) {
         let mut main = self.inner.main.subscribe();
         // The sender lives as long as this handle does.

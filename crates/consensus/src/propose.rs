@@ -53,6 +53,7 @@ impl Line {
     ///
     /// # Errors
     /// `OutcomeUnknown` when the command may have been executed; all others mean that it was not.
+    #[crate::boxed]
     pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, Error> {
         let deadline = Instant::now() + PATIENCE;
         if !self.clock_was_ok() {

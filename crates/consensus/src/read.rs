@@ -56,6 +56,7 @@ impl Line {
     /// # Errors
     /// `NoLeader` when no leader could confirm that it leads, `SecondaryUnreachable` when one did
     /// and what is read is not protected; `Stopped`, `Storage`.
+    #[crate::boxed]
     pub async fn read_index(&self) -> Result<LogId, Error> {
         let deadline = Instant::now() + PATIENCE;
         let mut why = Error::NoLeader;
@@ -84,6 +85,7 @@ impl Line {
     ///
     /// # Errors
     /// As `read_index`.
+    #[crate::boxed]
     pub async fn read_state(&self) -> Result<Arc<State>, Error> {
         if planted::is(Fault::StaleRead) {
             return Ok(self.state());
@@ -105,6 +107,7 @@ impl Line {
     ///
     /// # Errors
     /// As `read_index`, once there is nothing that new.
+    #[crate::boxed]
     pub async fn read_recent(&self, age_max: Duration) -> Result<Arc<State>, Error> {
         let recent = self.recent().as_ref().and_then(|recent| {
             let is_new = recent.asked.elapsed() <= age_max;

@@ -31,6 +31,7 @@ impl Node {
     ///
     /// # Errors
     /// `Branch` when the peer does not have the line's trail or cannot be reached.
+    #[crate::boxed]
     pub async fn fetch_audit(
         &self,
         line: &LineRef,
@@ -71,6 +72,7 @@ impl Node {
     ///
     /// # Errors
     /// `Branch` when rows are missing at the peer or are not of that chain.
+    #[crate::boxed]
     pub async fn copy_audit(
         &self,
         line: &LineRef,
@@ -115,6 +117,7 @@ impl Node {
     ///
     /// # Errors
     /// `Branch` when the trail here is damaged.
+    #[crate::boxed]
     pub async fn has_audit(
         &self,
         line: &LineRef,
@@ -178,6 +181,7 @@ impl Node {
     ///
     /// # Errors
     /// `Branch` when this node has no trail of the line, or it is damaged.
+    #[crate::boxed]
     pub async fn audit_rows(
         &self,
         line: &LineRef,
@@ -209,6 +213,7 @@ impl Node {
     ///
     /// # Errors
     /// `Branch` when the log no longer holds what is asked for, or the file cannot be written.
+    #[crate::boxed]
     pub async fn export_log(&self, line: &Line, path: &Path) -> Result<export::Header, Error> {
         let last = line.applied().borrow().unwrap_or_default();
         let log = line.inner.shared.log().clone();
@@ -224,6 +229,7 @@ impl Node {
     ///
     /// # Errors
     /// `Branch` when the branch is not closed, or this node has not all of its rows.
+    #[crate::boxed]
     pub async fn branch_evidence(&self, branch: &Line) -> Result<Evidence, Error> {
         let missing = |what: &str| Error::Branch(format!("no evidence yet: {what}"));
         let LineId::Branch { session, genesis } = branch.reference().line else {
@@ -292,6 +298,7 @@ impl Node {
     ///
     /// # Errors
     /// `Branch` when this node has no trail of the line, rows are missing, or the disk fails.
+    #[crate::boxed]
     pub async fn durable_audit(&self, line: &LineRef) -> Result<Head, Error> {
         if line.cluster != self.cluster() || !self.inner.trails.has(line) {
             let what = &line.line;
@@ -330,6 +337,7 @@ impl Node {
     ///
     /// # Errors
     /// `Branch` when it does not have it, or cannot be reached.
+    #[crate::boxed]
     pub async fn fetch_evidence(&self, branch: &LineRef, from: NodeId) -> Result<Evidence, Error> {
         let failed = |why: &str| Error::Branch(format!("evidence from node {from}: {why}"));
         let mut client = self

@@ -2,8 +2,14 @@
 //! fields, so that a field can be added without moving the others. Deliberately absent: framing
 //! and checksums, which belong to whoever stores the bytes.
 
+mod deserializer;
+#[cfg(test)]
+mod tests;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+use deserializer::Deserializer;
 
 /// What most values take at most: their bytes are written without being moved.
 const USUAL_BYTES: usize = 1024;
@@ -13,7 +19,7 @@ const USUAL_BYTES: usize = 1024;
 #[error("not a valid {what}: {source}")]
 pub struct Undecodable {
     what: &'static str,
-    source: rmp_serde::decode::Error,
+    source: deserializer::Error,
 }
 
 /// Encodes a value; equal values give equal bytes, on every node.
@@ -21,6 +27,7 @@ pub struct Undecodable {
 /// Our own types hold nothing that MessagePack cannot express, so that this cannot fail; a type
 /// that could would be a bug, and shows itself as the empty encoding, which never decodes.
 #[must_use]
+#[inline(never)] // See `decode`.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(USUAL_BYTES);
     match rmp_serde::encode::write_named(&mut bytes, value) {
@@ -33,8 +40,11 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
 ///
 /// # Errors
 /// `Undecodable`, naming the type, when the bytes are damaged or of another version.
+// Optimised builds share a generic function's instances with dependent crates only if it is never
+// inlined.
+#[inline(never)]
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Undecodable> {
-    rmp_serde::from_slice(bytes).map_err(|source| Undecodable {
+    T::deserialize(&mut Deserializer::new(bytes)).map_err(|source| Undecodable {
         what: std::any::type_name::<T>(),
         source,
     })

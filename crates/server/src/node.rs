@@ -214,6 +214,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Error`], with the file or address that is at fault; nothing is left running.
+    #[consensus::boxed]
     pub async fn start(config: Config) -> Result<Self, Error> {
         // On the heap: what starts a node holds its whole configuration across many awaits.
         Box::pin(Self::start_in(config, Environment::default())).await
@@ -223,6 +224,7 @@ impl Node {
     ///
     /// # Errors
     /// As `start`.
+    #[consensus::boxed]
     pub async fn start_in(config: Config, environment: Environment) -> Result<Self, Error> {
         let founding = read_founding(&config.founding)?;
         let keyring = read_keys(&config.keys)?;
@@ -384,6 +386,7 @@ impl Node {
     }
 
     /// Resolves once the node can do no more what it is there for, and says why.
+    #[consensus::boxed]
     pub async fn failed(&self) -> Fault {
         // Branches come and go, and an engine tells its end to nobody who came later.
         let mut look = tokio::time::interval(LOOK_EVERY);

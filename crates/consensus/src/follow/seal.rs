@@ -42,6 +42,7 @@ impl Node {
     /// # Errors
     /// `Branch` when the session is not at the secondary, its branch is not closed, or none of its
     /// nodes can be asked.
+    #[crate::boxed]
     pub async fn gather(&self, session: &SessionId) -> Result<Gathered, Error> {
         let state = self.main().state();
         let plan = state
@@ -56,6 +57,7 @@ impl Node {
     ///
     /// # Errors
     /// As `gather`, once the deadline has passed.
+    #[crate::boxed]
     pub async fn gather_by(
         &self,
         session: &SessionId,
@@ -91,6 +93,7 @@ impl Node {
     /// Has the nodes that vote on the session's branch promise never to start it, and gives those
     /// that did (LINES.md, Abandon). A node on which it was started, or that cannot be reached,
     /// is not among them.
+    #[crate::boxed]
     pub async fn collect_refusals(&self, session: &SessionId) -> Vec<NodeId> {
         let state = self.main().state();
         let Some(plan) = state.plan(session) else {

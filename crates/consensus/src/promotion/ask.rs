@@ -29,6 +29,7 @@ impl Node {
     /// Seals these nodes for the epoch, each under this name or the one that its promise has, and
     /// gives what each of them said. A machine that is being replaced is let go again, and counts as a
     /// node that is away.
+    #[crate::boxed]
     pub async fn collect_seals(
         &self,
         nodes: Vec<NodeId>,
@@ -77,6 +78,7 @@ impl Node {
     ///
     /// # Errors
     /// `Promotion` when it cannot be reached, or has no such promise.
+    #[crate::boxed]
     pub async fn ask_to_release(&self, node: NodeId, id: SealId) -> Result<(), Error> {
         if node == self.id() {
             return self.release(id).await;
@@ -90,6 +92,7 @@ impl Node {
     ///
     /// # Errors
     /// `Promotion` when it cannot be reached.
+    #[crate::boxed]
     pub async fn ask_to_release_any(&self, node: NodeId) -> Result<bool, Error> {
         if node == self.id() {
             return self.let_go(None).await;
@@ -112,6 +115,7 @@ impl Node {
     /// # Errors
     /// `Promotion` when it cannot be reached, or does not accept; `OtherCertificate` when that is
     /// because it has accepted another one for the epoch.
+    #[crate::boxed]
     pub async fn show_certificate(
         &self,
         node: NodeId,
@@ -125,6 +129,7 @@ impl Node {
     ///
     /// # Errors
     /// As `show_certificate`.
+    #[crate::boxed]
     pub async fn show_unless_released(
         &self,
         node: NodeId,

@@ -32,6 +32,7 @@ impl Node {
     /// # Errors
     /// `Promotion` when the epoch is not the next one, the line is another or has not begun here, or
     /// a certificate was accepted; else the disk's.
+    #[crate::boxed]
     pub async fn seal(
         &self,
         epoch: u64,
@@ -103,6 +104,7 @@ impl Node {
     ///
     /// # Errors
     /// `Promotion` when the promise is another or a certificate was accepted; else the disk's.
+    #[crate::boxed]
     pub async fn release(&self, id: SealId) -> Result<(), Error> {
         if self.let_go(Some(id)).await? {
             return Ok(());
@@ -152,6 +154,7 @@ impl Node {
     /// # Errors
     /// `Promotion` when it does not hold, `OtherCertificate` when another was accepted for the same
     /// epoch; else the disk's.
+    #[crate::boxed]
     pub async fn accept(&self, certificate: Certificate) -> Result<Accepted, Error> {
         let epoch = certificate.terms.epoch;
         self.be_shown(certificate, false, None)

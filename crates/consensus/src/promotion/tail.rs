@@ -100,6 +100,7 @@ impl Node {
     ///
     /// # Errors
     /// `Promotion` when the main line has not begun here; else the disk's.
+    #[crate::boxed]
     pub async fn promoted_from(&self) -> Result<Arc<State>, Error> {
         let _one_at_a_time = self.inner.promotion.change().await?;
         self.judging(&self.main()).await

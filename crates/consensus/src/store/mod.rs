@@ -335,6 +335,7 @@ impl Disk {
     ///
     /// # Errors
     /// The disk's.
+    #[crate::boxed]
     pub async fn forget(&self, reference: &LineRef) -> io::Result<()> {
         let name = place::line_name(reference);
         let open = {

@@ -24,6 +24,7 @@ impl Node {
     ///
     /// # Errors
     /// `Branch` when too few nodes take part, and why each of them does not.
+    #[crate::boxed]
     pub async fn open_unplanned(&self, wanted: &Wanted) -> Result<Order, Error> {
         let centres = self.centres();
         let centre = centres

@@ -9,6 +9,7 @@ use crate::unheard;
 impl Node {
     /// Takes no more calls, lets those under way end, and stops the lines. What is on its disk
     /// stays.
+    #[consensus::boxed]
     pub async fn stop(self) {
         // Once it has left, this node hears no more who leads.
         unheard::record(&self.edge).await;
@@ -20,6 +21,7 @@ impl Node {
     }
 
     /// Stops all nodes of a cluster together. No leadership is transferred: no successor remains.
+    #[consensus::boxed]
     pub async fn stop_cluster(mut nodes: Vec<Self>) {
         join_all(nodes.iter().map(|node| unheard::record(&node.edge))).await;
         for node in &mut nodes {
