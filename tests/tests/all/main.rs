@@ -9,7 +9,6 @@
 
 mod administration;
 mod alike;
-mod annex;
 mod api;
 mod approvals;
 mod audit;

@@ -7,6 +7,7 @@
     reason = "a test may fail loudly"
 )]
 
+mod annex;
 mod backup;
 mod centres;
 mod cluster;

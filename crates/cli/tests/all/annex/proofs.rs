@@ -156,7 +156,7 @@ mod faults {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/soak runs it"]
     async fn a_rollover_that_loses_initiations_fails_i3() {
         let report = play_with(Fault::RolloverLosesInitiations, SHORT_DRILL).await;
         // The replay runs in another process, without the fault.
@@ -164,14 +164,14 @@ mod faults {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/soak runs it"]
     async fn an_account_change_outside_the_log_fails_i4() {
         let report = play_with(Fault::UnloggedAccountChange, SHORT_DRILL).await;
         assert_failed(&report, &["I4"], "replay of east's log");
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/soak runs it"]
     async fn an_unlisted_password_change_fails_i5() {
         let report = play_with(Fault::UnlistedPasswordChange, SHORT_DRILL).await;
         assert_failed(&report, &["I5"], "people's own record");
@@ -179,7 +179,7 @@ mod faults {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/soak runs it"]
     async fn a_closed_branch_that_still_serves_fails_i6() {
         let steps = &SHORT_DRILL[..=5];
         let report = play_with(Fault::ClosedBranchServes, steps).await;
@@ -196,7 +196,7 @@ mod faults {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/soak runs it"]
     async fn a_skipped_discard_fails_branch_gone() {
         let report = play_with(Fault::SkipDiscard, SHORT_DRILL).await;
         assert_failed(&report, &["branch gone"], "nodes 4, 5, 6 hold the branch");
@@ -210,7 +210,7 @@ mod faults {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/soak runs it"]
     async fn a_divergent_account_fails_nodes_account() {
         let report = play_with(Fault::DivergentAccount, ONE_LOGIN).await;
         let proofs = ["nodes, full", "nodes, account", "I4", "I3"];
@@ -218,7 +218,7 @@ mod faults {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/soak runs it"]
     async fn a_missing_completion_record_fails_r51() {
         let report = play_with(Fault::MissingCompletionRecord, ONE_LOGIN).await;
         assert_failed(&report, &["R51", "I3"], "C00001U1 by smartcard");

@@ -19,7 +19,7 @@ mod proofs;
 
 /// The drills and the data beside them.
 fn deploy() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy")
 }
 
 /// Plays a drill file against a new cluster whose timetable the drill sets itself.
@@ -35,7 +35,7 @@ async fn played_in(folder: &Path, drill: &Path, then: impl AsyncFnOnce(&Report))
     let setting = Setting {
         profile,
         folder: deploy().join("drills"),
-        replayer: PathBuf::from(env!("CARGO_BIN_EXE_replayer")),
+        replayer: PathBuf::from(env!("CARGO_BIN_EXE_tidemark")),
     };
     let report = Box::pin(play(drill, setting, Output::new(Format::Json))).await;
     let report = report.unwrap();
