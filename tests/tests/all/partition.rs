@@ -297,7 +297,7 @@ async fn logins_go_on_while_the_centres_are_cut_apart_and_as_the_primary_moves_i
     for (way, person) in [("both", &LAU), ("flap", &MAK)] {
         back::promoted_and_back(&cluster, way, person).await;
     }
-    // The gate has the short form; `scripts/netns test all` goes on.
+    // `scripts/soak network` runs the short form; `scripts/netns test all` goes on.
     if cuts != "all" {
         return;
     }
