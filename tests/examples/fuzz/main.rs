@@ -19,6 +19,11 @@ use std::time::{Duration, Instant};
 
 use fuzz::{Dice, TARGETS};
 
+/// How many accepted inputs a run needs, however short it is.
+const TAKEN_MIN: u64 = 20;
+/// After this many inputs a run stops waiting for them.
+const TRIED_MAX: u64 = 10_000;
+
 /// For how long a target goes on, and what it throws.
 struct Run {
     until: Instant,
@@ -29,8 +34,9 @@ struct Run {
 }
 
 impl Run {
+    /// A short run on a busy machine continues past its time until enough inputs were accepted.
     fn goes_on(&self) -> bool {
-        Instant::now() < self.until
+        Instant::now() < self.until || (self.taken < TAKEN_MIN && self.tried < TRIED_MAX)
     }
 
     fn count(&mut self, taken: bool) {
