@@ -83,7 +83,7 @@ impl LiveTokens {
 
 /// The result of trying the tokens.
 pub(super) struct TokenTrial {
-    /// What was tried, as the report states it.
+    /// Summary of the attempts, for the report.
     pub(super) claim: String,
     /// Why the claim is not proved; empty if it is.
     pub(super) problems: Vec<String>,

@@ -12,7 +12,7 @@ use crate::cluster::repository;
 const REASON_SOURCES: [&str; 2] = ["crates/server/src", "crates/domain/src/calendar"];
 /// Files that mention reasons without returning them: tests, and the table of translations.
 const IGNORED_FILES: [&str; 2] = ["tests.rs", "words.rs"];
-/// What precedes a field name from which the server builds a `MALFORMED_<FIELD>` reason.
+/// Source text before a field name from which the server builds a `MALFORMED_<FIELD>` reason.
 const FIELD_PREFIXES: [&str; 3] = ["Field::Other(", "Field::Required(", "malformed("];
 /// Upper-case literals in those sources that are not reasons.
 const NOT_REASONS: [&str; 3] = ["CENTRE", "POST", "UPPERCASE"];
