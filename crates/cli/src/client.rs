@@ -14,6 +14,7 @@ use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::operator::v1::backup_service_client::BackupServiceClient;
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
 use proto::operator::v1::centre_service_client::CentreServiceClient;
+use proto::operator::v1::clock_service_client::ClockServiceClient;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use proto::operator::v1::emergency_service_client::EmergencyServiceClient;
 use proto::operator::v1::key_service_client::KeyServiceClient;
@@ -411,6 +412,12 @@ impl Operator {
     #[must_use]
     pub fn calendar(&self) -> CalendarServiceClient<Channel> {
         CalendarServiceClient::new(self.channel.clone())
+    }
+
+    /// The cluster's clock.
+    #[must_use]
+    pub fn clock(&self) -> ClockServiceClient<Channel> {
+        ClockServiceClient::new(self.channel.clone())
     }
 
     /// Imports.

@@ -341,12 +341,13 @@ fn record(
                 key: one.issued.key,
             })
             .collect(),
-        policy: Policy::default(),
+        policy: Policy::for_new_cluster(),
         calendar: plan.calendar.clone(),
         simulated_clock: plan.simulated.is_some(),
         clock_offset_ms,
         keys: Vec::new(),
         restored: None,
+        rules_version: Some(domain::state::RULES_VERSION),
     })
 }
 

@@ -63,6 +63,7 @@ async fn act(verb: Verb, output: Output) -> Result<(), Failure> {
         Verb::Drill(flags) => Box::pin(verb::drill::run(&flags, output)).await,
         Verb::Session(flags) => Box::pin(verb::session::run(&flags, output)).await,
         Verb::Calendar(flags) => verb::calendar::run(&flags, output).await,
+        Verb::Clock(flags) => verb::clock::run(&flags, output).await,
         Verb::Account(flags) => verb::account::run(&flags, output).await,
         Verb::Request(flags) => verb::request::run(&flags, output).await,
         Verb::Policy(flags) => verb::policy::run(&flags, output).await,

@@ -11,10 +11,22 @@ use domain::UnixMs;
 
 use crate::machine::Shared;
 
+mod holdover;
+
+pub use holdover::{HOLD, HoldoverClock};
+
 /// Tells the time that the leader writes into an envelope.
 pub trait Clock: Send + Sync + 'static {
     /// The time now.
     fn now(&self) -> UnixMs;
+
+    /// The size of a forward step of the machine's clock that `now` ignores for the time being.
+    fn held_step_ms(&self) -> Option<u64> {
+        None
+    }
+
+    /// Stops ignoring such a step.
+    fn accept_step(&self) {}
 }
 
 /// The clock of the machine.

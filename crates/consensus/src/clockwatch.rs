@@ -226,6 +226,10 @@ pub(crate) async fn watch(
             let own = last_good.ahead_ms().map(ClockVerdict::of);
             own.unwrap_or(*verdict.borrow())
         };
+        // Peers ahead of the held time: this machine was paused, or they have accepted the step.
+        if matches!(found, ClockVerdict::Off { ahead_ms } if ahead_ms < 0) {
+            last_good.base.accept_step();
+        }
         let before = verdict.send_replace(found);
         if before.is_good() != found.is_good() {
             tracing::info!(?before, ?found, "the verdict on this node's clock changed");

@@ -420,6 +420,12 @@ impl Node {
         Arc::new(self.inner.clock.clone())
     }
 
+    /// The size of a forward step of the machine's clock that this node ignores for now.
+    #[must_use]
+    pub fn clock_step_held_ms(&self) -> Option<u64> {
+        self.inner.clock.base().held_step_ms()
+    }
+
     /// The time by `clock`.
     #[must_use]
     pub fn time(&self) -> UnixMs {

@@ -8,7 +8,7 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use domain::{
-    Actor, Command, Envelope, LineId, LogId, NodeId, Outcome, cluster, encoding, request,
+    Actor, Command, Envelope, LineId, LogId, NodeId, Outcome, cluster, encoding, outcome, request,
 };
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -59,6 +59,16 @@ impl Line {
         if !self.clock_was_ok() {
             return Err(Error::ClockOff);
         }
+        // Checked before the log, because an older node could not even decode the entry.
+        let state = self.state();
+        if let Err(rejection) = state.require_rules(proposal.command.rules_needed()) {
+            return Ok(Outcome {
+                at: state.header().applied,
+                clock: state.header().clock,
+                result: outcome::Result::Rejected(rejection),
+            });
+        }
+        drop(state);
         let _permit = tokio::time::timeout_at(deadline, self.inner.proposals.acquire())
             .await
             .map_err(|_| Error::NoLeader)?
@@ -139,9 +149,19 @@ impl Line {
         if !self.clock_is_ok() {
             return Attempt::Again;
         }
+        // Stamps do not run backwards, whoever led before. A clock that awaits repair is not
+        // copied, or an entry queued behind the repair would move it ahead again.
+        let at = {
+            let state = self.state();
+            let is_ahead = state.clock_ahead_ms(now).is_some();
+            if is_ahead {
+                now
+            } else {
+                now.max(state.header().clock)
+            }
+        };
         let envelope = Envelope {
-            // The log's clock never runs backwards, whoever led before.
-            at: now.max(self.state().header().clock),
+            at,
             actor: proposal.actor,
             line: self.inner.reference.line.clone(),
             request: proposal.request,

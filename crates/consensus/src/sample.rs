@@ -113,6 +113,7 @@ pub(crate) fn found(index: u64) -> Entry {
         clock_offset_ms: 0,
         keys: Vec::new(),
         restored: None,
+        rules_version: Some(domain::state::RULES_VERSION),
     };
     let command = Command::Cluster(cluster::Command::Found(Box::new(founding)));
     normal(index, envelope(index, Actor::Node(NodeId(1)), command))

@@ -12,7 +12,8 @@ use crate::state::State;
 use crate::time::UnixMs;
 use crate::token::TokenId;
 use crate::{
-    account, centre, change, change_request, cluster, initiation, login, notice, planted, token,
+    account, calendar, centre, change, change_request, cluster, initiation, login, notice, planted,
+    token,
 };
 use crate::{
     keys, migration, participant, promotion, protection, registration, revocation, script,
@@ -204,7 +205,8 @@ fn may_jump(state: &State, envelope: &Envelope) -> bool {
             Command::Cluster(
                 cluster::Command::Found(_)
                 | cluster::Command::BackUp { .. }
-                | cluster::Command::RaiseRules { .. },
+                | cluster::Command::RaiseRules { .. }
+                | cluster::Command::RepairClock(_),
             )
             | Command::Session(_)
             | Command::SetCalendar(_)
@@ -272,6 +274,9 @@ fn answer(
             }
         }
     }
+    if let Err(rejection) = state.require_rules(command.rules_needed()) {
+        return Effect::rejected(rejection, Event::new(kind_of(command)));
+    }
     if let Some(key) = keys::retired_in(state, command) {
         let event = Event::new(kind_of(command));
         return Effect::rejected(Rejection::KeyRetired { key }, event);
@@ -282,7 +287,7 @@ fn answer(
     match command {
         Command::Cluster(command) => cluster::apply(state, context, command),
         Command::Session(command) => session::apply(state, line, context, command),
-        Command::SetCalendar(calendar) => cluster::set_calendar(state, context, calendar),
+        Command::SetCalendar(calendar) => calendar::set(state, context, calendar),
         Command::SetPolicy { policy, seen } => {
             cluster::set_policy(state, context, policy, seen.as_ref())
         }
@@ -422,6 +427,7 @@ fn kind_of(command: &Command) -> Kind {
         Command::Cluster(cluster::Command::AdvanceClock { .. }) => Kind::ClockAdvanced,
         Command::Cluster(cluster::Command::BackUp { .. }) => Kind::BackupTaken,
         Command::Cluster(cluster::Command::RaiseRules { .. }) => Kind::RulesRaised,
+        Command::Cluster(cluster::Command::RepairClock(_)) => Kind::ClockRepaired,
         Command::Session(command) => command.kind(),
         Command::SetCalendar(_) => Kind::CalendarSet,
         Command::SetPolicy { .. } => Kind::PolicySet,

@@ -116,6 +116,24 @@ impl Attempts {
         }
     }
 
+    /// Whether a failure is dated after `now`, which only a wrong clock can cause.
+    pub(crate) fn failed_after(&self, now: UnixMs) -> bool {
+        let known = self.known.values().map(|known| &known.count);
+        let mut counts = known.chain([&self.strangers]);
+        counts.any(|count| count.failed_at > now)
+    }
+
+    /// Moves failures that are dated after `now`, and their waits, back by `ms`.
+    pub(crate) fn set_back(&mut self, now: UnixMs, ms: u64) {
+        let known = self.known.values_mut().map(|known| &mut known.count);
+        for count in known.chain([&mut self.strangers]) {
+            if count.failed_at > now {
+                count.failed_at = count.failed_at.minus(ms);
+                count.wait_until = count.wait_until.minus(ms);
+            }
+        }
+    }
+
     /// Counts a failure.
     pub fn fail(&mut self, address: Option<IpAddr>, now: UnixMs) {
         self.consecutive = self.consecutive.saturating_add(1);

@@ -222,6 +222,8 @@ pub enum Kind {
     WatchBegun,
     /// A watch ended; only in a trail of reads.
     WatchEnded,
+    /// An operator set the line's clock back to the nodes' time.
+    ClockRepaired,
 }
 
 impl fmt::Display for Kind {
@@ -262,6 +264,7 @@ impl Kind {
             | Self::ChannelReplaced => true,
             Self::Founded
             | Self::ClockAdvanced
+            | Self::ClockRepaired
             | Self::RulesRaised
             | Self::CalendarSet
             | Self::PolicySet

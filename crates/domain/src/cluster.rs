@@ -10,6 +10,7 @@ use crate::audit::{Event, Kind};
 use crate::backup::{self, BackupId, Restored};
 use crate::calendar::Calendar;
 use crate::centre::Centres;
+use crate::clock_repair::ClockRepair;
 use crate::digest::Digest;
 use crate::envelope::Actor;
 use crate::id::{BackEndId, CentreName, ClusterId, FrontEndId, NodeId, OperatorId, PLACES};
@@ -20,7 +21,8 @@ use crate::policy::Policy;
 use crate::portal::Portal;
 use crate::protection;
 use crate::registration;
-use crate::state::{Held, State};
+use crate::rules;
+use crate::state::{Held, RULES_VERSION, State};
 use crate::time::UnixMs;
 
 /// The SHA-256 of a certificate's public key, pinned.
@@ -120,6 +122,9 @@ pub struct Founding {
     /// The backup that the cluster begins with, if it is restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Box<Restored>>,
+    /// The rules version that the cluster starts with; version 1 if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules_version: Option<u32>,
 }
 
 impl std::fmt::Display for KeyPin {
@@ -152,6 +157,9 @@ impl Founding {
         if nodes.iter().any(|id| !(1..PLACES).contains(&id.0)) {
             problems.push(format!("a node's id is between 1 and {}", PLACES - 1));
         }
+        if self.rules_version > Some(RULES_VERSION) {
+            problems.push("the record was written by a newer tidemark version".to_owned());
+        }
         if self.primary.nodes.is_empty() {
             problems.push("the primary centre has no nodes".to_owned());
         }
@@ -179,7 +187,7 @@ impl Founding {
     }
 
     /// What is wrong with a calendar for this cluster.
-    fn problems_of(&self, calendar: &Calendar) -> Vec<String> {
+    pub(crate) fn problems_of(&self, calendar: &Calendar) -> Vec<String> {
         let unknown = |centre: &CentreName| self.centre(centre).is_none();
         let sessions = calendar
             .timetable
@@ -236,6 +244,8 @@ pub enum Command {
         /// The rules from now on.
         to: u32,
     },
+    /// An operator sets back a line's clock that wrong machine clocks have moved ahead.
+    RepairClock(ClockRepair),
 }
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
@@ -244,6 +254,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::AdvanceClock { to, offset_ms } => advance(state, context, *to, *offset_ms),
         Command::BackUp { id, reason } => backup::note(state, context, *id, reason),
         Command::RaiseRules { to } => raise_rules(state, context, *to),
+        Command::RepairClock(repair) => repair.apply(state, context),
     }
 }
 
@@ -278,6 +289,9 @@ fn found(state: &mut State, context: &Context<'_>, founding: &Founding) -> Effec
     if let Err(rejection) = backup::check(state, context, founding) {
         return Effect::rejected(rejection, event);
     }
+    // A restored state keeps its backup's rules if they are newer.
+    let rules = founding.rules_version.unwrap_or(rules::V1);
+    state.header.rules_version = state.header.rules_version.max(rules);
     state.header.clock_offset_ms = founding.clock_offset_ms;
     state.centres = Some(Held::new(Centres::founded(founding)));
     state.founding = Some(Held::new(founding.clone()));
@@ -324,36 +338,6 @@ pub(crate) fn may_advance(
             Err(Rejection::NotAllowed)
         }
     }
-}
-
-pub(crate) fn set_calendar(
-    state: &mut State,
-    context: &Context<'_>,
-    calendar: &Calendar,
-) -> Effect {
-    let event = Event::new(Kind::CalendarSet);
-    let problems = state
-        .founding()
-        .map(|founding| founding.problems_of(calendar))
-        .unwrap_or_default();
-    if let Err(rejection) = may_set(state, context) {
-        return Effect::rejected(rejection, event);
-    }
-    if !problems.is_empty() {
-        return Effect::rejected(Rejection::BadValues(problems), event);
-    }
-    state.calendar = Held::new(calendar.clone());
-    // Whoever sets it sees which centre is the primary.
-    if let Some(centres) = state.centres()
-        && centres.timetable_of.is_some()
-    {
-        let centres = Centres {
-            timetable_of: None,
-            ..centres.clone()
-        };
-        state.centres = Some(Held::new(centres));
-    }
-    Effect::done(Answer::Nothing, event)
 }
 
 pub(crate) fn set_policy(

@@ -104,6 +104,7 @@ impl Command {
             Self::Cluster(cluster::Command::AdvanceClock { .. }) => "AdvanceClock",
             Self::Cluster(cluster::Command::BackUp { .. }) => "BackUp",
             Self::Cluster(cluster::Command::RaiseRules { .. }) => "RaiseRules",
+            Self::Cluster(cluster::Command::RepairClock(_)) => "RepairClock",
             Self::Session(command) => command.method(),
             Self::SetCalendar(_) => "SetCalendar",
             Self::SetPolicy { .. } => "SetPolicy",

@@ -1,6 +1,7 @@
 //! Factors: what a login checks. Secrets stand here sealed, under a key outside the store (S22).
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
@@ -125,6 +126,10 @@ pub struct Otp {
     /// What is to be set anew before anybody logs in by it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reset: Option<Reset>,
+    /// Future TOTP steps that may have been used while the clock was wrong. They are never
+    /// accepted again (S5).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spent_steps: Option<RangeInclusive<u64>>,
 }
 
 impl Otp {

@@ -20,7 +20,6 @@ use crate::id::{ClusterId, SessionId};
 use crate::notice::Outbox;
 use crate::state::State;
 use crate::time::UnixMs;
-use crate::totp;
 
 /// The place of an entry in a line's log.
 #[derive(
@@ -121,7 +120,7 @@ pub(crate) fn end_short_lived(state: &mut State, latest: UnixMs) {
 /// Raises the floor under TOTP steps to the greatest that can have been accepted by `latest`.
 pub(crate) fn raise_totp_floor(state: &mut State, latest: UnixMs) {
     let latest = latest.max(state.header.clock);
-    let greatest = totp::step(latest.plus(state.policy.clock_skew_ms));
+    let greatest = state.policy.latest_totp_step(latest);
     if !crate::planted::is(crate::planted::Fault::NoTotpFloor) {
         state.header.totp_floor = state.header.totp_floor.max(greatest);
     }

@@ -454,6 +454,11 @@ pub enum Rejection {
     },
     /// No such act is to be reviewed, or none that the caller may see.
     NoSuchReview,
+    /// The command needs a rules version that the line does not have yet.
+    UpgradeIncomplete {
+        /// The version that it needs.
+        needed: u32,
+    },
 }
 
 impl Rejection {

@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::digest::Digest;
 use crate::encoding;
 use crate::protection::Mode;
+use crate::time::UnixMs;
+use crate::totp;
 
 const SECOND_MS: u64 = 1_000;
 const MINUTE_MS: u64 = 60 * SECOND_MS;
@@ -20,6 +22,9 @@ pub const CODE_LIFE_MS_MAX: u64 = 10 * MINUTE_MS;
 pub const STEP_UP_LIFE_MS_MAX: u64 = 5 * MINUTE_MS;
 /// Most activation codes an hour that policy may set (LOGIN.md, "Initiation").
 pub const ACTIVATIONS_AN_HOUR_MAX: u32 = 3;
+
+/// Longest time before its step that policy may accept an authenticator code (S8).
+pub const TOTP_EARLY_MS_MAX: u64 = 30 * SECOND_MS;
 
 /// Longest text that says whom to ask.
 const SUPPORT_BYTES_MAX: usize = 256;
@@ -74,6 +79,14 @@ pub struct Policy {
     /// The same in Traditional Chinese (R12). Empty, it is `support_contact` that is told.
     #[serde(default)]
     pub support_contact_zh_hant: String,
+    /// How long before its step begins an authenticator code is accepted, for phones that run
+    /// fast (S8). Zero is not stored, so that policies from rules version 1 keep their digests.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub totp_early_ms: u64,
+}
+
+fn is_zero(value: &u64) -> bool {
+    *value == 0
 }
 
 /// Whom a person asks, in both languages (R11, R12).
@@ -127,11 +140,27 @@ impl Default for Policy {
             degrade_after_ms: degrade_after_ms(),
             support_contact: Support::unsaid().english,
             support_contact_zh_hant: String::new(),
+            totp_early_ms: 0,
         }
     }
 }
 
 impl Policy {
+    /// The policy that a new cluster starts with.
+    #[must_use]
+    pub fn for_new_cluster() -> Self {
+        Self {
+            totp_early_ms: 5 * SECOND_MS,
+            ..Self::default()
+        }
+    }
+
+    /// The latest TOTP step that any node can have accepted by `now`.
+    #[must_use]
+    pub fn latest_totp_step(&self, now: UnixMs) -> u64 {
+        totp::step(now.plus(self.clock_skew_ms).plus(self.totp_early_ms))
+    }
+
     /// Names these values: whoever replaces them says which they saw.
     #[must_use]
     pub fn digest(&self) -> Digest {
@@ -206,6 +235,10 @@ impl Policy {
         check(
             self.clock_skew_ms <= MINUTE_MS,
             "clock_skew_ms must be at most a minute's worth",
+        );
+        check(
+            self.totp_early_ms <= TOTP_EARLY_MS_MAX,
+            "totp_early_ms must be at most 30000",
         );
         check(
             self.email_hold_ms <= 7 * 24 * HOUR_MS,

@@ -290,7 +290,10 @@ pub fn code_proof(
     };
     let opened = edge.keyring().open(seed, &Associated::seed(account))?;
     let seed = Seed::from_bytes(opened).map_err(|fault| Refusal::Internal(fault.to_string()))?;
-    let step = totp::matched_step(&seed, Parameters::default(), &typed, now, LOOKBACK_STEPS);
+    // Shortly before a step begins, its code is accepted too (S8).
+    let latest = now.plus(edge.node().main().state().policy().totp_early_ms);
+    let lookback = LOOKBACK_STEPS + domain::totp::step(latest) - domain::totp::step(now);
+    let step = totp::matched_step(&seed, Parameters::default(), &typed, latest, lookback);
     Ok(CodeProof::Step(
         step.map_err(|fault| Refusal::Internal(fault.to_string()))?,
     ))

@@ -292,6 +292,7 @@ mod tests {
             clock_offset_ms: 0,
             keys: Vec::new(),
             restored: None,
+            rules_version: Some(domain::state::RULES_VERSION),
         }
     }
 

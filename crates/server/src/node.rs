@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::clock::{Clock, WallClock};
+use consensus::clock::{Clock, HoldoverClock, WallClock};
 use consensus::peers::Dialer;
 use consensus::{Line, base, line, place};
 use credential::breached::Breached;
@@ -184,7 +184,7 @@ pub struct Environment {
 impl Default for Environment {
     fn default() -> Self {
         Self {
-            clock: Arc::new(WallClock),
+            clock: Arc::new(HoldoverClock::new(WallClock)),
             entropy: Arc::new(SystemEntropy::new()),
             params: Params::STANDARD,
             mail_pace: post::Pace::default(),

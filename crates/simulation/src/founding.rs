@@ -115,6 +115,7 @@ pub(crate) fn founding(callers: &Callers) -> Option<Founding> {
         clock_offset_ms: 0,
         keys: Vec::new(),
         restored: None,
+        rules_version: Some(domain::state::RULES_VERSION),
     })
 }
 

@@ -50,7 +50,7 @@ pub struct Set {
     /// The timetable file; the timetable stays as it is if not said.
     #[arg(required_unless_present = "holidays")]
     pub timetable: Option<PathBuf>,
-    /// The holidays file: one date a line, a name after it; the holidays stay if not said.
+    /// The holidays file: one date a line, or iCalendar. Without it, the holidays stay as they are.
     #[arg(long, value_name = "FILE")]
     pub holidays: Option<PathBuf>,
     #[command(flatten)]

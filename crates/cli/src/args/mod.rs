@@ -17,6 +17,7 @@ pub mod calendar;
 pub mod caller;
 pub mod centre;
 pub mod certificate;
+pub mod clock;
 pub mod cluster;
 pub mod drill;
 pub mod firm;
@@ -73,6 +74,9 @@ pub enum Verb {
     /// Check, show or set the calendar.
     #[command(subcommand)]
     Calendar(calendar::Calendar),
+    /// Repair the cluster's clock after the machines' clocks were wrong.
+    #[command(subcommand)]
+    Clock(clock::Clock),
     /// Look after accounts, import them, or see who is ready for 2FA.
     #[command(subcommand)]
     Account(account::Account),

@@ -16,6 +16,10 @@ use crate::drill::words;
 use crate::exit::{Failure, file_failure};
 use crate::output::{Output, Table};
 
+mod changes;
+
+use changes::ChangeList;
+
 /// Checks, shows or sets the calendar.
 ///
 /// # Errors
@@ -41,8 +45,8 @@ struct Found {
 
 async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
     let timetable = flags.timetable.as_deref().map(read).transpose()?;
-    let found = if flags.offline {
-        check(&timetable.unwrap_or_default())
+    let (found, changes) = if flags.offline {
+        (check(&timetable.unwrap_or_default()), ChangeList::default())
     } else {
         let connection = flags
             .connection
@@ -50,14 +54,18 @@ async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
         ask(&connection, timetable.unwrap_or_default()).await?
     };
     let errors = found.iter().filter(|row| row.verdict == "ERROR").count();
-    output.data(&serde_json::json!({ "findings": found }), || {
-        if found.is_empty() {
-            return "OK  nothing is wrong".to_owned();
-        }
-        let lines: Vec<String> = found
+    let document = serde_json::json!({ "findings": found, "changes": changes });
+    output.data(&document, || {
+        let mut lines: Vec<String> = found
             .iter()
             .map(|row| format!("{:<8} {}", row.verdict, row.text))
             .collect();
+        if lines.is_empty() {
+            lines.push("OK  nothing is wrong".to_owned());
+        }
+        if flags.timetable.is_some() && !flags.offline && (errors == 0 || !changes.is_empty()) {
+            lines.push(changes.text());
+        }
         lines.join("\n")
     })?;
     if errors == 0 {
@@ -81,18 +89,18 @@ fn check(timetable: &str) -> Vec<Found> {
         .collect()
 }
 
-async fn ask(connection: &Connection, timetable_toml: String) -> Result<Vec<Found>, Failure> {
+async fn ask(
+    connection: &Connection,
+    timetable_toml: String,
+) -> Result<(Vec<Found>, ChangeList), Failure> {
     let node = Operator::connect(connection).await?;
     let request = node.request(LintCalendarRequest { timetable_toml }, None);
     let answer = told(node.calendar().lint_calendar(request).await)?;
-    Ok(answer
-        .findings
-        .into_iter()
-        .map(|finding| Found {
-            verdict: verdict(finding.verdict()),
-            text: finding.text,
-        })
-        .collect())
+    let found = answer.findings.into_iter().map(|finding| Found {
+        verdict: verdict(finding.verdict()),
+        text: finding.text,
+    });
+    Ok((found.collect(), ChangeList::new(&answer.changes)))
 }
 
 /// Tells what there is to know of the sessions to come, once a centre has another role.
@@ -273,13 +281,20 @@ async fn changed(
     };
     let answer = node.change(id, change, message, ask).await?;
     let sessions = rows(&answer.sessions);
+    let changes = ChangeList::new(&answer.changes);
     let document = serde_json::json!({
         "dry_run": change.dry_run, "sessions": sessions, "holidays": answer.holidays,
+        "changes": changes,
     });
     if change.dry_run {
         output.talk("dry run: nothing was changed");
     }
     output.data(&document, || {
-        format!("{} holidays\n{}", answer.holidays.len(), table(&sessions))
+        let holidays = answer.holidays.len();
+        format!(
+            "{holidays} holidays\n{}\n\n{}",
+            table(&sessions),
+            changes.text()
+        )
     })
 }

@@ -8,6 +8,7 @@ pub mod calendar;
 pub mod caller;
 pub mod centre;
 pub mod certificate;
+pub mod clock;
 pub mod demo;
 pub mod doctor;
 pub mod drill;

@@ -128,6 +128,7 @@ fn set_up(mut row: Row) -> Row {
                 initiated_at: TWENTY,
                 changed_at: TWENTY,
                 reset: None,
+                spent_steps: None,
             })
         });
     }

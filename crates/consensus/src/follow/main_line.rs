@@ -131,13 +131,16 @@ async fn secondary(
     }
 }
 
-/// When a rollover runs by itself: some time before the next business day opens.
+/// When a rollover runs by itself: some time before business resumes, on the same day or the
+/// next business day.
 #[must_use]
 pub fn rollover_due(plan: &Plan, state: &State) -> Option<UnixMs> {
     let primary = &state.primary()?.name;
     let calendar = state.calendar();
-    let day = calendar.next_business_day(plan.session.day)?;
-    let opens = calendar.opening_of(day, primary)?;
+    let opens = match calendar.business_after(&plan.session, primary) {
+        Some(same_day) => same_day.opens,
+        None => calendar.opening_of(calendar.next_business_day(plan.session.day)?, primary)?,
+    };
     Some(opens.minus(state.policy().rollover_lead_ms))
 }
 

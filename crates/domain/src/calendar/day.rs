@@ -86,7 +86,7 @@ impl Weekday {
         }
     }
 
-    /// Whether the clearing house never works on it.
+    /// Whether it is Saturday or Sunday.
     #[must_use]
     pub fn is_weekend(self) -> bool {
         match self {

@@ -2,6 +2,7 @@
 
 use toml::{Table, Value};
 
+use super::timetable::keeps_weekly_by_default;
 use super::{Calendar, Day, Initiation, Purpose, Session, WeeklyRule, day, link};
 use crate::UnixMs;
 
@@ -11,7 +12,9 @@ impl Calendar {
     #[must_use]
     pub fn timetable_file(&self) -> String {
         let weekly = self.weekly.iter().map(weekly);
-        let days = self.days_named.iter().map(|day| self.day(*day));
+        let mut days = self.days_named.clone();
+        days.extend(self.timetable.iter().map(|session| session.day));
+        let days = days.into_iter().map(|day| self.day(day));
         let mut file = Table::new();
         for (name, tables) in [
             ("weekly", weekly.collect::<Vec<_>>()),
@@ -29,6 +32,10 @@ impl Calendar {
         let mut table = Table::new();
         set(&mut table, "heading", day.heading());
         let sessions = self.timetable.iter().filter(|session| session.day == day);
+        let keeps_weekly = !self.days_named.contains(&day);
+        if keeps_weekly != keeps_weekly_by_default(&self.weekly, day, sessions.clone()) {
+            set(&mut table, "business", keeps_weekly);
+        }
         let sessions: Vec<Value> = sessions.map(session).collect();
         if !sessions.is_empty() {
             set(&mut table, "session", sessions);

@@ -1,10 +1,11 @@
 //! The holidays file: one date a line, a name after it if one likes, `#` for comments.
+//! An iCalendar file is accepted too.
 
 use std::collections::BTreeSet;
 
-use super::HOLIDAYS_MAX;
 use super::day::Day;
 use super::timetable::Problem;
+use super::{HOLIDAYS_MAX, icalendar};
 
 /// Reads a holidays file:
 ///
@@ -16,6 +17,26 @@ use super::timetable::Problem;
 /// # Errors
 /// Every line that is no date or names a date again, with its number.
 pub fn parse(text: &str) -> Result<BTreeSet<Day>, Vec<Problem>> {
+    let text = text.trim_start_matches('\u{feff}');
+    let (days, mut problems) = if icalendar::is_icalendar(text) {
+        icalendar::parse(text)
+    } else {
+        parse_list(text)
+    };
+    if days.len() > HOLIDAYS_MAX {
+        problems.push(Problem::new(
+            "the file".to_owned(),
+            format!("{} holidays; at most {HOLIDAYS_MAX} are kept", days.len()),
+        ));
+    }
+    if problems.is_empty() {
+        Ok(days)
+    } else {
+        Err(problems)
+    }
+}
+
+fn parse_list(text: &str) -> (BTreeSet<Day>, Vec<Problem>) {
     let mut days = BTreeSet::new();
     let mut problems = Vec::new();
     for (index, line) in text.lines().enumerate() {
@@ -34,15 +55,5 @@ pub fn parse(text: &str) -> Result<BTreeSet<Day>, Vec<Problem>> {
             Err(wrong) => problems.push(Problem::new(at, wrong.to_string())),
         }
     }
-    if days.len() > HOLIDAYS_MAX {
-        problems.push(Problem::new(
-            "the file".to_owned(),
-            format!("{} holidays; at most {HOLIDAYS_MAX} are kept", days.len()),
-        ));
-    }
-    if problems.is_empty() {
-        Ok(days)
-    } else {
-        Err(problems)
-    }
+    (days, problems)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::timetable::Problem;
-use super::{Calendar, Day, HOLIDAYS_MAX, LINKS_MAX, Purpose, SESSIONS_MAX, Session};
+use super::{Calendar, Day, HOLIDAYS_MAX, LINKS_MAX, Purpose, SESSIONS_MAX, Session, WeeklyRule};
 use crate::UnixMs;
 use crate::centre::Centres;
 use crate::id::{CentreName, SessionId};
@@ -86,9 +86,6 @@ impl Calendar {
                     format!("does not lie within its day, {}", session.day),
                 );
             }
-            if !self.days_named.contains(&session.day) {
-                add(at(), format!("its day, {}, is not named", session.day));
-            }
             if !ids.insert(&session.id) {
                 add(at(), "another session has this id".to_owned());
             }
@@ -130,7 +127,15 @@ impl Calendar {
                 id.as_str()
                     .strip_prefix(rule.id.as_str())
                     .and_then(|rest| rest.strip_prefix('-'))
-                    .is_some_and(|rest| rest.parse::<Day>().is_ok())
+                    .and_then(|rest| match rest.split_once('.') {
+                        None => rest.parse::<Day>().ok(),
+                        // A later part of a weekly session, on a day that keeps its weekly rules.
+                        Some((day, _)) => day
+                            .parse()
+                            .ok()
+                            .filter(|day| !self.days_named.contains(day)),
+                    })
+                    .is_some()
             }) {
                 add(
                     at(),
@@ -190,6 +195,24 @@ impl Calendar {
                     .to_owned(),
             );
         }
+        if !self.weekend_rules && self.weekly.iter().any(WeeklyRule::names_weekend) {
+            add(
+                Severity::Warning,
+                "WEEKEND_IGNORED",
+                "a weekly rule names Saturday or Sunday, but an earlier version set it and \
+                 ignores those days: set the timetable again"
+                    .to_owned(),
+            );
+        }
+        let days: BTreeSet<Day> = self.timetable.iter().map(|session| session.day).collect();
+        for day in days
+            .range(today..)
+            .filter(|day| self.is_business_day(**day))
+        {
+            if let Some((code, what)) = self.lost_business_hours(*day, primary) {
+                add(Severity::Warning, code, what);
+            }
+        }
         for session in self.timetable.iter().filter(|session| session.opens > now) {
             if self.holidays.contains(&session.day) {
                 add(
@@ -212,6 +235,41 @@ impl Calendar {
         }
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
         findings
+    }
+
+    /// Describes the weekly business hours that tests and drills take away on a business day.
+    fn lost_business_hours(
+        &self,
+        day: Day,
+        primary: &CentreName,
+    ) -> Option<(&'static str, String)> {
+        let rules = self.weekly.iter();
+        let usual: Vec<Session> = rules
+            .filter(|rule| rule.weekdays.contains(&day.weekday()))
+            .filter_map(|rule| rule.session_on(day, primary))
+            .collect();
+        let (business, tests): (Vec<Session>, Vec<Session>) = self
+            .sessions_on(day, primary)
+            .into_iter()
+            .partition(|session| session.purpose == Purpose::Business);
+        if business.is_empty() && !usual.is_empty() {
+            let what = format!(
+                "{} is a business day, but has no business session",
+                day.long()
+            );
+            return Some(("NO_BUSINESS_SESSION", what));
+        }
+        let cuts = |test: &&Session| usual.iter().any(|session| session.overlaps(test));
+        let test = tests
+            .iter()
+            .find(cuts)
+            .filter(|_| !self.days_named.contains(&day))?;
+        let what = format!(
+            "session {} is within business hours, so business is closed on {}",
+            test.id,
+            test.window()
+        );
+        Some(("BUSINESS_HOURS_CUT", what))
     }
 }
 

@@ -11,26 +11,34 @@ use crate::UnixMs;
 use crate::id::{CentreName, SessionId};
 
 mod day;
+mod diff;
 mod file;
 mod holidays;
+mod icalendar;
 mod link;
 mod lint;
 mod moved;
 mod session;
+mod set;
 mod timetable;
 mod weekly;
 
 pub use day::{Day, TimeOfDay, Weekday, Wrong};
+pub use diff::SessionChange;
 pub use holidays::parse as parse_holidays;
 pub use link::{LINKS_MAX, Link, URL_BYTES_MAX, Url};
 pub use lint::{Finding, Severity};
 pub use moved::Which;
 pub use session::{Initiation, Purpose, Session};
+pub(crate) use set::set;
 pub use timetable::{Problem, Timetable};
 pub use weekly::WeeklyRule;
 
 /// How far a search over days goes before it says that there is nothing.
 const SEARCH_DAYS_MAX: usize = 400;
+
+/// The length of a date such as `2023-06-12`.
+const DATE_BYTES: usize = 10;
 
 /// Most sessions that a timetable may hold.
 pub const SESSIONS_MAX: usize = 4_096;
@@ -57,13 +65,18 @@ pub struct Calendar {
     pub holidays: BTreeSet<Day>,
     /// Sessions of ordinary days.
     pub weekly: Vec<WeeklyRule>,
-    /// Days that the timetable names: the weekly rule holds on none of them.
+    /// Days on which no weekly rule applies. On other days, the timetable's sessions are added to
+    /// the weekly ones.
     pub days_named: BTreeSet<Day>,
     /// Sessions of the named days, ordered by opening.
     pub timetable: Vec<Session>,
     /// What landing pages link to, each from its day on (R7), in the order of the file.
     #[serde(default)]
     pub links: Vec<Link>,
+    /// Whether a Saturday or Sunday in a weekly rule counts. Calendars that were set under rules
+    /// version 1 ignore them, and their log entries must replay unchanged.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub weekend_rules: bool,
 }
 
 impl Calendar {
@@ -78,6 +91,7 @@ impl Calendar {
         } = timetable;
         sessions.sort_by(|a, b| (a.opens, &a.id).cmp(&(b.opens, &b.id)));
         Self {
+            weekend_rules: weekly.iter().any(WeeklyRule::names_weekend),
             zone: Zone::HongKong,
             holidays,
             weekly,
@@ -87,10 +101,33 @@ impl Calendar {
         }
     }
 
-    /// Whether the clearing house works on `day`.
+    /// Whether a node that knows only rules version 1 would misread this calendar.
+    #[must_use]
+    pub fn needs_rules_v2(&self) -> bool {
+        let mut days = self.timetable.iter().map(|session| session.day);
+        self.weekend_rules || days.any(|day| !self.days_named.contains(&day))
+    }
+
+    /// Whether `day` is a business day: Monday to Friday, or a weekend day that a weekly rule
+    /// names, and no holiday.
     #[must_use]
     pub fn is_business_day(&self, day: Day) -> bool {
-        !day.weekday().is_weekend() && !self.holidays.contains(&day)
+        let weekday = day.weekday();
+        let mut rules = self.weekly.iter();
+        let works = !weekday.is_weekend()
+            || (self.weekend_rules && rules.any(|rule| rule.weekdays.contains(&weekday)));
+        works && !self.holidays.contains(&day)
+    }
+
+    /// The first business session at the primary that follows `session` on the same day.
+    #[must_use]
+    pub fn business_after(&self, session: &Session, primary: &CentreName) -> Option<Session> {
+        let mut sessions = self.sessions_on(session.day, primary).into_iter();
+        sessions.find(|later| {
+            later.purpose == Purpose::Business
+                && later.centre == *primary
+                && later.opens >= session.closes
+        })
     }
 
     /// The first business day after `day` (R49: Monday 12 June after Saturday 10 June 2023).
@@ -110,8 +147,8 @@ impl Calendar {
             .find(|day| self.is_business_day(*day))
     }
 
-    /// The sessions of a day, by opening: the timetable's if it names the day, else the weekly
-    /// rule's if it is a business day. `primary` serves where a rule names no centre.
+    /// The sessions of a day, by opening: the timetable's, and on a business day the weekly rules'
+    /// in the hours that those leave free. `primary` serves where a rule names no centre.
     #[must_use]
     pub fn sessions_on(&self, day: Day, primary: &CentreName) -> Vec<Session> {
         let mut sessions: Vec<Session> = self
@@ -121,12 +158,13 @@ impl Calendar {
             .cloned()
             .collect();
         if !self.days_named.contains(&day) && self.is_business_day(day) {
-            sessions.extend(
-                self.weekly
-                    .iter()
-                    .filter(|rule| rule.weekdays.contains(&day.weekday()))
-                    .filter_map(|rule| rule.session_on(day, primary)),
-            );
+            let rules = self.weekly.iter();
+            let weekly: Vec<Session> = rules
+                .filter(|rule| rule.weekdays.contains(&day.weekday()))
+                .filter_map(|rule| rule.session_on(day, primary))
+                .flat_map(|session| session.around(&sessions))
+                .collect();
+            sessions.extend(weekly);
         }
         sessions.sort_by(|a, b| (a.opens, &a.id).cmp(&(b.opens, &b.id)));
         sessions
@@ -210,6 +248,7 @@ impl Calendar {
                 .as_str()
                 .strip_prefix(rule.id.as_str())?
                 .strip_prefix('-')?
+                .get(..DATE_BYTES)?
                 .parse()
                 .ok()?;
             self.sessions_on(day, primary)

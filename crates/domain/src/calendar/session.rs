@@ -102,6 +102,32 @@ impl Session {
         self.opens < other.closes && other.opens < self.closes
     }
 
+    /// The parts of this session that `others`, ordered by opening, leave free. The first part
+    /// keeps the id; later ones get `.2`, `.3` and so on.
+    pub(super) fn around(&self, others: &[Self]) -> Vec<Self> {
+        let mut free = Vec::new();
+        let mut from = self.opens;
+        for other in others.iter().filter(|other| other.overlaps(self)) {
+            free.push((from, other.opens));
+            from = other.closes;
+        }
+        free.push((from, self.closes));
+        let free = free.into_iter().filter(|(opens, closes)| opens < closes);
+        let part = |((opens, closes), number): ((UnixMs, UnixMs), u32)| {
+            let id = match number {
+                1 => self.id.clone(),
+                _ => SessionId::parse(&format!("{}.{number}", self.id)).ok()?,
+            };
+            Some(Self {
+                id,
+                opens,
+                closes,
+                ..self.clone()
+            })
+        };
+        free.zip(1..).filter_map(part).collect()
+    }
+
     /// The window for people, local and UTC (R14):
     /// `Sat 10 Jun 2023 18:00–20:00 HKT (10:00–12:00 UTC)`.
     #[must_use]

@@ -11,7 +11,9 @@
 //! # centre: the one that is primary at the time, unless named
 //!
 //! [[day]]
-//! heading = "10 June 2023 (Saturday) – Post-release connectivity test"
+//! date = 2023-06-10                      # or: heading = "10 June 2023 (Saturday) – A title"
+//! title = "Post-release connectivity test"
+//! # business = false                     drops the weekly sessions of a day with only tests
 //!
 //! [[day.session]]
 //! id = "S1-2023-06-10"
@@ -70,7 +72,7 @@ impl fmt::Display for Problem {
 pub struct Timetable {
     /// Sessions of ordinary days.
     pub weekly: Vec<WeeklyRule>,
-    /// The days that it names, those without a session too.
+    /// The days on which no weekly rule applies.
     pub days_named: BTreeSet<Day>,
     /// The sessions of those days, in the order of the file.
     pub sessions: Vec<Session>,
@@ -85,6 +87,7 @@ impl Timetable {
     /// Every problem found: headings whose weekday is not the date's (R13), unknown fields,
     /// missing ones, sessions that overlap or close before they open, ids used twice.
     pub fn parse(text: &str) -> Result<Self, Vec<Problem>> {
+        let text = text.trim_start_matches('\u{feff}');
         let table: Table = text
             .parse()
             .map_err(|error: toml::de::Error| vec![syntax(text, &error)])?;
@@ -109,8 +112,9 @@ impl Timetable {
                 .weekly
                 .extend(weekly_rule(at, rule, &mut problems));
         }
+        let mut seen = BTreeSet::new();
         for (index, day) in days.into_iter().enumerate() {
-            timetable.day(index + 1, day, &mut problems);
+            timetable.day(index + 1, day, &mut seen, &mut problems);
         }
         for (index, table) in links.into_iter().enumerate() {
             let at = format!("link {}", index + 1);
@@ -124,30 +128,77 @@ impl Timetable {
         }
     }
 
-    fn day(&mut self, number: usize, table: &Table, problems: &mut Vec<Problem>) {
+    fn day(
+        &mut self,
+        number: usize,
+        table: &Table,
+        seen: &mut BTreeSet<Day>,
+        problems: &mut Vec<Problem>,
+    ) {
         let mut fields = Fields::new(format!("day {number}"), table, problems);
-        let heading = fields.text("heading", Presence::Required);
-        let sessions = fields.tables("session");
-        let read = heading.and_then(|heading| match Day::from_heading(heading) {
-            Ok(read) => Some(read),
-            Err(wrong) => {
-                fields.wrong("heading", &wrong.to_string());
-                None
-            }
-        });
+        let read = date_and_title(&mut fields);
+        let business = fields.flag("business");
+        let tables = fields.tables("session");
         fields.finish();
-        if let Some((day, _)) = &read
-            && !self.days_named.insert(*day)
-        {
+        let mut sessions = Vec::new();
+        for (index, table) in tables.into_iter().enumerate() {
+            let at = format!("day {number}, session {}", index + 1);
+            sessions.extend(session(at, table, read.as_ref(), problems));
+        }
+        let Some((day, _)) = read else { return };
+        if !seen.insert(day) {
             let at = format!("day {number}");
             problems.push(Problem::new(at, format!("{day} has a heading already")));
         }
-        for (index, table) in sessions.into_iter().enumerate() {
-            let at = format!("day {number}, session {}", index + 1);
-            self.sessions
-                .extend(session(at, table, read.as_ref(), problems));
+        let by_default = keeps_weekly_by_default(&self.weekly, day, sessions.iter());
+        if !business.unwrap_or(by_default) {
+            self.days_named.insert(day);
         }
+        self.sessions.extend(sessions);
     }
+}
+
+/// Whether a `[[day]]` without a `business` key keeps its weekly sessions: it does if it has any,
+/// and lists only tests and drills. A business session replaces them, and an empty day is closed.
+pub(super) fn keeps_weekly_by_default<'a>(
+    weekly: &[WeeklyRule],
+    day: Day,
+    sessions: impl Iterator<Item = &'a Session>,
+) -> bool {
+    let mut sessions = sessions.peekable();
+    weekly
+        .iter()
+        .any(|rule| rule.weekdays.contains(&day.weekday()))
+        && sessions.peek().is_some()
+        && sessions.all(|session| session.purpose != Purpose::Business)
+}
+
+/// Reads a day's `date` and `title`, or its `heading`. If it has both, they must agree.
+fn date_and_title(fields: &mut Fields<'_, '_>) -> Option<(Day, Option<String>)> {
+    let date: Option<Day> = fields.parsed("date", Presence::Optional);
+    let title = fields.text("title", Presence::Optional).map(str::to_owned);
+    let heading = fields.text("heading", Presence::Optional);
+    let (field, problem) = match (date, heading.map(Day::from_heading)) {
+        (Some(date), None) => return Some((date, title)),
+        (date, Some(Ok((day, in_heading)))) if date.is_none_or(|date| date == day) => {
+            return Some((day, title.or(in_heading)));
+        }
+        (_, Some(Ok((day, _)))) => ("date", format!("differs from the heading, which is {day}")),
+        (_, Some(Err(wrong))) => ("heading", wrong.to_string()),
+        (None, None)
+            if ["date", "heading"]
+                .iter()
+                .any(|key| fields.table.contains_key(*key)) =>
+        {
+            return None;
+        }
+        (None, None) => (
+            "date",
+            "is missing; write it as date = 2023-06-12".to_owned(),
+        ),
+    };
+    fields.wrong(field, &problem);
+    None
 }
 
 /// Reads one `[[day.session]]`; none if anything in it is wrong, or its day is.
@@ -323,7 +374,19 @@ impl<'t, 'p> Fields<'t, 'p> {
         T: FromStr,
         T::Err: fmt::Display,
     {
-        match self.text(field, presence)?.parse() {
+        // TOML has dates and times of its own, without quotes. It writes 08:00 as 08:00:00.
+        let text = match self.value(field, presence)?.as_datetime() {
+            Some(time) if time.date.is_none() => {
+                let text = time.to_string();
+                match text.split_at_checked("08:00".len()) {
+                    Some((short, ":00")) => short.to_owned(),
+                    Some(_) | None => text,
+                }
+            }
+            Some(date) => date.to_string(),
+            None => self.text(field, presence)?.to_owned(),
+        };
+        match text.parse() {
             Ok(parsed) => Some(parsed),
             Err(wrong) => {
                 self.wrong(field, &wrong.to_string());

@@ -51,6 +51,12 @@ impl WeeklyRule {
         })
     }
 
+    /// Whether it names a Saturday or a Sunday.
+    #[must_use]
+    pub fn names_weekend(&self) -> bool {
+        self.weekdays.iter().any(|day| day.is_weekend())
+    }
+
     /// Whether the two rules would ask for overlapping sessions on one day.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {

@@ -300,8 +300,7 @@ fn verify_step_up(
             .as_ref()
             .is_some_and(|card| revocation::relied_on(state, card, shown.as_ref(), context.now)),
         (StepUpProof::Code(proof), Some(otp)) => {
-            let right =
-                !otp.locked() && login::code_proved(&otp.channel, *proof, steps, code.is_some());
+            let right = !otp.locked() && login::code_proved(otp, *proof, steps, code.is_some());
             if right {
                 login::use_step(&mut otp.channel, *proof);
                 otp.failures = 0;

@@ -58,6 +58,7 @@ pub(super) fn confirm(
                 initiated_at: now,
                 changed_at: now,
                 reset: None,
+                spent_steps: None,
             })
         }
         (Setting::Channel(channel), None, Some(otp)) => {
@@ -71,8 +72,7 @@ pub(super) fn confirm(
             })
         }
         (Setting::Password { code }, Some(password), Some(mut otp)) => {
-            let right =
-                !otp.locked() && login::code_proved(&otp.channel, proof, steps, code.is_some());
+            let right = !otp.locked() && login::code_proved(&otp, proof, steps, code.is_some());
             if right {
                 login::use_step(&mut otp.channel, proof);
                 Some(Otp {

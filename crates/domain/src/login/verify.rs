@@ -5,7 +5,7 @@ use crate::account::Account;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::calendar::Purpose;
-use crate::factor::{Channel, CodeProof, Method, Steps};
+use crate::factor::{Channel, CodeProof, Method, Otp, Steps};
 use crate::id::LoginId;
 use crate::migration;
 use crate::outcome::{Answer, Functions, Issued, Rejection};
@@ -131,7 +131,7 @@ fn factor_proved(
                 && match proof {
                     Proof::Code(proof) => {
                         let mailed = current && login.code.is_some() && now < login.code_ends;
-                        code_proved(&otp.channel, *proof, state.steps(now), mailed)
+                        code_proved(otp, *proof, state.steps(now), mailed)
                     }
                     Proof::Card(_) | Proof::None => false,
                 }
@@ -148,10 +148,11 @@ fn overdue(state: &State, proof: &Proof, now: UnixMs) -> Option<Rejection> {
 }
 
 /// Whether a one-time password of the channel is proved, and was not accepted before (S5).
-pub(crate) fn code_proved(channel: &Channel, proof: CodeProof, steps: Steps, mailed: bool) -> bool {
-    match (channel, proof) {
+pub(crate) fn code_proved(otp: &Otp, proof: CodeProof, steps: Steps, mailed: bool) -> bool {
+    match (&otp.channel, proof) {
         (Channel::Authenticator { last_step, .. }, CodeProof::Step(Some(step))) => {
-            steps.admit(step, *last_step)
+            let spent = otp.spent_steps.as_ref();
+            steps.admit(step, *last_step) && !spent.is_some_and(|spent| spent.contains(&step))
         }
         (Channel::Email, CodeProof::Mailed { matched }) => matched && mailed,
         (Channel::Authenticator { .. }, CodeProof::Step(None) | CodeProof::Mailed { .. })

@@ -9,12 +9,14 @@ use serde::{Deserialize, Serialize};
 mod agreed;
 mod listed;
 mod plan;
+mod reschedule;
 mod rollover;
 pub mod unplanned;
 
 pub(crate) use agreed::operator;
 pub use listed::MUST_REPEAT_MAX;
 pub(crate) use plan::{apply, planned};
+pub(crate) use reschedule::reschedule;
 pub use rollover::stands;
 pub(crate) use rollover::{DROPPED, end_without_evidence, give_up};
 
@@ -150,6 +152,13 @@ impl Plan {
     #[must_use]
     pub fn goes_on_without_its_branch(&self) -> bool {
         self.phase == Phase::Abandoned && self.closed_at.is_none()
+    }
+
+    /// Whether the session has served on the main line: at the primary, or after a promotion
+    /// dropped its branch. A branch records its own start in its own state only.
+    #[must_use]
+    pub fn served_on_main_line(&self) -> bool {
+        self.boundary.is_none() || (self.phase == Phase::Abandoned && self.started_at.is_some())
     }
 }
 

@@ -17,6 +17,7 @@ use crate::migration::Switch;
 use crate::notice::forgotten::Telling;
 use crate::outcome::Rejection;
 use crate::planted::{self, Fault};
+use crate::rules;
 use crate::script::Deed;
 use crate::state::State;
 use crate::time::UnixMs;
@@ -72,7 +73,7 @@ pub(super) fn roll_over(
     };
     if plan.phase == Phase::Abandoned {
         // A branch may have served for a moment after it was dropped, and never past its times.
-        let served_until = evidence.closed_at.min(plan.session.closes);
+        let served_until = closing_time(state, context, evidence).min(plan.session.closes);
         line::raise_totp_floor(state, served_until);
         state.plans.set(Plan {
             sealed: Some(sealing),
@@ -87,9 +88,21 @@ pub(super) fn roll_over(
             state.put_account(account);
         }
     }
-    let closed_at = evidence.closed_at;
+    let closed_at = closing_time(state, context, evidence);
     end_plan(state, context, plan, Phase::RolledOver, sealing, closed_at);
     moved(id, Phase::RolledOver)
+}
+
+/// When the branch closed. If it closed at a wrong time that the main line has since been repaired
+/// from, that time must not raise the TOTP floor again.
+fn closing_time(state: &State, context: &Context<'_>, evidence: &Evidence) -> UnixMs {
+    let wrong_until = state.header.clock_repaired_from;
+    let wrong_until = wrong_until.map(|from| from.plus(state.policy.clock_jump_ms));
+    if Some(evidence.closed_at) <= wrong_until {
+        evidence.closed_at.min(context.now)
+    } else {
+        evidence.closed_at
+    }
 }
 
 /// Whether the evidence is of the plan's own branch.
@@ -104,7 +117,8 @@ fn check_evidence(
     });
     // Its time raises the floor under codes: one far ahead would shut everybody out.
     let latest = context.now.plus(state.policy.clock_jump_ms);
-    if !fits || evidence.session != plan.session.id || evidence.closed_at > latest {
+    let closed_at = closing_time(state, context, evidence);
+    if !fits || evidence.session != plan.session.id || closed_at > latest {
         return Err(Rejection::EvidenceDiffers);
     }
     Ok(())
@@ -235,7 +249,15 @@ fn end_plan(
     sealing: Sealing,
     latest: UnixMs,
 ) {
-    let day = state.calendar.next_business_day(plan.session.day);
+    let business_follows = state.has_rules(rules::V2)
+        && (state.primary())
+            .and_then(|primary| state.calendar.business_after(&plan.session, &primary.name))
+            .is_some();
+    let day = if business_follows {
+        Some(plan.session.day)
+    } else {
+        state.calendar.next_business_day(plan.session.day)
+    };
     let id = plan.session.id.clone();
     state.approvals.remove(&Act::Open(id.clone()));
     state.approvals.remove(&Act::Abandon(id.clone()));

@@ -40,6 +40,7 @@ use crate::protection::Protection;
 use crate::registration::{Holder, Registration};
 use crate::request::Requests;
 use crate::revocation;
+use crate::rules;
 use crate::script::Grant;
 use crate::session::{Approvals, Hold, Plan};
 use crate::table::{Expiring, Table};
@@ -47,8 +48,8 @@ use crate::time::UnixMs;
 use crate::token::Tokens;
 use crate::totp;
 
-/// The rules that this binary applies by; one entry will raise it once all nodes can.
-pub const RULES_VERSION: u32 = 1;
+/// The newest rules that this binary knows. The leader raises a line to them once all nodes do.
+pub const RULES_VERSION: u32 = rules::V2;
 
 /// The small facts of a line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +86,9 @@ pub struct Header {
     pub business_day: Option<Day>,
     /// What the main line promises of its answers.
     pub protection: Protection,
+    /// The latest time that the line's clock showed before a repair set it back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_repaired_from: Option<UnixMs>,
 }
 
 /// Everything that counts once or for a short time. It lies outside the account digest, and a
@@ -179,7 +183,7 @@ impl State {
     pub fn unfounded() -> Self {
         Self {
             header: Header {
-                rules_version: RULES_VERSION,
+                rules_version: rules::V1,
                 line: LineId::Main,
                 line_since: UnixMs(0),
                 epoch: 1,
@@ -195,6 +199,7 @@ impl State {
                 ended: false,
                 business_day: None,
                 protection: Protection::default(),
+                clock_repaired_from: None,
             },
             founding: None,
             centres: None,
@@ -470,7 +475,7 @@ impl State {
         Steps {
             floor: self.header.totp_floor,
             first: totp::step(now.minus(skew_ms)).saturating_sub(totp::STEPS_BACK),
-            last: totp::step(now.plus(skew_ms)),
+            last: self.policy.latest_totp_step(now),
         }
     }
 

@@ -1,6 +1,6 @@
 //! `CalendarService`: the business calendar, and the timetable as operators write it.
 
-use domain::calendar::{self, Calendar, Severity, Timetable, Which};
+use domain::calendar::{self, Calendar, SessionChange, Severity, Timetable, Which};
 use domain::{State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::calendar_service_server::CalendarService;
@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 
 use super::centre::read_centre;
 use super::{answered, plan, session};
-use crate::edge::Edge;
+use crate::edge::{Edge, Validity};
 use crate::request::Ask;
 use crate::status::Refusal;
 
@@ -63,6 +63,35 @@ fn sessions(
             plan::session(found, &main, state, branch.as_deref(), now)
         })
         .collect()
+}
+
+/// The sessions that `calendar` adds to, moves in and removes from the one in force.
+fn changes(
+    edge: &Edge,
+    calendar: &Calendar,
+    state: &State,
+    now: UnixMs,
+) -> Vec<operator::SessionChange> {
+    let Some(primary) = state.primary() else {
+        return Vec::new();
+    };
+    let main = edge.node().main();
+    let message = |session| plan::session(session, &main, state, None, now);
+    let changes = state.calendar().changes_to(calendar, now, &primary.name);
+    let mut messages = Vec::new();
+    for change in &changes {
+        let (before, after) = match change {
+            SessionChange::Added(session) => (None, Some(session)),
+            SessionChange::Moved { from, to } => (Some(&**from), Some(&**to)),
+            SessionChange::Removed(session) => (Some(session), None),
+        };
+        messages.push(operator::SessionChange {
+            session: change.session().id.to_string(),
+            before: before.map(message),
+            after: after.map(message),
+        });
+    }
+    messages
 }
 
 async fn get(
@@ -166,12 +195,13 @@ async fn set(
     })?;
     let now = edge.now(&state);
     let calendar = moved(&state, calendar, ask.body.centre_move.as_ref(), now)?;
-    if !ask.body.dry_run {
-        let command = domain::Command::SetCalendar(Box::new(calendar.clone()));
-        edge.propose(&ask, &line, Some(key), command).await?;
-    }
+    let command = domain::Command::SetCalendar(Box::new(calendar.clone()));
+    let validity = Validity::of(ask.body.dry_run);
+    edge.propose_or_judge(&ask, &line, (Some(key), validity), command)
+        .await?;
     Ok(operator::SetTimetableResponse {
-        sessions: sessions(edge, &calendar, &state, now),
+        changes: changes(edge, &calendar, &state, now),
+        sessions: sessions(edge, &calendar, &line.state(), now),
         holidays: calendar.holidays.iter().map(ToString::to_string).collect(),
     })
 }
@@ -186,6 +216,13 @@ async fn lint(
         "" => Ok(state.calendar().clone()),
         text => read(&state, text),
     };
+    let (mut changes_found, mut refusals) = (Vec::new(), Vec::new());
+    if let Ok(calendar) = &calendar
+        && !ask.body.timetable_toml.is_empty()
+    {
+        changes_found = changes(edge, calendar, &state, now);
+        refusals = state.calendar_refusals(calendar, now);
+    }
     let mut findings: Vec<operator::Finding> = match calendar {
         Err(problems) => problems.iter().map(wrong).collect(),
         Ok(calendar) => state
@@ -201,8 +238,15 @@ async fn lint(
             })
             .collect(),
     };
+    findings.extend(refusals.into_iter().map(|text| operator::Finding {
+        verdict: operator::Verdict::Error.into(),
+        text,
+    }));
     findings.sort_by_key(|finding: &operator::Finding| std::cmp::Reverse(finding.verdict));
-    Ok(operator::LintCalendarResponse { findings })
+    Ok(operator::LintCalendarResponse {
+        findings,
+        changes: changes_found,
+    })
 }
 
 fn wrong(problem: &calendar::Problem) -> operator::Finding {

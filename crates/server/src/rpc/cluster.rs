@@ -1,21 +1,19 @@
-//! `ClusterService` and `ClockService`: what is known of the cluster, and the simulated clock.
+//! `ClusterService`: the cluster's status and digests.
 
 use std::pin::Pin;
 use std::time::Duration;
 
 use consensus::Line;
-use domain::cluster::Command;
 use domain::{LineId, LogId};
 use futures::Stream;
 use proto::operator::v1 as operator;
-use proto::operator::v1::clock_service_server::ClockService;
 use proto::operator::v1::cluster_service_server::ClusterService;
 use tonic::{Request, Response, Status};
 
 use super::answered;
 use crate::edge::Edge;
 use crate::request::Ask;
-use crate::status::{Field, Refusal};
+use crate::status::Refusal;
 use crate::wire;
 
 pub(in crate::rpc) mod checks;
@@ -51,23 +49,6 @@ impl ClusterService for Edge {
         request: Request<operator::ExportLogRequest>,
     ) -> Result<Response<Self::ExportLogStream>, Status> {
         answered!(self, request, super::export::log)
-    }
-}
-
-#[tonic::async_trait]
-impl ClockService for Edge {
-    async fn get_clock(
-        &self,
-        request: Request<operator::GetClockRequest>,
-    ) -> Result<Response<operator::GetClockResponse>, Status> {
-        answered!(self, request, clock)
-    }
-
-    async fn advance_clock(
-        &self,
-        request: Request<operator::AdvanceClockRequest>,
-    ) -> Result<Response<operator::AdvanceClockResponse>, Status> {
-        answered!(self, request, advance)
     }
 }
 
@@ -119,53 +100,5 @@ async fn digests(
         line: Some(wire::line_reference(&line.reference())),
         log_id: Some(wire::log_id(at)),
         digests: Some(wire::digests(&digests)),
-    })
-}
-
-async fn clock(
-    edge: &Edge,
-    _ask: Ask<operator::GetClockRequest>,
-) -> Result<operator::GetClockResponse, Refusal> {
-    Ok(operator::GetClockResponse {
-        clock_time: Some(wire::time(edge.node().time())),
-        simulated: edge.node().founding().simulated_clock,
-    })
-}
-
-/// Moves the simulated clock ahead: on the main line, whose offset all nodes follow, and on the
-/// branch that runs here, which refuses jumps that it was not told of.
-async fn advance(
-    edge: &Edge,
-    ask: Ask<operator::AdvanceClockRequest>,
-) -> Result<operator::AdvanceClockResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let malformed = || Refusal::malformed(Field::Required("clock_time"), "a time to come");
-    let to = ask
-        .body
-        .clock_time
-        .as_ref()
-        .and_then(wire::read_time)
-        .ok_or_else(malformed)?;
-    let line = edge.line(&ask)?;
-    let base = edge.node().base_time();
-    let ahead = i64::try_from(to.since(base)).map_err(|_| malformed())?;
-    let behind = i64::try_from(base.since(to)).map_err(|_| malformed())?;
-    let command = || {
-        domain::Command::Cluster(Command::AdvanceClock {
-            to,
-            offset_ms: Some(ahead.saturating_sub(behind)),
-        })
-    };
-    if to < edge.node().time() {
-        return Err(malformed());
-    }
-    if let Some(branch) = edge.node().branch()
-        && !branch.state().header().ended
-    {
-        edge.propose(&ask, &branch, None, command()).await?;
-    }
-    edge.propose(&ask, &line, Some(key), command()).await?;
-    Ok(operator::AdvanceClockResponse {
-        clock_time: Some(wire::time(edge.node().time())),
     })
 }

@@ -125,6 +125,7 @@ mod tests {
             clock_offset_ms: 0,
             keys: Vec::new(),
             restored: None,
+            rules_version: Some(domain::state::RULES_VERSION),
         };
         let node = Node::open(consensus::node::Config {
             others: Vec::new(),

@@ -42,6 +42,7 @@ pub(crate) mod centre;
 mod change;
 mod change_request;
 mod changed;
+mod clock;
 pub(crate) mod cluster;
 pub(crate) mod export;
 mod import;

@@ -168,7 +168,13 @@ async fn introspection<B>(
     if request.activity && !touch(edge, ask, line, state, token, now).await? {
         return Ok(wired::Introspection::default());
     }
-    let plan = state.plan(&token.session);
+    // The timetable may have changed since the login, even to a session with another id.
+    let current = state.header().current.as_ref();
+    let plan = state.plan(current.unwrap_or(&token.session));
+    let ends_at = plan.map_or(token.ends_at, |plan| token.ends_at.min(plan.session.closes));
+    if ends_at <= now {
+        return Ok(wired::Introspection::default());
+    }
     let functions = match (
         plan.map(|plan| plan.session.business_functions_open),
         portal,
@@ -186,7 +192,7 @@ async fn introspection<B>(
         scopes: wire::scopes(token.scopes()),
         method: wire::method(token.method()).into(),
         channel: wire::channel(token.channel).into(),
-        expire_time: Some(wire::time(token.ends_at)),
+        expire_time: Some(wire::time(ends_at)),
         function_status: wire::function_status(functions),
         carry_forward: wire::carry(reference.line.carry()).into(),
         line: Some(wire::line_reference(&reference)),

@@ -38,7 +38,8 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         R::RequestTooOld => Shape::new(
             Code::Aborted,
             "REQUEST_TOO_OLD",
-            "the request_id is too old to tell whether it was done: look, and begin again",
+            "the request_id is too old to tell whether it was executed: check the result, and use a \
+             new id; if new ids fail too, run `tidemark doctor` to check the clocks",
         ),
         R::RequestFromTheFuture => Shape::invalid(
             "REQUEST_FROM_THE_FUTURE",
@@ -182,6 +183,13 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
             Code::NotFound,
             "NO_SUCH_CHANGE_REQUEST",
             "there is no such change request, or it is another firm's",
+        ),
+        R::UpgradeIncomplete { needed } => Shape::precondition(
+            "UPGRADE_INCOMPLETE",
+            format!(
+                "this needs rules version {needed}, which starts once every node of both centres \
+                 runs this release, and on a branch with the next session; see `tidemark status`"
+            ),
         ),
         R::NoSuchReview => Shape::new(
             Code::NotFound,

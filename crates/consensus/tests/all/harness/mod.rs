@@ -207,6 +207,7 @@ impl Cluster {
             clock_offset_ms: 0,
             keys: Vec::new(),
             restored: None,
+            rules_version: Some(domain::state::RULES_VERSION),
         };
         Self {
             founding,

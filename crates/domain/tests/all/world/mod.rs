@@ -140,6 +140,7 @@ pub fn founding() -> cluster::Founding {
         clock_offset_ms: 0,
         keys: Vec::new(),
         restored: None,
+        rules_version: Some(domain::state::RULES_VERSION),
     }
 }
 

@@ -172,6 +172,7 @@ fn founding(
         },
         keys: keys.proofs(CLUSTER),
         restored: None,
+        rules_version: Some(domain::state::RULES_VERSION),
     }
 }
 

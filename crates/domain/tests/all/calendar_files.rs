@@ -1,0 +1,191 @@
+//! Timetable and holiday files mean what their authors expect.
+
+use std::collections::BTreeSet;
+
+use crate::world::MONDAY_0800;
+use domain::CentreName;
+use domain::calendar::{Calendar, Day, SessionChange, Timetable, parse_holidays};
+
+const WEEKLY: &str =
+    "[[weekly]]\nid = 'day'\nweekdays = ['Mon', 'Tue']\nopens = 08:00:00\ncloses = '20:00'\n";
+
+fn east() -> CentreName {
+    "east".parse().unwrap()
+}
+
+fn day(text: &str) -> Day {
+    text.parse().unwrap()
+}
+
+/// Also checks that the calendar reads back from the file that it writes.
+fn read(text: &str) -> Calendar {
+    let parse = |text: &str| Calendar::new(Timetable::parse(text).unwrap(), BTreeSet::new());
+    let calendar = parse(text);
+    assert_eq!(parse(&calendar.timetable_file()), calendar);
+    calendar
+}
+
+fn with_drill(keys: &str, opens: &str, closes: &str) -> Calendar {
+    read(&format!(
+        "{WEEKLY}[[day]]\ndate = 2023-06-13\n{keys}\n[[day.session]]\nid = 'drill'\n\
+         centre = 'west'\nopens = '{opens}'\ncloses = '{closes}'\npurpose = 'drill'\nsource = 'x'"
+    ))
+}
+
+fn tuesday(calendar: &Calendar) -> Vec<String> {
+    let sessions = calendar.sessions_on(day("2023-06-13"), &east());
+    let shown = sessions.iter().map(|session| {
+        assert_eq!(
+            calendar.session(&session.id, &east()).as_ref(),
+            Some(session)
+        );
+        let hours = session.window().split(' ').nth(4).unwrap().to_owned();
+        format!("{} {hours}", session.id)
+    });
+    shown.collect()
+}
+
+fn finds(calendar: &Calendar, code: &str) -> bool {
+    let findings = calendar.lint(MONDAY_0800, &east());
+    findings.iter().any(|finding| finding.code == code)
+}
+
+#[test]
+fn a_day_with_only_a_drill_keeps_its_business_session_unless_it_says_otherwise() {
+    let evening = with_drill("", "21:00", "22:00");
+    assert_eq!(
+        tuesday(&evening),
+        ["day-2023-06-13 08:00–20:00", "drill 21:00–22:00"]
+    );
+    assert!(!finds(&evening, "NO_BUSINESS_SESSION") && !finds(&evening, "BUSINESS_HOURS_CUT"));
+    let closed = with_drill("business = false", "21:00", "22:00");
+    assert_eq!(tuesday(&closed), ["drill 21:00–22:00"]);
+    assert!(finds(&closed, "NO_BUSINESS_SESSION"));
+}
+
+#[test]
+fn a_drill_within_business_hours_takes_only_its_own_hours() {
+    let midday = with_drill("", "12:00", "13:00");
+    assert_eq!(
+        tuesday(&midday),
+        [
+            "day-2023-06-13 08:00–12:00",
+            "drill 12:00–13:00",
+            "day-2023-06-13.2 13:00–20:00"
+        ]
+    );
+    assert!(finds(&midday, "BUSINESS_HOURS_CUT"));
+    let resumes = midday.business_after(&midday.timetable[0], &east());
+    assert_eq!(resumes.unwrap().opens, midday.timetable[0].closes);
+}
+
+#[test]
+fn a_weekly_rule_holds_on_the_weekend_days_that_it_names() {
+    let mut calendar = read(&WEEKLY.replace("Tue", "Sat"));
+    let (friday, saturday) = (day("2023-06-16"), day("2023-06-17"));
+    assert_eq!(calendar.sessions_on(saturday, &east()).len(), 1);
+    assert_eq!(calendar.next_business_day(friday), Some(saturday));
+    assert_eq!(
+        calendar.next_business_day(saturday),
+        Some(day("2023-06-19"))
+    );
+    // As release 0.1.0 stored it.
+    calendar.weekend_rules = false;
+    assert!(calendar.sessions_on(saturday, &east()).is_empty());
+    assert!(finds(&calendar, "WEEKEND_IGNORED"));
+}
+
+#[test]
+fn a_day_has_a_date_or_a_heading_and_they_must_agree() {
+    for keys in [
+        "date = 2026-12-26",
+        "date = '2026-12-26'\ntitle = 'Boxing Day'",
+        "date = 2026-12-26\nheading = '26 December 2026 (Saturday)'",
+    ] {
+        let calendar = read(&format!("\u{feff}[[day]]\r\n{keys}"));
+        assert_eq!(calendar.days_named, BTreeSet::from([day("2026-12-26")]));
+    }
+    for (keys, cause) in [
+        (
+            "date = 2026-12-27\nheading = '26 December 2026 (Saturday)'",
+            "differs",
+        ),
+        ("date = 2026-12-26T08:00:00", "not a date"),
+        ("title = 'x'", "date: is missing"),
+    ] {
+        let problems = Timetable::parse(&format!("[[day]]\n{keys}")).unwrap_err();
+        assert!(
+            problems.len() == 1 && problems[0].what.contains(cause),
+            "{problems:?}"
+        );
+    }
+}
+
+#[test]
+fn a_change_lists_the_sessions_that_it_adds_moves_and_removes() {
+    let changes = |new: &Calendar| -> Vec<String> {
+        let changes = read(WEEKLY).changes_to(new, MONDAY_0800, &east());
+        let shown = changes.iter().map(|change| match change {
+            SessionChange::Added(session) => format!("+{}", session.id),
+            SessionChange::Moved { to, .. } => format!("~{}", to.id),
+            SessionChange::Removed(session) => format!("-{}", session.id),
+        });
+        shown.collect()
+    };
+    assert!(changes(&read(WEEKLY)).is_empty());
+    assert_eq!(
+        changes(&with_drill("", "19:00", "22:00")),
+        ["~day-2023-06-13", "+drill"]
+    );
+    let closed = with_drill("business = false", "21:00", "22:00");
+    assert_eq!(changes(&closed), ["-day-2023-06-13", "+drill"]);
+}
+
+fn icalendar(events: &[&str]) -> String {
+    let events = events
+        .iter()
+        .map(|event| format!("BEGIN:VEVENT\n{event}\nEND:VEVENT\n"));
+    let zone = "BEGIN:VTIMEZONE\nBEGIN:STANDARD\nDTSTART:19700101T000000\nRRULE:FREQ=YEARLY\n\
+                END:STANDARD\nEND:VTIMEZONE\n";
+    let events: String = events.collect();
+    format!("\u{feff}BEGIN:VCALENDAR\n{zone}{events}END:VCALENDAR\n").replace('\n', "\r\n")
+}
+
+#[test]
+fn holidays_are_read_from_icalendar() {
+    let file = icalendar(&[
+        "DTSTART;VALUE=DATE:20270101\nDTEND;VALUE=DATE:20270102\nSUMMARY:元旦: New\n  Year",
+        "dtstart;value=date:2027\n 0206\nDURATION:P2D\nBEGIN:VALARM\nDURATION:PT5M\nEND:VALARM",
+        "DTSTART;TZID=\"UTC+08:00\":20270326T000000\nDTEND;TZID=x:20270326T235959",
+        "DTSTART:20270430T160000Z",
+        "DTSTART;VALUE=DATE:20270101\nDTEND;VALUE=DATE:20270101",
+        "DTSTART;VALUE=DATE:20270701\nSTATUS:CANCELLED",
+    ]);
+    let expected = [
+        "2027-01-01",
+        "2027-02-06",
+        "2027-02-07",
+        "2027-03-26",
+        "2027-05-01",
+    ];
+    assert_eq!(parse_holidays(&file).unwrap(), expected.map(day).into());
+}
+
+#[test]
+fn an_icalendar_event_with_uncertain_days_is_refused_with_its_line() {
+    for (event, cause) in [
+        ("DTSTART;VALUE=DATE:20270101\nRRULE:FREQ=YEARLY", "repeats"),
+        ("DTSTART:20270101T090000", "whole day"),
+        ("DTSTART:20270101\nDTEND:20280101", "longer than"),
+        ("DTSTART:20270230", "not a date"),
+        ("SUMMARY:x", "no DTSTART"),
+    ] {
+        let problems = parse_holidays(&icalendar(&[event])).unwrap_err();
+        assert!(
+            problems[0].at == "line 8" && problems[0].what.contains(cause),
+            "{problems:?}"
+        );
+    }
+    let cut_short = icalendar(&["DTSTART:20270101"]).replace("END:VCALENDAR", "");
+    assert!(parse_holidays(&cut_short).is_err() && parse_holidays(&icalendar(&[])).is_err());
+}

@@ -1,0 +1,172 @@
+//! Repairing a line's clock after wrong machine clocks moved it ahead.
+
+use std::collections::BTreeMap;
+
+use crate::world::*;
+use domain::attempts::FREE_FAILURES;
+use domain::clock_repair::ClockRepair;
+use domain::factor::{CodeProof, Method};
+use domain::login::{self, Proof};
+use domain::outcome::Result as Came;
+use domain::portal::LandingOption::OtpOnline;
+use domain::{Command, Envelope, Rejection, UnixMs, cluster, request, totp};
+
+const MONDAY: &str = "day-2023-06-12";
+const NINE: UnixMs = UnixMs(MONDAY_0800.0 + HOUR);
+
+/// Monday at nine, with AU1 set up for app codes and logged in.
+fn monday() -> World {
+    let mut world = World::in_session_1();
+    world.initiate("AU1", "first", false);
+    world.close("S1", SATURDAY_2000);
+    world.start(MONDAY, MONDAY_0800);
+    world.at(NINE);
+    assert!(issued(&world.login("AU1", OtpOnline, "first")));
+    world
+}
+
+fn repair_command(to: UnixMs, wrong_from: UnixMs) -> Command {
+    Command::Cluster(cluster::Command::RepairClock(ClockRepair {
+        to,
+        wrong_from,
+        reason: "test".to_owned(),
+    }))
+}
+
+/// Corrects the machines' clocks to `to`, and repairs the line.
+fn repair(world: &mut World, to: UnixMs) {
+    let wrong_from = world.now;
+    world.now = to;
+    world.done(&operator("ann"), repair_command(to, wrong_from));
+}
+
+fn logs_in_with(world: &mut World, step: u64) -> bool {
+    world.begin_login("AU1", OtpOnline, "first");
+    issued(&world.verify_login(Proof::Code(CodeProof::Step(Some(step)))))
+}
+
+fn keyed(world: &mut World, key: request::Key) -> Came {
+    let envelope = Envelope {
+        at: world.now,
+        actor: operator("ann"),
+        line: world.line.clone(),
+        request: Some(key),
+        command: Command::SetCalendar(Box::new(calendar())),
+    };
+    world.propose(envelope).outcome.result
+}
+
+#[test]
+fn logins_work_within_a_minute_and_nothing_used_is_revived() {
+    let mut world = monday();
+    let token = *world.tokens.last().unwrap();
+    let executed = world.key("before");
+    assert!(matches!(keyed(&mut world, executed), Came::Done(_)));
+    world.at(NINE.plus(8 * HOUR));
+    world.now = NINE.plus(5_000);
+    let fresh = world.key("during");
+    let too_old = Came::Rejected(Rejection::RequestTooOld);
+    assert_eq!(keyed(&mut world, fresh), too_old);
+    assert!(world.state.clock_ahead_ms(world.now).is_some());
+
+    repair(&mut world, NINE.plus(10_000));
+    assert_eq!(world.state.clock_ahead_ms(world.now), None);
+    assert!(world.state.tokens().get(&token, world.now).is_none());
+    assert_eq!(
+        keyed(&mut world, executed),
+        too_old,
+        "it must not run twice"
+    );
+    assert!(!logs_in_with(&mut world, totp::step(NINE)));
+    world.at(NINE.plus(40_000));
+    let fresh = world.key("after");
+    assert!(matches!(keyed(&mut world, fresh), Came::Done(_)));
+    assert!(issued(&world.login("AU1", OtpOnline, "first")));
+}
+
+#[test]
+fn a_code_used_at_the_wrong_time_stays_used_when_that_time_comes() {
+    let mut world = monday();
+    let wrong = NINE.plus(8 * HOUR);
+    world.at(wrong);
+    assert!(logs_in_with(&mut world, totp::step(wrong)));
+    repair(&mut world, NINE.plus(10_000));
+    world.at(NINE.plus(MINUTE));
+    assert!(issued(&world.login("AU1", OtpOnline, "first")));
+    world.at(wrong);
+    assert!(!logs_in_with(&mut world, totp::step(wrong)));
+    world.at(wrong.plus(totp::STEP_MS));
+    assert!(issued(&world.login("AU1", OtpOnline, "first")));
+}
+
+#[test]
+fn sessions_that_the_wrong_time_closed_and_opened_follow_the_timetable_again() {
+    let mut world = monday();
+    let tuesday = NINE.plus(24 * HOUR);
+    world.close(MONDAY, tuesday);
+    world.start("day-2023-06-13", tuesday);
+    repair(&mut world, NINE.plus(10_000));
+    world.start(MONDAY, NINE.plus(MINUTE));
+    assert_eq!(world.state.header().business_day, "2023-06-12".parse().ok());
+    assert!(issued(&world.login("AU1", OtpOnline, "first")));
+    world.close(MONDAY, MONDAY_0800.plus(12 * HOUR));
+    world.start("day-2023-06-13", tuesday);
+}
+
+#[test]
+fn a_session_that_an_operator_closed_stays_closed() {
+    let mut world = monday();
+    world.close(MONDAY, NINE);
+    world.at(NINE.plus(8 * HOUR));
+    repair(&mut world, NINE.plus(10_000));
+    assert!(
+        world
+            .state
+            .plan(&session(MONDAY))
+            .is_some_and(|plan| plan.closed_at.is_some())
+    );
+}
+
+#[test]
+fn waits_from_the_wrong_time_end_alike_for_known_and_unknown_ids_s23() {
+    let mut world = monday();
+    world.at(NINE.plus(8 * HOUR));
+    for who in ["AU1", "NOBODY"] {
+        for _ in 0..FREE_FAILURES {
+            world.begin_login(who, OtpOnline, "wrong");
+        }
+    }
+    repair(&mut world, NINE.plus(10_000));
+    for who in ["AU1", "NOBODY"] {
+        let subject = world.subject(who);
+        let wait = login::wait_until(&world.state, &subject, Method::Otp, None, world.now);
+        assert_eq!(wait, Some(world.now.plus(MINUTE)), "{who}");
+    }
+}
+
+#[test]
+fn a_branch_that_the_wrong_time_closed_rolls_over_without_raising_the_floor() {
+    let (mut main, mut branch) = drill();
+    let wrong = SATURDAY_2200.plus(8 * HOUR);
+    branch.close("S2", wrong);
+    main.close("S2", wrong);
+    let right = SATURDAY_2200.plus(MINUTE);
+    repair(&mut main, right);
+    let rolled = main.roll_over(branch.evidence(), BTreeMap::new());
+    assert!(matches!(rolled.result, Came::Done(_)), "{rolled:?}");
+    assert_eq!(main.state.header().totp_floor, totp::step(right));
+}
+
+#[test]
+fn only_an_operator_repairs_and_only_a_clock_that_is_ahead() {
+    let mut world = monday();
+    let token = *world.tokens.last().unwrap();
+    let near = repair_command(NINE.minus(10_000), NINE);
+    assert_eq!(world.rejected(&operator("ann"), near), Rejection::AlreadySo);
+    for actor in [node(), front()] {
+        let far = repair_command(MONDAY_0800, NINE);
+        assert_eq!(world.rejected(&actor, far), Rejection::NotAllowed);
+    }
+    assert_eq!(world.state.header().clock, NINE);
+    assert!(world.state.tokens().get(&token, NINE).is_some());
+}

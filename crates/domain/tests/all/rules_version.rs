@@ -1,0 +1,81 @@
+//! Rules version 1 keeps its behaviour, and version 2 starts only when the line is raised to it.
+
+use crate::reschedule::{set, weekly};
+use crate::world::*;
+use domain::factor::CodeProof;
+use domain::login::Proof;
+use domain::policy::Policy;
+use domain::portal::LandingOption::OtpOnline;
+use domain::{Command, Rejection, cluster, rules, totp};
+
+fn under_version_1() -> World {
+    let mut world = World::empty();
+    let founding = Box::new(cluster::Founding {
+        rules_version: None,
+        ..founding()
+    });
+    world.done(&node(), Command::Cluster(cluster::Command::Found(founding)));
+    world
+}
+
+#[test]
+fn commands_of_version_2_wait_until_the_rules_are_raised() {
+    let drill = "[[day]]\ndate = 2023-06-12\n[[day.session]]\nid = 'd'\ncentre = 'west'\n\
+                 opens = '21:00'\ncloses = '22:00'\npurpose = 'drill'";
+    let policy = Command::SetPolicy {
+        policy: Policy::for_new_cluster(),
+        seen: None,
+    };
+    for command in [
+        set(&weekly("08:00", "20:00").replace("Mon", "Sat")),
+        set(&(weekly("08:00", "20:00") + drill)),
+        policy,
+    ] {
+        let mut world = under_version_1();
+        assert_eq!(
+            world.rejected(&operator("ann"), command.clone()),
+            Rejection::UpgradeIncomplete { needed: rules::V2 }
+        );
+        let raise = cluster::Command::RaiseRules { to: rules::V2 };
+        world.done(&node(), Command::Cluster(raise));
+        world.done(&operator("ann"), command);
+    }
+}
+
+#[test]
+fn version_1_replays_a_timetable_change_without_moving_the_open_session() {
+    let mut world = under_version_1();
+    world.start("day-2023-06-12", MONDAY_0800);
+    world.done(&operator("ann"), set(&weekly("08:00", "09:00")));
+    assert!(world.state.open_session(MONDAY_0800.plus(2 * HOUR)).is_ok());
+}
+
+#[test]
+fn the_next_step_is_accepted_only_as_early_as_the_policy_allows_s8() {
+    for (early_ms, before_step_ms, accepted) in [
+        (0, 4_000, false),
+        (5_000, 4_000, true),
+        (5_000, 8_000, false),
+    ] {
+        let mut world = World::in_session_1();
+        world.set_policy(Policy {
+            totp_early_ms: early_ms,
+            ..Policy::default()
+        });
+        world.initiate("AU1", "first", false);
+        let step_begins = SATURDAY_1800.plus(10 * MINUTE);
+        let step = totp::step(step_begins);
+        world.at(step_begins.minus(before_step_ms));
+        world.begin_login("AU1", OtpOnline, "first");
+        let outcome = world.verify_login(Proof::Code(CodeProof::Step(Some(step))));
+        assert_eq!(issued(&outcome), accepted, "{early_ms}, {before_step_ms}");
+        // The floor covers every step that can have been accepted, and no more.
+        world.close("S1", world.now);
+        assert_eq!(world.state.header().totp_floor >= step, accepted);
+    }
+    let too_early = Policy {
+        totp_early_ms: 30_001,
+        ..Policy::default()
+    };
+    assert_eq!(too_early.problems().len(), 1);
+}
