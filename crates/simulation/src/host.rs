@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use consensus::clock::Clock;
+use consensus::clock::{Clock, HoldoverClock};
 use consensus::node::Config;
 use consensus::service::Service;
 use consensus::simulated::dice;
@@ -15,15 +15,32 @@ use domain::{NodeId, UnixMs};
 use crate::world::{Shared, base_file, data};
 use crate::{client, edge, net, operator, registers};
 
-struct HostClock {
+/// A machine's clock with its faults, without the hours that operators let pass.
+struct MachineClock {
     shared: Arc<Shared>,
     offset_ms: Arc<AtomicI64>,
 }
 
+impl Clock for MachineClock {
+    fn now(&self) -> UnixMs {
+        let now = self.shared.time().minus(self.shared.passed_ms()).0;
+        UnixMs(now.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed)))
+    }
+}
+
+/// The clock that a real node has. Hours that pass are added outside it: they are not a step.
+struct HostClock {
+    shared: Arc<Shared>,
+    holdover: HoldoverClock<MachineClock>,
+}
+
 impl Clock for HostClock {
     fn now(&self) -> UnixMs {
-        let now = self.shared.time().0;
-        UnixMs(now.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed)))
+        self.holdover.now().plus(self.shared.passed_ms())
+    }
+
+    fn accept_step(&self) {
+        self.holdover.accept_step();
     }
 }
 
@@ -43,7 +60,10 @@ async fn whole(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
         .map_err(|error| error.to_string())?;
     let clock = HostClock {
         shared: Arc::clone(shared),
-        offset_ms: shared.offset_of(id),
+        holdover: HoldoverClock::new(MachineClock {
+            shared: Arc::clone(shared),
+            offset_ms: shared.offset_of(id),
+        }),
     };
     let founding = shared.founding();
     let base = base::read(&base_file(), &founding).map_err(|error| error.to_string())?;

@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 
 use crate::chaos::{Chaos, one_of};
 use crate::checks::{self, Seen};
-use crate::operator::{Kept, Mood};
+use crate::operator::{ClockIncident, Kept, Mood};
 use crate::people;
 use crate::planted::{self, Planted};
 use crate::registers::KEYS;
@@ -25,6 +25,9 @@ const CHAOS_MS: (u64, u64) = (15_000, 60_000);
 /// Of how many runs with a backup one goes on with its restore, and how long things go wrong then.
 const RESTORES_ONCE_IN: u64 = 6;
 const CHAOS_RESTORED_MS: (u64, u64) = (5_000, 25_000);
+/// One seed in this many ends with all clocks ahead, unless it ends with a restore.
+const CLOCK_INCIDENT_ONCE_IN: u64 = 4;
+const EIGHT_HOURS_MS: i64 = 8 * 3_600_000;
 /// How long after its first start a node of a restored cluster loses its power at most.
 const FIRST_CUT_MS_MAX: u64 = 1_500;
 /// How long a cluster takes to be founded at most.
@@ -117,7 +120,7 @@ pub(crate) fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let result = run.whole();
+    let result = run.whole(seed);
     let told = run.told();
     match result {
         Ok(()) => {
@@ -202,14 +205,59 @@ impl Run {
         Ok(())
     }
 
-    fn whole(&mut self) -> Result<(), String> {
+    fn whole(&mut self, seed: u64) -> Result<(), String> {
         self.founded()?;
         self.live(CHAOS_MS)?;
         let kept = one_of(&self.world.shared.desk().backups);
         match kept.filter(|_| dice::once_in(RESTORES_ONCE_IN)) {
             Some(kept) => self.restore(&kept),
+            None if seed % CLOCK_INCIDENT_ONCE_IN == 2 => self.clock_incident(!dice::once_in(3)),
             None => Ok(()),
         }
+    }
+
+    /// All clocks run eight hours ahead for a few seconds. Running nodes must ignore that. Nodes that
+    /// start with it cannot, and an operator's repair must then restore the service.
+    fn clock_incident(&mut self, from_start: bool) -> Result<(), String> {
+        let shared = Arc::clone(&self.world.shared);
+        shared.count(&format!("fault:AllClocksAhead:from-start={from_start}"));
+        let is_ahead = |world: &World| {
+            let mut nodes = world.shared.nodes().into_values();
+            nodes.any(|node| {
+                node.main()
+                    .state()
+                    .clock_ahead_ms(world.shared.time())
+                    .is_some()
+            })
+        };
+        shared.desk().clock_incident = Some(ClockIncident::Unnoticed);
+        self.world.set_mood(Mood::Ending);
+        for id in shared.nodes().into_keys() {
+            self.world.set_offset(id, EIGHT_HOURS_MS);
+            if from_start {
+                self.world.crash(id, false);
+                self.world.boot(id);
+            }
+        }
+        self.until("an entry is written", SERVED_MS_MAX, |world| {
+            let is_written = world.shared.desk().clock_incident == Some(ClockIncident::Written);
+            is_written.then_some(()).ok_or_else(|| "not yet".to_owned())
+        })?;
+        self.pass(dice::between(1_000, 5_000))?;
+        if is_ahead(&self.world) != from_start {
+            return Err(format!("I7: the line's clock is ahead: {}", !from_start));
+        }
+        all().for_each(|id| self.world.set_offset(id, 0));
+        shared.desk().clock_incident = Some(ClockIncident::Corrected);
+        self.until("the clock is repaired", SERVED_MS_MAX, |world| {
+            (!is_ahead(world))
+                .then_some(())
+                .ok_or_else(|| "it is ahead".to_owned())
+        })?;
+        shared.desk().clock_incident = None;
+        self.world.set_quiet(false);
+        self.recover()?;
+        self.judge()
     }
 
     /// All is lost but a backup; of the cluster that begins with it all must hold that held of the first.

@@ -213,7 +213,7 @@ async fn a_login_is_mailed_one_code(cluster: &Cluster) {
 async fn a_mailed_code_is_its_own_logins_once_and_for_minutes_s10_s11() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    let longest = Policy::default();
+    let longest = Policy::for_new_cluster();
     let longer = Policy {
         code_life_ms: longest.code_life_ms + 1,
         ..longest.clone()

@@ -15,7 +15,7 @@ pub enum Calendar {
     Show(Show),
     /// Set the timetable, the holidays or both from files.
     Set(Set),
-    /// Hold the sessions of one centre that are not over at the other.
+    /// Move one centre's coming sessions to the other. An open session stays where it is.
     Move(Move),
 }
 

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use crate::world::*;
 use domain::attempts::FREE_FAILURES;
 use domain::clock_repair::ClockRepair;
-use domain::factor::{CodeProof, Method};
-use domain::login::{self, Proof};
+use domain::factor::{CodeProof, Method, Verdict};
+use domain::login::{self, Proof, Subject};
 use domain::outcome::Result as Came;
 use domain::portal::LandingOption::OtpOnline;
-use domain::{Command, Envelope, Rejection, UnixMs, cluster, request, totp};
+use domain::{Command, Digest, Envelope, LoginId, Rejection, UnixMs, cluster, request, totp};
 
 const MONDAY: &str = "day-2023-06-12";
 const NINE: UnixMs = UnixMs(MONDAY_0800.0 + HOUR);
@@ -131,16 +131,25 @@ fn a_session_that_an_operator_closed_stays_closed() {
 fn waits_from_the_wrong_time_end_alike_for_known_and_unknown_ids_s23() {
     let mut world = monday();
     world.at(NINE.plus(8 * HOUR));
-    for who in ["AU1", "NOBODY"] {
+    let subjects = [world.subject("AU1"), Subject::Unknown(Digest([7; 32]))];
+    for subject in &subjects {
         for _ in 0..FREE_FAILURES {
-            world.begin_login(who, OtpOnline, "wrong");
+            let begin = login::Command::Begin {
+                login: LoginId(world.next_id()),
+                subject: subject.clone(),
+                option: OtpOnline,
+                address: None,
+                verdict: Verdict::Wrong,
+                code: None,
+                nonce: [1; 16],
+            };
+            world.ask(&front(), Command::Login(begin));
         }
     }
     repair(&mut world, NINE.plus(10_000));
-    for who in ["AU1", "NOBODY"] {
-        let subject = world.subject(who);
-        let wait = login::wait_until(&world.state, &subject, Method::Otp, None, world.now);
-        assert_eq!(wait, Some(world.now.plus(MINUTE)), "{who}");
+    for subject in &subjects {
+        let wait = login::wait_until(&world.state, subject, Method::Otp, None, world.now);
+        assert_eq!(wait, Some(world.now.plus(MINUTE)), "{subject:?}");
     }
 }
 

@@ -232,7 +232,11 @@ fn the_log_keeps_its_form() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/envelopes.txt");
     let mut now = String::new();
     let mut seen = std::collections::BTreeSet::new();
-    for envelope in golden_history() {
+    for mut envelope in golden_history() {
+        // The file has the founding record as release 0.1.0 wrote it.
+        if let Command::Cluster(domain::cluster::Command::Found(founding)) = &mut envelope.command {
+            founding.rules_version = None;
+        }
         let method = envelope.command.method();
         if !seen.insert(method) {
             continue;

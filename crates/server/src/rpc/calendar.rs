@@ -170,7 +170,15 @@ fn moved(
         })
     };
     let (from, to) = (named(&asked.from)?, named(&asked.to)?);
-    Ok(calendar.moved(&from, &to, now, Which::All).0)
+    let (mut moved, _) = calendar.moved(&from, &to, now, Which::All);
+    // The open session is served here until it closes.
+    let (open, primary) = (state.header().current.as_ref(), state.primary());
+    for session in &mut moved.timetable {
+        if Some(&session.id) == open && primary.is_some_and(|primary| primary.name == from) {
+            session.centre = from.clone();
+        }
+    }
+    Ok(moved)
 }
 
 fn calendar_problems(of: &mut Result<Calendar, Vec<calendar::Problem>>) -> Vec<calendar::Problem> {

@@ -9,6 +9,7 @@
 
 mod breached;
 mod card;
+mod clock_repair;
 mod looking;
 mod node;
 mod password;

@@ -21,6 +21,7 @@ struct Risen {
     generation: u64,
     totp_floor: u64,
     day: Option<Day>,
+    repaired_from: Option<UnixMs>,
 }
 
 impl Risen {
@@ -34,20 +35,25 @@ impl Risen {
             generation: header.generation,
             totp_floor: header.totp_floor,
             day: header.business_day,
+            repaired_from: header.clock_repaired_from,
         })
     }
 
     fn has_fallen_since(&self, before: &Self) -> bool {
-        self.clock < before.clock
-            || self.records < before.records
-            || self.generation < before.generation
+        let time_has_fallen = self.clock < before.clock
             || self.totp_floor < before.totp_floor
-            || self.day < before.day
+            || self.day < before.day;
+        self.records < before.records
+            || self.generation < before.generation
+            || (time_has_fallen && self.repaired_from == before.repaired_from)
     }
 
     /// Whether everything short-lived ended since, and a code of that time could be used again.
     fn forgets_codes_since(&self, before: &Self) -> bool {
-        self.generation > before.generation && self.totp_floor < totp::step(before.clock)
+        // A repaired clock was wrong before. `people` checks that no used code counts again.
+        self.generation > before.generation
+            && self.repaired_from == before.repaired_from
+            && self.totp_floor < totp::step(before.clock)
     }
 }
 

@@ -17,12 +17,14 @@ use crate::world::{Shared, Theme};
 mod accounts;
 mod backup;
 mod centre;
+mod clock;
 mod drill;
 mod promote;
 mod reinstate;
 mod unplanned;
 
 pub(crate) use backup::Kept;
+pub(crate) use clock::ClockIncident;
 pub(crate) use promote::Claim;
 use promote::Promotions;
 
@@ -64,6 +66,8 @@ pub(crate) struct Desk {
     /// Whether a drill is approved for which the primary is to go away.
     pub(crate) sends_primary_away: bool,
     pub(crate) backups: Vec<Kept>,
+    /// While it is set, operators do nothing else.
+    pub(crate) clock_incident: Option<ClockIncident>,
 }
 
 impl Desk {
@@ -137,6 +141,10 @@ async fn pause(shared: &Shared) {
 }
 
 async fn turn(node: &Node, shared: &Shared, mood: Mood) -> Acted {
+    let incident = shared.desk().clock_incident;
+    if let Some(incident) = incident {
+        return clock::turn(node, shared, incident).await;
+    }
     if let Some(acted) = promote::turn(node, shared, mood).await {
         return acted;
     }

@@ -110,8 +110,12 @@ impl Shared {
 
     /// The true time.
     pub(crate) fn time(&self) -> UnixMs {
-        let passed = self.passed_ms.load(Ordering::Relaxed);
-        UnixMs(EPOCH_MS + self.now_ms() + passed)
+        UnixMs(EPOCH_MS + self.now_ms() + self.passed_ms())
+    }
+
+    /// The time that was skipped for everybody.
+    pub(crate) fn passed_ms(&self) -> u64 {
+        self.passed_ms.load(Ordering::Relaxed)
     }
 
     /// The time until then passes for everybody at once, if it is yet to come.

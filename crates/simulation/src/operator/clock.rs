@@ -1,0 +1,44 @@
+//! Operators during an incident in which all clocks run ahead.
+
+use consensus::Node;
+use domain::clock_repair::ClockRepair;
+use domain::{Command, cluster};
+
+use super::{Acted, ask};
+use crate::world::Shared;
+
+/// The phase of the incident.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ClockIncident {
+    /// The clocks are wrong, and nothing has been written yet.
+    Unnoticed,
+    /// An entry was committed while the clocks were wrong.
+    Written,
+    /// The clocks are right again.
+    Corrected,
+}
+
+pub(super) async fn turn(node: &Node, shared: &Shared, incident: ClockIncident) -> Acted {
+    let main = node.main();
+    let now = node.time();
+    match incident {
+        ClockIncident::Unnoticed => {
+            let calendar = Box::new(main.state().calendar().clone());
+            ask(node, "op1", Command::SetCalendar(calendar)).await?;
+            shared.desk().clock_incident = Some(ClockIncident::Written);
+            Ok(Some("wrote while all clocks were ahead"))
+        }
+        ClockIncident::Corrected
+            if main.clock_is_ok() && main.state().clock_ahead_ms(now).is_some() =>
+        {
+            let repair = cluster::Command::RepairClock(ClockRepair {
+                to: now,
+                wrong_from: now,
+                reason: "all clocks were ahead".to_owned(),
+            });
+            ask(node, "op1", Command::Cluster(repair)).await?;
+            Ok(Some("repaired the clock"))
+        }
+        ClockIncident::Written | ClockIncident::Corrected => Ok(None),
+    }
+}
