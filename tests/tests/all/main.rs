@@ -17,6 +17,7 @@ mod centres;
 mod concurrency;
 mod conflicts;
 mod disaster;
+mod early_codes;
 mod flood;
 mod giving;
 mod initiation;
