@@ -10,22 +10,41 @@ pub mod client;
 pub mod drill;
 pub mod exit;
 pub mod founding;
+pub mod logging;
 pub mod output;
 pub mod profile;
 pub mod refusal;
 pub mod terms;
 pub mod verb;
 
-use args::account::Account;
 use args::{Tidemark, Verb};
 use exit::{Exit, Failure};
-use output::Output;
+use output::{Output, stdout};
 
 /// Does what the flags say, and says how it ended.
 #[consensus::boxed(?Send)]
 pub async fn run(flags: Tidemark) -> Exit {
     let output = Output::new(flags.output);
-    match act(flags.verb, output).await {
+    let is_watch = flags.verb.is_watch();
+    let result = tokio::select! {
+        result = act(flags.verb, output) => result,
+        () = stdout::closed(), if is_watch => Ok(()),
+    };
+    let exit = report(result, output);
+    let Some(failure) = stdout::failure() else {
+        return exit;
+    };
+    output.failure(&failure);
+    // The command's own failure is the more important one.
+    if exit == Exit::Done {
+        failure.exit
+    } else {
+        exit
+    }
+}
+
+fn report(result: Result<(), Failure>, output: Output) -> Exit {
+    match result {
         Ok(()) if client::was_degraded() => {
             output.talk(
                 "committed, not protected: the secondary centre does not confirm, and the change \
@@ -47,10 +66,8 @@ pub async fn run(flags: Tidemark) -> Exit {
 }
 
 async fn act(verb: Verb, output: Output) -> Result<(), Failure> {
-    let has_rows = matches!(&verb, Verb::Account(Account::Readiness(_)))
-        || matches!(&verb, Verb::Account(Account::Remind(flags)) if flags.change.dry_run);
     // Said before anything is asked for: a change is not made for an answer that cannot be shown.
-    if output.csv() && !has_rows {
+    if output.csv() && !verb.prints_list() {
         let what = "this command has no CSV";
         return Err(Failure::usage(what).next("use --output table or json"));
     }

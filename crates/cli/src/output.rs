@@ -1,5 +1,4 @@
-//! The only place that prints: data to stdout, as a table or as JSON, and talk to stderr. A
-//! closed pipe is no error: whoever closed it has seen enough.
+//! The only place that prints: data to stdout, as a table, JSON or CSV, and messages to stderr.
 //!
 //! What others wrote cannot move the cursor or turn a line around: whoever signs an act rests on
 //! what is shown here.
@@ -11,6 +10,12 @@ use domain::text::misleads;
 use serde::Serialize;
 
 use crate::exit::Failure;
+use crate::logging;
+
+pub mod stdout;
+mod table;
+
+pub use table::Table;
 
 /// Rows of a long list between two words of how far it is.
 const COUNTED_EACH: usize = 5_000;
@@ -23,7 +28,7 @@ pub enum Format {
     Table,
     /// One JSON document.
     Json,
-    /// Rows for a spreadsheet, where a command has them.
+    /// Rows for a spreadsheet, for commands that print a list.
     Csv,
 }
 
@@ -63,8 +68,23 @@ impl Output {
     /// # Errors
     /// If they cannot be written.
     pub fn rows(self, table: &Table) -> Result<(), Failure> {
-        line(&mut io::stdout().lock(), &table.csv()?);
+        print_line(&table.csv()?);
         Ok(())
+    }
+
+    /// Prints a list: `document` as JSON, or `table` as aligned columns or CSV.
+    ///
+    /// # Errors
+    /// If the data cannot be encoded.
+    pub fn list<T: Serialize>(
+        self,
+        document: &T,
+        table: impl FnOnce() -> Table,
+    ) -> Result<(), Failure> {
+        match self.format {
+            Format::Csv => self.rows(&table()),
+            Format::Table | Format::Json => self.data(document, || table().text()),
+        }
     }
 
     /// Prints the command's data: `document` as JSON, or `text` for people.
@@ -80,7 +100,7 @@ impl Output {
             Format::Table | Format::Csv => lines(&text()).into_owned(),
             Format::Json => json(serde_json::to_string_pretty(document))?,
         };
-        line(&mut io::stdout().lock(), &text);
+        print_line(&text);
         Ok(())
     }
 
@@ -88,7 +108,7 @@ impl Output {
     /// data then), and not at all otherwise.
     pub fn progress(self, text: &str) {
         match self.format {
-            Format::Table => line(&mut io::stdout().lock(), &lines(text)),
+            Format::Table => print_line(&lines(text)),
             Format::Json | Format::Csv => {}
         }
     }
@@ -107,21 +127,19 @@ impl Output {
         } else {
             lines(&text()).into_owned()
         };
-        line(&mut io::stdout().lock(), &text);
+        print_line(&text);
         Ok(())
     }
 
     /// Shows a text in place of the one before it; without a terminal below it.
     pub fn redraw(self, text: &str) {
         let text = lines(text);
-        let mut stdout = io::stdout().lock();
-        if stdout.is_terminal() {
-            line(&mut stdout, &over(&text));
+        if io::stdout().is_terminal() {
+            print_line(&over(&text));
         } else {
-            line(&mut stdout, &text);
-            line(&mut stdout, "");
+            print_line(&text);
+            print_line("");
         }
-        let _closed = stdout.flush();
     }
 
     /// Prints the completions of a shell.
@@ -129,12 +147,12 @@ impl Output {
         let mut command = <crate::args::Tidemark as clap::CommandFactory>::command();
         let mut text = Vec::new();
         clap_complete::generate(shell, &mut command, "tidemark", &mut text);
-        line(&mut io::stdout().lock(), &String::from_utf8_lossy(&text));
+        print_line(&String::from_utf8_lossy(&text));
     }
 
     /// Says something to whoever watches.
     pub fn talk(self, text: &str) {
-        line(&mut io::stderr().lock(), &lines(text));
+        logging::write_stderr(&terminated(&lines(text)));
     }
 
     /// Says how far a long list is, each time that it has grown past so many rows more.
@@ -256,108 +274,17 @@ fn over(text: &str) -> String {
     format!("{HOME}{}{CLEAR_LINE}{CLEAR_BELOW}", lines.join(CLEAR_LINE))
 }
 
-/// A spreadsheet carries out a cell that begins like a formula, and people's names are theirs.
-fn harmless(cell: &str) -> String {
-    if cell.starts_with(['=', '+', '-', '@', '\t', '\r']) && cell != "-" {
-        return format!("'{cell}");
-    }
-    cell.to_owned()
+fn terminated(text: &str) -> String {
+    format!("{}\n", text.trim_end_matches('\n'))
 }
 
-fn line(to: &mut impl Write, text: &str) {
-    let _closed = writeln!(to, "{}", text.trim_end_matches('\n'));
-}
-
-/// A table for people: columns as wide as their widest cell.
-#[derive(Debug, Clone)]
-pub struct Table {
-    rows: Vec<Vec<String>>,
-}
-
-impl Table {
-    /// A table with these headings.
-    #[must_use]
-    pub fn new(headings: &[&str]) -> Self {
-        Self {
-            rows: vec![headings.iter().map(|&text| text.to_owned()).collect()],
-        }
-    }
-
-    /// Adds a row.
-    pub fn row<I, S>(&mut self, cells: I)
-    where
-        I: IntoIterator<Item = S>,
-        S: Into<String>,
-    {
-        self.rows.push(cells.into_iter().map(Into::into).collect());
-    }
-
-    /// The table as CSV (RFC 4180), headings first.
-    ///
-    /// # Errors
-    /// If it cannot be written.
-    pub fn csv(&self) -> Result<String, Failure> {
-        let broken = |why: String| Failure::internal(format!("cannot write CSV: {why}"));
-        let mut writer = csv::Writer::from_writer(Vec::new());
-        for row in &self.rows {
-            writer
-                .write_record(row.iter().map(|cell| harmless(cell)))
-                .map_err(|error| broken(error.to_string()))?;
-        }
-        let bytes = writer
-            .into_inner()
-            .map_err(|error| broken(error.to_string()))?;
-        String::from_utf8(bytes).map_err(|error| broken(error.to_string()))
-    }
-
-    /// The table as lines: a row is one of them, whatever its cells hold.
-    #[must_use]
-    pub fn text(&self) -> String {
-        let rows: Vec<Vec<Cow<'_, str>>> = self
-            .rows
-            .iter()
-            .map(|row| {
-                row.iter()
-                    .map(|cell| written_out(cell, misleads, escaped))
-                    .collect()
-            })
-            .collect();
-        let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
-        let widths: Vec<usize> = (0..columns)
-            .map(|column| {
-                rows.iter()
-                    .filter_map(|row| row.get(column))
-                    .map(|cell| cell.chars().count())
-                    .max()
-                    .unwrap_or(0)
-            })
-            .collect();
-        let lines: Vec<String> = rows
-            .iter()
-            .map(|row| {
-                let cells: Vec<String> = row
-                    .iter()
-                    .zip(&widths)
-                    .map(|(cell, width)| format!("{cell:<width$}"))
-                    .collect();
-                cells.join("  ").trim_end().to_owned()
-            })
-            .collect();
-        lines.join("\n")
-    }
+fn print_line(text: &str) {
+    stdout::write(&terminated(text));
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn columns_are_as_wide_as_their_widest_cell() {
-        let mut table = Table::new(&["CENTRE", "ROLE"]);
-        table.row(["east", "primary"]);
-        table.row(["港", ""]);
-        assert_eq!(table.text(), "CENTRE  ROLE\neast    primary\n港");
-    }
 
     #[test]
     fn nobodys_name_or_reason_forges_a_row_or_moves_the_cursor() {
@@ -380,18 +307,6 @@ mod tests {
         assert_eq!(
             over("OK\nall is well\n"),
             "\u{1b}[HOK\u{1b}[K\nall is well\u{1b}[K\n\u{1b}[J"
-        );
-    }
-
-    #[test]
-    fn csv_is_quoted_and_holds_no_formula() {
-        let mut table = Table::new(&["NAME", "STAGE"]);
-        table.row(["Chan, \"Tai\" Man", "-"]);
-        table.row(["=1+1", "initiated"]);
-        let csv = table.csv().unwrap_or_default();
-        assert_eq!(
-            csv,
-            "NAME,STAGE\n\"Chan, \"\"Tai\"\" Man\",-\n'=1+1,initiated\n"
         );
     }
 }

@@ -2,11 +2,11 @@
 //! identity it made; an operator's own holds that operator alone. Paths in it are relative to it.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use domain::{BackEndId, CentreName, ClusterId, FrontEndId, OperatorId, ScriptId};
 use serde::{Deserialize, Serialize};
+use server::input_file::InputFile;
 
 use crate::exit::{Failure, file_failure};
 
@@ -83,7 +83,9 @@ impl Profile {
     /// # Errors
     /// If it cannot be read, has unknown fields, or names no node.
     pub fn read(path: &Path) -> Result<Self, Failure> {
-        let text = fs::read_to_string(path).map_err(|error| file_failure("read", path, &error))?;
+        let text = InputFile::Profile
+            .read_text(path)
+            .map_err(|error| file_failure("read", path, &error))?;
         let file: File = toml::from_str(&text).map_err(|error| {
             Failure::pre_check(format!("{} is no profile: {error}", path.display()))
         })?;
@@ -181,7 +183,9 @@ impl Profile {
     /// If it cannot be read.
     pub fn text(&self, path: &Path) -> Result<String, Failure> {
         let path = self.path(path);
-        fs::read_to_string(&path).map_err(|error| file_failure("read", &path, &error))
+        InputFile::Pem
+            .read_text(&path)
+            .map_err(|error| file_failure("read", &path, &error))
     }
 }
 
@@ -214,7 +218,7 @@ operator = "127.0.0.1:7012"
     fn read(text: &str) -> Result<Profile, Failure> {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("profile.toml");
-        fs::write(&path, text).unwrap();
+        std::fs::write(&path, text).unwrap();
         Profile::read(&path)
     }
 

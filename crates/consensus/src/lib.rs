@@ -48,6 +48,7 @@ pub mod standing;
 mod status;
 pub mod store;
 mod switchover;
+pub mod tasks;
 mod trails;
 mod transfer;
 pub mod unplanned;

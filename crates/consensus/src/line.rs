@@ -7,7 +7,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use domain::audit::Head;
@@ -17,7 +17,6 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::{ServerState, SnapshotPolicy};
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::task::AbortHandle;
 
 use crate::clock::Clock;
 use crate::clockwatch::LastGood;
@@ -29,6 +28,7 @@ use crate::protection::{self, Persisted};
 use crate::raft::{Raft, TypeConfig};
 use crate::read;
 use crate::store::Log;
+use crate::tasks::TaskSet;
 use crate::wire;
 
 /// Largest encoded envelope, in bytes. The store ends an append with the entry that exceeds a
@@ -168,7 +168,7 @@ pub(crate) struct Inner {
     clock_is_ok: AtomicBool,
     last_good: LastGood,
     stopped: watch::Sender<bool>,
-    tasks: Mutex<Vec<AbortHandle>>,
+    tasks: TaskSet,
 }
 
 impl fmt::Debug for Line {
@@ -234,32 +234,27 @@ impl Line {
                 clock_is_ok: AtomicBool::new(start.clock_is_ok),
                 last_good: start.last_good,
                 stopped,
-                tasks: Mutex::new(Vec::new()),
+                tasks: TaskSet::default(),
             }),
         };
-        line.keep(tokio::spawn(forward::run(line.clone(), to_forward)).abort_handle());
-        line.keep(tokio::spawn(read::rounds(line.clone(), waiting)).abort_handle());
-        line.keep(tokio::spawn(read::confirmations(line.clone(), to_confirm)).abort_handle());
-        line.keep(
-            tokio::spawn(crate::pace::snapshots(line.clone(), start.builders)).abort_handle(),
-        );
+        let tasks = line.tasks();
+        tasks.spawn("forwarding", forward::run(line.clone(), to_forward));
+        tasks.spawn("read rounds", read::rounds(line.clone(), waiting));
+        tasks.spawn("read index", read::confirmations(line.clone(), to_confirm));
+        let snapshots = crate::pace::snapshots(line.clone(), start.builders);
+        tasks.spawn("snapshots", snapshots);
         if line.inner.reference.line == LineId::Main {
             let watched = protection::watch_secondary(line.clone(), persisted);
-            line.keep(tokio::spawn(watched).abort_handle());
-            line.keep(tokio::spawn(protection::guard(line.clone())).abort_handle());
+            tasks.spawn("replication progress", watched);
+            tasks.spawn("protection", protection::guard(line.clone()));
         }
         Ok(line)
     }
 
-    fn keep(&self, task: AbortHandle) {
-        self.tasks().push(task);
-    }
-
-    fn tasks(&self) -> std::sync::MutexGuard<'_, Vec<AbortHandle>> {
-        self.inner
-            .tasks
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    /// The line's background tasks.
+    #[must_use]
+    pub fn tasks(&self) -> &TaskSet {
+        &self.inner.tasks
     }
 
     /// Whether both are handles of one line that was started once.
@@ -440,9 +435,7 @@ impl Line {
     #[crate::boxed]
     pub async fn stop(&self) {
         self.inner.stopped.send_replace(true);
-        for task in self.tasks().drain(..) {
-            task.abort();
-        }
+        self.tasks().abort();
         if let Err(error) = self.inner.raft.shutdown().await {
             tracing::warn!(line = %self.inner.reference.line, %error, "the engine stopped on a fault");
         }

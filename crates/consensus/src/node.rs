@@ -13,7 +13,6 @@ use domain::planted::{self, Fault};
 use domain::state::State;
 use domain::{ClusterId, Digest, LineId, LineRef, LogId, NodeId, SessionId, UnixMs};
 use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinHandle;
 
 use crate::audit::Trails;
 use crate::boundary;
@@ -31,6 +30,7 @@ use crate::promotion::{self, Judge, Promotion};
 use crate::seen::Seen;
 use crate::store::Log;
 use crate::store::{self, Disk};
+use crate::tasks::TaskSet;
 use crate::unplanned::{self, Unplanned};
 use crate::versions::Versions;
 use crate::{base, duties, identity, image, join, place, standing};
@@ -167,7 +167,7 @@ pub(crate) struct Inner {
     copied: Copied,
     pub(crate) mailed: Mailed,
     pub(crate) facts: facts::Noted,
-    tasks: Mutex<Vec<JoinHandle<()>>>,
+    tasks: TaskSet,
 }
 
 impl fmt::Debug for Node {
@@ -275,27 +275,26 @@ impl Node {
                 copied: Copied::default(),
                 mailed: Mailed::new(config.mails_notices),
                 facts: facts::Noted::default(),
-                tasks: Mutex::default(),
+                tasks: TaskSet::default(),
             }),
         };
         let promised = node.inner.promotion.promised();
         let watched = clockwatch::watch(peers, last_good, heard, promised, sender);
-        node.keep(tokio::spawn(watched));
-        node.keep(tokio::spawn(duties::follow_clock(node.clone(), verdict)));
-        node.keep(tokio::spawn(duties::see_to_main(node.clone())));
-        node.keep(tokio::spawn(duties::see_to_place(node.clone())));
-        node.keep(tokio::spawn(boundary::keep(node.clone(), passed)));
-        node.keep(tokio::spawn(follow::follow(node.clone())));
-        node.keep(tokio::spawn(promotion::follow(node.clone())));
+        let tasks = node.tasks();
+        tasks.spawn("clock watch", watched);
+        tasks.spawn("clock verdict", duties::follow_clock(node.clone(), verdict));
+        tasks.spawn("main line upkeep", duties::see_to_main(node.clone()));
+        tasks.spawn("node directory", duties::see_to_place(node.clone()));
+        tasks.spawn("genesis writer", boundary::keep(node.clone(), passed));
+        tasks.spawn("session plans", follow::follow(node.clone()));
+        tasks.spawn("promotion", promotion::follow(node.clone()));
         Ok(node)
     }
 
-    fn keep(&self, task: JoinHandle<()>) {
-        self.inner
-            .tasks
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(task);
+    /// The node's background tasks. Each line has its own.
+    #[must_use]
+    pub fn tasks(&self) -> &TaskSet {
+        &self.inner.tasks
     }
 
     /// Asks every other node how it is, now; gives those that answered.
@@ -317,16 +316,9 @@ impl Node {
     /// Stops the lines and all that the node does. What is on its disk stays.
     #[crate::boxed]
     pub async fn stop(&self) {
-        let tasks = std::mem::take(
-            &mut *self
-                .inner
-                .tasks
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
-        );
-        tasks.iter().for_each(JoinHandle::abort);
+        self.tasks().abort();
         // An aborted task runs on until its next await, and would report the stop as a failure.
-        let _cancelled = futures::future::join_all(tasks).await;
+        self.tasks().join().await;
         self.inner.promotion.end().await;
         self.main().stop().await;
         let _none_starts = self.inner.branch_change.lock().await;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use domain::{CentreName, ClusterId, NodeId};
@@ -173,7 +173,8 @@ pub struct Peers {
 struct Inner {
     cluster: ClusterId,
     me: NodeId,
-    dialer: Dialer,
+    /// Locked while channels are made, so that none outlives a change of the TLS settings.
+    dialer: Mutex<Dialer>,
     speaks: Speaks,
     connected: RwLock<BTreeMap<NodeId, Connected>>,
 }
@@ -185,6 +186,17 @@ struct Connected {
     member: bool,
     messages: Channel,
     files: Channel,
+}
+
+impl Connected {
+    fn new(dialer: &Dialer, peer: Peer, member: bool) -> Result<Self, BadAddress> {
+        Ok(Self {
+            messages: dialer.channel(&peer)?,
+            files: dialer.channel(&peer)?,
+            peer,
+            member,
+        })
+    }
 }
 
 impl Peers {
@@ -203,7 +215,7 @@ impl Peers {
             inner: Arc::new(Inner {
                 cluster,
                 me,
-                dialer,
+                dialer: Mutex::new(dialer),
                 speaks: Speaks::new(versions),
                 connected: RwLock::new(BTreeMap::new()),
             }),
@@ -219,7 +231,8 @@ impl Peers {
     /// # Errors
     /// `BadAddress` when the address can never be connected to; the directory is unchanged.
     pub fn register(&self, peer: Peer) -> Result<(), BadAddress> {
-        let connected = self.connect(peer, true)?;
+        let dialer = self.dialer();
+        let connected = Connected::new(&dialer, peer, true)?;
         self.write(|directory| directory.insert(connected.peer.node, connected));
         Ok(())
     }
@@ -227,13 +240,14 @@ impl Peers {
     /// Makes the directory that of these members, and of those that are gone and may have something
     /// left. Channels to nodes that stay are kept; one whose address cannot be used is left out.
     pub(crate) fn follow(&self, members: Vec<Peer>, gone: Vec<Peer>) {
+        let dialer = self.dialer();
         let mut wanted = BTreeMap::new();
         let gone = gone.into_iter().map(|peer| (peer, false));
         for (peer, member) in gone.chain(members.into_iter().map(|peer| (peer, true))) {
             let known = self.read(|directory| directory.get(&peer.node).cloned());
             let connected = match known.filter(|known| known.peer == peer) {
                 Some(known) => Ok(Connected { member, ..known }),
-                None => self.connect(peer, member),
+                None => Connected::new(&dialer, peer, member),
             };
             match connected {
                 Ok(connected) => drop(wanted.insert(connected.peer.node, connected)),
@@ -243,13 +257,29 @@ impl Peers {
         self.write(|directory| *directory = wanted);
     }
 
-    fn connect(&self, peer: Peer, member: bool) -> Result<Connected, BadAddress> {
-        Ok(Connected {
-            messages: self.inner.dialer.channel(&peer)?,
-            files: self.inner.dialer.channel(&peer)?,
-            peer,
-            member,
-        })
+    /// Uses another certificate and other anchors for later calls. Calls in progress continue on
+    /// their connections.
+    ///
+    /// # Errors
+    /// `BadAddress` when the settings are unusable; nothing is changed.
+    pub fn replace_tls(&self, tls: ClientTlsConfig) -> Result<(), BadAddress> {
+        let mut dialer = self.dialer();
+        let mut next = dialer.clone();
+        if let Security::Tls { config, .. } = &mut next.security {
+            **config = tls;
+        }
+        let mut renewed = self.read(BTreeMap::clone);
+        for known in renewed.values_mut() {
+            *known = Connected::new(&next, known.peer.clone(), known.member)?;
+        }
+        self.write(|directory| *directory = renewed);
+        *dialer = next;
+        Ok(())
+    }
+
+    fn dialer(&self) -> MutexGuard<'_, Dialer> {
+        let dialer = self.inner.dialer.lock();
+        dialer.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The cluster whose nodes these are.

@@ -10,12 +10,13 @@
 //! Deliberately absent: what holders of a good token ask. They are known by name, and can be ended.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use domain::id::{AccountId, FrontEndId};
 use domain::{Rejection, UnixMs};
 
+use crate::client_address::{self, rate_limit_key};
 use crate::edge::Edge;
 use crate::identity::Caller;
 use crate::request::Ask;
@@ -54,19 +55,6 @@ const HOUR_MS: u64 = 3_600_000;
 const LATELY_MAX: usize = 100_000;
 /// Addresses that are told apart; those that spent least make room.
 const ADDRESSES_MAX: usize = 20_000;
-
-/// The address that somebody is counted by: of IPv6 the network, since whoever has one address
-/// there has all of its 2^64.
-#[must_use]
-pub(crate) fn counted(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V4(address) => IpAddr::V4(address),
-        IpAddr::V6(address) => {
-            let network = u128::from(address) & !u128::from(u64::MAX);
-            IpAddr::V6(Ipv6Addr::from(network))
-        }
-    }
-}
 
 /// A front end, and an address that it states.
 type Origin = (FrontEndId, Option<IpAddr>);
@@ -262,7 +250,7 @@ impl Edge {
 /// Who is counted; nobody where an operator asks.
 fn origin<B>(ask: &Ask<B>, address: Option<IpAddr>) -> Option<Origin> {
     match &ask.caller {
-        Caller::FrontEnd(id, _) => Some((id.clone(), address.map(counted))),
+        Caller::FrontEnd(id, _) => Some((id.clone(), address.map(rate_limit_key))),
         Caller::BackEnd(_) | Caller::Operator(_) | Caller::Node(_) | Caller::Script(_) => None,
     }
 }
@@ -273,11 +261,16 @@ fn origin<B>(ask: &Ask<B>, address: Option<IpAddr>) -> Option<Origin> {
 /// # Errors
 /// `MALFORMED_CLIENT_ADDRESS`.
 pub(crate) fn address<B>(ask: &Ask<B>, stated: &str) -> Result<Option<IpAddr>, Refusal> {
-    let malformed = |_| Refusal::malformed(Field::ClientAddress, "an IP address");
+    let malformed = || {
+        Refusal::malformed(
+            Field::ClientAddress,
+            "one IP address, with or without a port",
+        )
+    };
     let address = match ask.seen_at {
         Some(seen) => Some(seen),
         None if stated.is_empty() => None,
-        None => Some(stated.parse::<IpAddr>().map_err(malformed)?),
+        None => Some(client_address::parse(stated).ok_or_else(malformed)?),
     };
     if let Some(address) = address {
         // Read again, it is the same.
@@ -295,7 +288,7 @@ mod tests {
 
     fn at(address: &str) -> Origin {
         let address: IpAddr = address.parse().unwrap();
-        ("web-1".parse().unwrap(), Some(counted(address)))
+        ("web-1".parse().unwrap(), Some(rate_limit_key(address)))
     }
 
     fn spend_all(allowances: &Allowances, origin: &Origin, now: UnixMs) -> u64 {

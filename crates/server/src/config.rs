@@ -13,10 +13,9 @@ use domain::id::PLACES;
 use domain::{CentreName, NodeId};
 use serde::Deserialize;
 
+use crate::input_file::InputFile;
 use crate::web::Pages;
 
-/// Most bytes of a configuration file.
-pub const FILE_BYTES_MAX: u64 = 64 * 1024;
 /// Most threads that hash passwords.
 pub const HASHING_THREADS_MAX: usize = 256;
 /// Most passwords that wait for a hashing thread.
@@ -32,12 +31,6 @@ pub enum Error {
         path: PathBuf,
         /// Why.
         source: std::io::Error,
-    },
-    /// The file is larger than any configuration.
-    #[error("{path} has more than {FILE_BYTES_MAX} bytes: is it a configuration file?")]
-    TooLarge {
-        /// Which file.
-        path: PathBuf,
     },
     /// The text is no configuration: the message names line, field and what is allowed.
     #[error("{path}: {source}")]
@@ -245,13 +238,7 @@ impl Config {
             path: path.to_owned(),
             source,
         };
-        let length = std::fs::metadata(path).map_err(failed)?.len();
-        if length > FILE_BYTES_MAX {
-            return Err(Error::TooLarge {
-                path: path.to_owned(),
-            });
-        }
-        let text = std::fs::read_to_string(path).map_err(failed)?;
+        let text = InputFile::NodeConfig.read_text(path).map_err(failed)?;
         Self::parse(&text, path)
     }
 

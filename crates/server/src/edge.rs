@@ -27,6 +27,7 @@ use crate::hashing::Pool;
 use crate::keys;
 use crate::mail::{About, Letter, Outbox};
 use crate::reads::{Read, Reads};
+use crate::reloadable::Reloadable;
 use crate::request::Ask;
 use crate::rpc::centre::Waiting;
 use crate::rpc::cluster::tally::Tally;
@@ -56,9 +57,9 @@ pub struct Parts {
     /// Where mail leaves.
     pub outbox: Outbox,
     /// The trust anchors of smartcards.
-    pub anchors: Anchors,
+    pub anchors: Reloadable<Anchors>,
     /// The same as PEM, which revocation lists are checked against.
-    pub anchors_pem: String,
+    pub anchors_pem: Reloadable<String>,
     /// The rpcs and their lines.
     pub table: Table,
     /// What is read here, by whom.

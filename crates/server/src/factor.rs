@@ -420,7 +420,7 @@ pub fn card_proof(
     now: UnixMs,
 ) -> Option<CardProof> {
     let proved = card::verify(
-        &edge.parts().anchors,
+        &edge.parts().anchors.get(),
         &proof.certificate_chain_der,
         challenge,
         &proof.signature,

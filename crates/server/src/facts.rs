@@ -2,8 +2,8 @@
 //! certificates that it uses expire, whether its key file is in order, whether its fence hook can be
 //! run.
 //!
-//! The node's certificates are those that it was started with: a newer file counts from the next
-//! start on. Beside them are those that callers showed.
+//! The node's certificates are those in use: a newer file counts from the next start or reload.
+//! Beside them are those that callers showed.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,13 +12,15 @@ use consensus::facts::{Certificate, Facts, FenceHook, Room};
 use rustix::fs::{Access, AtFlags, CWD};
 
 use crate::edge::Edge;
+use crate::reloadable::Reloadable;
 use crate::shown::Shown;
 
 /// How often a node looks at its disk, its key file and its fence hook.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// Notes them until the node stops.
-pub(crate) async fn keep(edge: Edge, certificates: Vec<Certificate>, shown: Shown) {
+pub(crate) async fn keep(edge: Edge, expiries: Reloadable<Vec<Certificate>>, shown: Shown) {
+    let mut reloads = expiries.subscribe();
     let mut stopping = edge.parts().stopping.clone();
     loop {
         let data = edge.node().data().to_owned();
@@ -26,7 +28,7 @@ pub(crate) async fn keep(edge: Edge, certificates: Vec<Certificate>, shown: Show
         // A disk that hangs must not hold up anything else.
         let looked = tokio::task::spawn_blocking(move || (room(data), fence_hook(hook.as_deref())));
         let (room, fence_hook) = looked.await.unwrap_or_default();
-        let mut certificates = certificates.clone();
+        let mut certificates = expiries.get().to_vec();
         certificates.extend(shown.all(&edge.node().main().state()));
         edge.node().note_facts(Facts {
             room,
@@ -34,10 +36,11 @@ pub(crate) async fn keep(edge: Edge, certificates: Vec<Certificate>, shown: Show
             key_problem: edge.keys().problem(),
             fence_hook,
         });
-        let stopped = stopping.wait_for(|stop| *stop);
-        // The sender is gone only when the node is.
-        if tokio::time::timeout(LOOK_EVERY, stopped).await.is_ok() {
-            return;
+        tokio::select! {
+            () = tokio::time::sleep(LOOK_EVERY) => {}
+            _ = reloads.changed() => {}
+            // The sender is gone only when the node is.
+            _ = stopping.wait_for(|stop| *stop) => return,
         }
     }
 }

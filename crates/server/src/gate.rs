@@ -36,6 +36,8 @@ pub const PROTECTION: &str = "tidemark-protection";
 /// What is said where a node shows the main line as it has it, because nobody could tell it whether
 /// that is all, and protected.
 pub const UNCONFIRMED: &str = "unconfirmed";
+/// Lists the supported encodings in the response to a call that used another.
+const ACCEPT_ENCODING: &str = "grpc-accept-encoding";
 
 /// What is known of a call before it is read.
 #[derive(Debug, Clone)]
@@ -175,7 +177,9 @@ fn unread(headers: &HeaderMap) -> Option<Unread> {
     // a service's own faults have details.
     match Code::from_bytes(code.as_bytes()) {
         Code::Internal => Some(Unread::Malformed),
-        Code::OutOfRange => Some(Unread::TooLarge),
+        // The second is the limit on the decompressed message.
+        Code::OutOfRange | Code::ResourceExhausted => Some(Unread::TooLarge),
+        Code::Unimplemented if headers.contains_key(ACCEPT_ENCODING) => Some(Unread::Compression),
         Code::Unimplemented => Some(Unread::UnknownRpc),
         Code::Ok
         | Code::Cancelled
@@ -185,7 +189,6 @@ fn unread(headers: &HeaderMap) -> Option<Unread> {
         | Code::NotFound
         | Code::AlreadyExists
         | Code::PermissionDenied
-        | Code::ResourceExhausted
         | Code::FailedPrecondition
         | Code::Aborted
         | Code::Unavailable
@@ -243,7 +246,11 @@ where
         }
         let state = (this.gate.register)();
         if let Some(why) = unread(answer.headers()) {
+            let encodings = answer.headers_mut().remove(ACCEPT_ENCODING);
             answer = status::of(Refusal::Unread(why), &state.policy().support()).into_http();
+            if let Some(encodings) = encodings {
+                answer.headers_mut().insert(ACCEPT_ENCODING, encodings);
+            }
         }
         let rpc = this.rpc.as_deref();
         if let Some(rpc) = rpc {

@@ -186,7 +186,10 @@ impl Worker {
     fn begin(mut self, index: usize) -> Result<(), Error> {
         let run = move || {
             while let Some(job) = self.waiting.pop() {
-                self.work(job);
+                // A panic fails this one request. The thread keeps no state between jobs.
+                let _logged = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+                    self.work(job);
+                }));
             }
         };
         let thread = thread::Builder::new().name(format!("hashing-{index}"));

@@ -22,6 +22,7 @@ use domain::{Actor, Answer, Command, Digest, State, UnixMs};
 use zeroize::Zeroizing;
 
 use crate::edge::Edge;
+use crate::input_file::InputFile;
 
 /// How often the key file and the state are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -220,7 +221,7 @@ async fn look(edge: &Edge, file: &Path, memory: &mut Memory) -> Duration {
 /// Takes in what is in the key file now, where it is another than before.
 async fn read_again(edge: &Edge, file: &Path, needed: &[Proof], memory: &mut Memory) {
     let path = file.to_owned();
-    let read = tokio::task::spawn_blocking(move || std::fs::read_to_string(path)).await;
+    let read = tokio::task::spawn_blocking(move || InputFile::Keys.read_text(&path)).await;
     let text = match read.map_err(io::Error::other).and_then(|read| read) {
         Ok(text) => Zeroizing::new(text),
         Err(error) => {

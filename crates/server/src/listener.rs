@@ -1,34 +1,43 @@
 //! The four listeners: bound first, so that the addresses are known and a taken port is found
 //! before anything starts; then served with mutual TLS, each with its own anchors.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use consensus::facts;
+use consensus::tasks::{TaskFailure, TaskSet};
 use credential::certificate;
+use futures::{Stream, StreamExt as _};
 use tokio::net::TcpListener;
-use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
-use tonic::transport::server::TcpIncoming;
-use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
+use tonic::transport::Server;
 use tonic_web::GrpcWebLayer;
-use zeroize::Zeroizing;
 
-use crate::config::Config;
 use crate::gate::Gate;
 use crate::health::plain;
 use crate::identity::Listener;
+use crate::reloadable::Reloadable;
 use crate::web::Pages;
+
+mod acceptor;
+mod connection;
+mod credentials;
+mod descriptors;
+
+pub(crate) use acceptor::Acceptor;
+use connection::TlsConnection;
+pub(crate) use credentials::Credentials;
+pub(crate) use descriptors::DescriptorBudget;
 
 /// Largest message that a listener takes from a caller, in bytes; an import is the largest.
 pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 /// Most calls under way on one connection.
 const CALLS_A_CONNECTION_MAX: usize = 256;
-/// A TLS handshake that takes longer is dropped.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
+/// Connections that have completed their handshake and wait for the gRPC server.
+const HANDOVER_QUEUE: usize = 64;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long calls under way may take to end once the node stops.
@@ -63,86 +72,14 @@ pub enum Error {
         /// Why.
         source: std::io::Error,
     },
-    /// Certificate, key and anchors do not make a TLS configuration.
-    #[error("certificate, key or anchors cannot be used for {listener}: {source}")]
-    Tls {
-        /// Which listener.
-        listener: Listener,
+    /// A certificate, key or anchor file has the wrong contents.
+    #[error("cannot use {path}: {problem}")]
+    Unusable {
+        /// Which file.
+        path: PathBuf,
         /// Why.
-        source: tonic::transport::Error,
+        problem: String,
     },
-}
-
-/// What one node shows and whom it believes, read from the files of its configuration.
-pub struct Credentials {
-    certificate: Vec<u8>,
-    private_key: Zeroizing<Vec<u8>>,
-    anchors: BTreeMap<&'static str, Vec<u8>>,
-}
-
-impl std::fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Credentials").finish_non_exhaustive()
-    }
-}
-
-impl Credentials {
-    /// Reads the files.
-    ///
-    /// # Errors
-    /// `Read`, naming the file.
-    pub fn read(config: &Config) -> Result<Self, Error> {
-        let anchors = [
-            (Listener::Front, &config.anchors.front),
-            (Listener::Back, &config.anchors.back),
-            (Listener::Operator, &config.anchors.operator),
-            (Listener::Peer, &config.anchors.peer),
-        ];
-        Ok(Self {
-            certificate: read(&config.certificate)?,
-            private_key: Zeroizing::new(read(&config.private_key)?),
-            anchors: anchors
-                .into_iter()
-                .map(|(listener, path)| Ok((listener.role(), read(path)?)))
-                .collect::<Result<_, Error>>()?,
-        })
-    }
-
-    fn anchors(&self, listener: Listener) -> Certificate {
-        let pem = self.anchors.get(listener.role());
-        Certificate::from_pem(pem.map(Vec::as_slice).unwrap_or_default())
-    }
-
-    fn identity(&self) -> Identity {
-        Identity::from_pem(&self.certificate, &*self.private_key)
-    }
-
-    fn server(&self, listener: Listener) -> ServerTlsConfig {
-        ServerTlsConfig::new()
-            .identity(self.identity())
-            .client_ca_root(self.anchors(listener))
-            .timeout(HANDSHAKE_LIMIT)
-    }
-
-    /// When the node's certificate and the anchors of its listeners expire. What cannot be read is
-    /// left out: it could not be served with either.
-    #[must_use]
-    pub fn expiries(&self) -> Vec<facts::Certificate> {
-        let anchors = self.anchors.iter();
-        let anchors = anchors.map(|(role, pem)| (format!("anchor/{role}"), pem));
-        std::iter::once(("node".to_owned(), &self.certificate))
-            .chain(anchors)
-            .flat_map(|(name, pem)| expiries(&name, &String::from_utf8_lossy(pem)))
-            .collect()
-    }
-
-    /// How this node connects to its peers.
-    #[must_use]
-    pub fn client(&self) -> tonic::transport::ClientTlsConfig {
-        tonic::transport::ClientTlsConfig::new()
-            .identity(self.identity())
-            .ca_certificate(self.anchors(Listener::Peer))
-    }
 }
 
 /// When the certificates of a PEM text expire.
@@ -156,13 +93,6 @@ pub(crate) fn expiries(name: &str, pem: &str) -> Vec<facts::Certificate> {
         not_after,
     })
     .collect()
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    std::fs::read(path).map_err(|source| Error::Read {
-        path: path.to_owned(),
-        source,
-    })
 }
 
 /// Where a node listens, with the ports that were given for port 0.
@@ -220,14 +150,14 @@ impl Bound {
 /// The listeners that are being served.
 #[derive(Debug)]
 pub struct Serving {
-    tasks: JoinSet<()>,
+    tasks: TaskSet,
     stop: watch::Sender<bool>,
 }
 
 impl Default for Serving {
     fn default() -> Self {
         Self {
-            tasks: JoinSet::new(),
+            tasks: TaskSet::default(),
             stop: watch::Sender::new(false),
         }
     }
@@ -242,30 +172,25 @@ impl Serving {
 
     /// Serves the routes at a bound listener until `stop`, by gRPC-Web too if pages of some
     /// origins may call.
-    ///
-    /// # Errors
-    /// `Tls` when certificate, key or anchors cannot be used.
-    pub fn add(
-        &mut self,
+    pub(crate) fn add(
+        &self,
         bound: Bound,
-        credentials: &Credentials,
+        credentials: Reloadable<Credentials>,
         gate: Gate,
         routes: Routes,
         web: &Pages,
-    ) -> Result<(), Error> {
+    ) {
         let listener = bound.listener;
         let mut server = Server::builder()
-            .tls_config(credentials.server(listener))
-            .map_err(|source| Error::Tls { listener, source })?
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT));
         if listener != Listener::Peer {
             server = server.concurrency_limit_per_connection(CALLS_A_CONNECTION_MAX);
         }
-        let incoming = TcpIncoming::from(bound.socket).with_nodelay(Some(true));
+        let incoming = self.accept(bound, credentials);
         let mut stopping = self.stop.subscribe();
         let web = web.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn("gRPC server", async move {
             let stop = async move {
                 // The sender is gone only when the node is.
                 let _stopped = stopping.wait_for(|stop| *stop).await;
@@ -284,13 +209,49 @@ impl Serving {
                 tracing::error!(%listener, %error, "a listener failed");
             }
         });
-        Ok(())
+    }
+
+    /// Accepts connections until `stop`. Each handshake uses the credentials of that moment.
+    fn accept(
+        &self,
+        bound: Bound,
+        credentials: Reloadable<Credentials>,
+    ) -> impl Stream<Item = std::io::Result<TlsConnection>> + use<> {
+        let listener = bound.listener;
+        let cap = DescriptorBudget::current().connections(listener);
+        let acceptor = Acceptor::new(bound.socket, listener.role(), cap);
+        let (established, incoming) = mpsc::channel(HANDOVER_QUEUE);
+        let accepting = acceptor.run(move |socket, permit| {
+            let (config, established) = (credentials.get().server(listener), established.clone());
+            async move {
+                match TlsConnection::handshake(socket, permit, config).await {
+                    Ok(connection) => drop(established.send(connection).await),
+                    Err(error) => tracing::debug!(%listener, %error, "a TLS handshake failed"),
+                }
+            }
+        });
+        let mut stopping = self.stopping();
+        self.tasks.spawn("accept loop", async move {
+            tokio::select! {
+                () = accepting => {}
+                _ = stopping.wait_for(|stop| *stop) => {}
+            }
+        });
+        ReceiverStream::new(incoming).map(Ok)
+    }
+
+    /// A listener that has ended although the node is not stopping.
+    pub(crate) fn failure(&self) -> Option<TaskFailure> {
+        let failure = self.tasks.failure_or_exit();
+        failure.filter(|_| !*self.stop.borrow())
     }
 
     /// Answers with one page at a bound listener until `stop`.
     pub fn add_page(&mut self, bound: plain::Bound, page: plain::Page) {
-        self.tasks
-            .spawn(plain::serve(bound, page, self.stop.subscribe()));
+        self.tasks.spawn(
+            "HTTP listener",
+            plain::serve(bound, page, self.stop.subscribe()),
+        );
     }
 
     /// Takes no more calls, and notifies everything that watches `stopping`.
@@ -300,11 +261,8 @@ impl Serving {
     }
 
     /// Takes no more calls, gives those under way a few seconds to end, and returns.
-    pub async fn stop(mut self) {
+    pub async fn stop(self) {
         self.begin_stop();
-        let all = async { while self.tasks.join_next().await.is_some() {} };
-        if tokio::time::timeout(GRACE, all).await.is_err() {
-            self.tasks.shutdown().await;
-        }
+        self.tasks.join_within(GRACE).await;
     }
 }

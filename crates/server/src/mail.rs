@@ -26,6 +26,7 @@ use uuid::Uuid;
 use zeroize::Zeroizing;
 
 use crate::config::{Smtp, SmtpSecurity, Way};
+use crate::input_file::InputFile;
 
 mod notice;
 pub mod post;
@@ -424,7 +425,7 @@ fn transport(smtp: &Smtp) -> Result<AsyncSmtpTransport<Tokio1Executor>, Error> {
     let (Some(user), Some(file)) = (&smtp.user, &smtp.password_file) else {
         return Ok(builder.build());
     };
-    let password = read(file)?;
+    let password = read(InputFile::Secret, file)?;
     let credentials = Credentials::new(user.clone(), password.trim_end().to_owned());
     Ok(builder.credentials(credentials).build())
 }
@@ -436,7 +437,8 @@ fn tls(smtp: &Smtp) -> Result<TlsParameters, Error> {
     };
     let mut tls = TlsParameters::builder(smtp.host.clone());
     if let Some(file) = &smtp.anchors {
-        let anchors = Certificate::from_pem(read(file)?.as_bytes()).map_err(failed)?;
+        let anchors =
+            Certificate::from_pem(read(InputFile::Pem, file)?.as_bytes()).map_err(failed)?;
         tls = tls
             .certificate_store(CertificateStore::None)
             .add_root_certificate(anchors);
@@ -444,8 +446,8 @@ fn tls(smtp: &Smtp) -> Result<TlsParameters, Error> {
     tls.build().map_err(failed)
 }
 
-fn read(file: &Path) -> Result<Zeroizing<String>, Error> {
-    let text = std::fs::read_to_string(file).map_err(|source| Error::Folder {
+fn read(kind: InputFile, file: &Path) -> Result<Zeroizing<String>, Error> {
+    let text = kind.read_text(file).map_err(|source| Error::Folder {
         folder: file.to_owned(),
         source,
     })?;

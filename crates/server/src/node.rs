@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use consensus::clock::{Clock, HoldoverClock, WallClock};
 use consensus::peers::Dialer;
-use consensus::{Line, base, line, place};
+use consensus::tasks::TaskSet;
+use consensus::{Line, base, place};
 use credential::breached::Breached;
-use credential::card::Anchors;
 use credential::keyring::Keyring;
 use credential::phc::Params;
 use credential::{Entropy, SystemEntropy};
@@ -19,7 +19,6 @@ use domain::cluster::Founding;
 use domain::session::Plan;
 use domain::{LineId, NodeId};
 use futures::FutureExt;
-use tokio::task::JoinHandle;
 use zeroize::Zeroizing;
 
 use crate::checkpoints;
@@ -27,145 +26,31 @@ use crate::config::Config;
 use crate::edge::{self, Edge, Parts};
 use crate::facts;
 use crate::gate::{Gate, Register};
-use crate::hashing::{self, Pool};
+use crate::hashing::Pool;
 use crate::health::metrics::{self, Answers};
 use crate::health::plain::{self, Page};
 use crate::identity::Listener;
+use crate::input_file::InputFile;
 use crate::keys;
-use crate::listener::{self, Addresses, Bound, Credentials, Serving};
-use crate::mail::{self, Outbox, post};
+use crate::listener::{self, Addresses, Bound, DescriptorBudget, Serving};
+use crate::mail::{Outbox, post};
 use crate::reads::Reads;
+use crate::reloadable::Reloadable;
 use crate::rpc::{self, export};
 use crate::shown::Shown;
-use crate::table::{self, Table};
+use crate::table::Table;
 use crate::unheard;
-
-mod shutdown;
 use crate::web::Pages;
+
+mod certificates;
+mod error;
+mod shutdown;
+
+use certificates::{CertificateFiles, CertificateReloader};
+pub use error::{Error, Fault};
 
 /// How often a node looks whether its engines run.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-
-/// Why a node cannot start.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// A file cannot be read.
-    #[error("cannot read {path}: {source}")]
-    Read {
-        /// Which file.
-        path: PathBuf,
-        /// Why.
-        source: std::io::Error,
-    },
-    /// The founding file is none.
-    #[error("{path} is not a founding file: {source}")]
-    Founding {
-        /// Which file.
-        path: PathBuf,
-        /// What is wrong.
-        source: serde_json::Error,
-    },
-    /// The key file is none.
-    #[error("{path}: {source}")]
-    KeyFile {
-        /// Which file.
-        path: PathBuf,
-        /// What is wrong.
-        source: credential::key_file::Malformed,
-    },
-    /// The founding record is another than the cluster was founded from.
-    #[error(
-        "{path} is not the record that this cluster was founded from: use the file that tidemark init wrote"
-    )]
-    OtherFounding {
-        /// Which file.
-        path: PathBuf,
-    },
-    /// What the cluster was restored from is not there, or another one.
-    #[error("{0}: restore into a new folder, or copy it from another node of this cluster")]
-    Base(#[source] consensus::image::Error),
-    /// What the cluster was restored from was written by a later program.
-    #[error(transparent)]
-    LaterBase(consensus::image::Error),
-    /// The key file is not the cluster's, or not the one that the node was first started with.
-    #[error("{path}: {source} (compared with what {known} says)")]
-    Keys {
-        /// Which file.
-        path: PathBuf,
-        /// What it was compared with, which may be damaged instead.
-        known: PathBuf,
-        /// What is wrong.
-        source: credential::keyring::Error,
-    },
-    /// The cards' anchors cannot be used.
-    #[error("{path}: {source}")]
-    Cards {
-        /// Which file.
-        path: PathBuf,
-        /// What is wrong.
-        source: credential::card::Error,
-    },
-    /// A listener.
-    #[error(transparent)]
-    Listener(#[from] listener::Error),
-    /// The data folder or a line in it.
-    #[error(transparent)]
-    Node(#[from] consensus::node::Error),
-    /// The trail of what is read here.
-    #[error(transparent)]
-    Reads(#[from] consensus::audit::Error),
-    /// The hashing threads.
-    #[error(transparent)]
-    Hashing(#[from] hashing::Error),
-    /// The outbox.
-    #[error(transparent)]
-    Mail(#[from] mail::Error),
-    /// The list of stolen passwords.
-    #[error(transparent)]
-    Breached(#[from] credential::breached::Error),
-    /// A fault in the protos.
-    #[error(transparent)]
-    Table(#[from] table::Error),
-    /// A fault in the protos.
-    #[error("reflection: {0}")]
-    Reflection(#[from] tonic_reflection::server::Error),
-}
-
-impl Error {
-    /// Whether another node, or what is left of one, still holds the data folder.
-    #[must_use]
-    pub fn is_in_use(&self) -> bool {
-        matches!(
-            self,
-            Self::Node(consensus::node::Error::Store(
-                consensus::store::Error::InUse { .. }
-            ))
-        )
-    }
-}
-
-/// Why a node that runs can do no more what it is there for. Only a new start helps.
-#[derive(Debug, thiserror::Error)]
-pub enum Fault {
-    /// A line's engine has ended.
-    #[error("{line} has ended: {source}")]
-    Line {
-        /// Which line.
-        line: LineId,
-        /// Why.
-        source: line::Error,
-    },
-    /// The cluster that the node came to was founded from another record than its own.
-    #[error("this node's founding record is not the one that the cluster was founded from")]
-    Founding,
-    /// The main line has another id for this node's place: what was on its disk is given up, and it
-    /// comes back under that one when it is started again.
-    #[error("this node is {0} from now on, and starts anew without what it had")]
-    AnotherLife(NodeId),
-    /// The cluster uses a key that the node does not hold: its key file is not that of the others.
-    #[error(transparent)]
-    Keys(credential::keyring::Error),
-}
 
 /// What is not in the configuration, and differs in tests alone.
 pub struct Environment {
@@ -196,8 +81,9 @@ impl Default for Environment {
 /// A running node.
 #[derive(Debug)]
 pub struct Node {
-    /// Background tasks, by name. They end once the listeners begin to stop.
-    tasks: Vec<(&'static str, JoinHandle<()>)>,
+    /// Background tasks. They end once the listeners begin to stop.
+    tasks: TaskSet,
+    certificates: Box<CertificateReloader>,
     edge: Edge,
     addresses: Addresses,
     serving: Serving,
@@ -226,13 +112,12 @@ impl Node {
     /// As `start`.
     #[consensus::boxed]
     pub async fn start_in(config: Config, environment: Environment) -> Result<Self, Error> {
+        DescriptorBudget::raise_limit();
         let founding = read_founding(&config.founding)?;
         let keyring = read_keys(&config.keys)?;
         // Before anything is made: with another key file every password would look damaged.
         check_keys(&config, &founding, &keyring)?;
-        let credentials = Credentials::read(&config)?;
-        let anchors_pem = read(&config.anchors.cards)?;
-        let anchors = read_anchors(&config.anchors.cards, &anchors_pem)?;
+        let files = CertificateFiles::read(&config)?;
         let breached = match &config.breached_passwords {
             Some(path) => Some(Arc::new(Breached::open(path)?)),
             None => None,
@@ -260,7 +145,7 @@ impl Node {
             others: config.others.clone(),
             base: read_base(&config.founding, &founding).await?,
             founding: founding.clone(),
-            dialer: Dialer::tls(credentials.client(), peer_name)
+            dialer: Dialer::tls(files.credentials.client(), peer_name)
                 .with_overrides(environment.peer_overrides),
             base_clock: environment.clock,
             judge: Arc::new(crate::promotion::signatures_hold),
@@ -289,34 +174,34 @@ impl Node {
             breached,
             params: environment.params,
             outbox,
-            anchors,
-            anchors_pem: anchors_pem.to_string(),
+            anchors: Reloadable::new(files.card_anchors),
+            anchors_pem: Reloadable::new(files.card_anchors_pem),
             table,
             reads,
             fence_hook: config.fence_hook.clone(),
             stopping: serving.stopping(),
         });
-        let checkpoints = tokio::spawn(checkpoints::keep(edge.clone()));
-        let unheard = tokio::spawn(unheard::keep(edge.clone()));
         let shown = Shown::default();
-        let mut certificates = credentials.expiries();
-        certificates.extend(listener::expiries("anchor/cards", &anchors_pem));
-        let facts = tokio::spawn(facts::keep(edge.clone(), certificates, shown.clone()));
-        let post = tokio::spawn(post::run(edge.clone(), environment.mail_pace));
-        let keys = tokio::spawn(keys::keep(edge.clone(), config.keys.clone()));
+        let certificates = Box::new(CertificateReloader {
+            config: config.clone(),
+            credentials: Reloadable::new(files.credentials),
+            expiries: Reloadable::new(files.expiries),
+        });
+        let tasks = TaskSet::default();
+        tasks.spawn("checkpoints", checkpoints::keep(edge.clone()));
+        tasks.spawn("attempt counts", unheard::keep(edge.clone()));
+        let expiries = certificates.expiries.clone();
+        tasks.spawn("facts", facts::keep(edge.clone(), expiries, shown.clone()));
+        tasks.spawn("mail", post::run(edge.clone(), environment.mail_pace));
+        tasks.spawn("keys", keys::keep(edge.clone(), config.keys.clone()));
         let mut node = Self {
-            tasks: vec![
-                ("mail", post),
-                ("attempt counts", unheard),
-                ("checkpoints", checkpoints),
-                ("keys", keys),
-                ("node facts", facts),
-            ],
+            tasks,
+            certificates,
             edge,
             addresses,
             serving,
         };
-        match node.serve(bound, &credentials, founding, &config.pages, &shown) {
+        match node.serve(bound, founding, &config.pages, &shown) {
             Ok(()) => Ok(node),
             Err(error) => {
                 node.stop().await;
@@ -328,7 +213,6 @@ impl Node {
     fn serve(
         &mut self,
         bound: AllBound,
-        credentials: &Credentials,
         founding: Founding,
         web: &Pages,
         shown: &Shown,
@@ -359,7 +243,8 @@ impl Node {
                 Listener::Front => web,
                 Listener::Back | Listener::Operator | Listener::Peer => &no_web,
             };
-            self.serving.add(bound, credentials, gate, routes, web)?;
+            let credentials = self.certificates.credentials.clone();
+            self.serving.add(bound, credentials, gate, routes, web);
         }
         if let Some(bound) = health {
             let edge = self.edge.clone();
@@ -383,6 +268,16 @@ impl Node {
     #[must_use]
     pub fn lines(&self) -> &consensus::Node {
         self.edge.node()
+    }
+
+    /// Reads the node's certificate, its private key and all trust anchors again, from the paths
+    /// that it was started with. Established connections stay open.
+    ///
+    /// # Errors
+    /// Names the file that cannot be used. The node then keeps everything that it had.
+    #[consensus::boxed]
+    pub async fn reload_certificates(&self) -> Result<(), Error> {
+        self.certificates.reload(&self.edge).await
     }
 
     /// Resolves once the node can do no more what it is there for, and says why.
@@ -409,10 +304,17 @@ impl Node {
         if let Some(error) = self.edge.keys().fault() {
             return Some(Fault::Keys(error));
         }
+        let task = self.tasks.failure().or_else(|| node.tasks().failure());
+        if let Some(failure) = task.or_else(|| self.serving.failure()) {
+            return Some(Fault::Task(failure));
+        }
         let main = Some(node.main()).filter(|_| !node.stands_still());
         // One that is over is kept for its mail: the node does not stop for it, again and again.
         let branch = node.branch().filter(|branch| !is_over(node, branch));
         main.into_iter().chain(branch).find_map(|line| {
+            if let Some(failure) = line.tasks().failure() {
+                return Some(Fault::Task(failure));
+            }
             let source = edge::fault(&line)?;
             let line = line.reference().line;
             Some(Fault::Line { line, source })
@@ -467,8 +369,8 @@ async fn bind_page(at: Option<SocketAddr>) -> Result<Option<plain::Bound>, liste
     }
 }
 
-fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
-    std::fs::read_to_string(path)
+fn read(kind: InputFile, path: &Path) -> Result<Zeroizing<String>, Error> {
+    kind.read_text(path)
         .map(Zeroizing::new)
         .map_err(|source| Error::Read {
             path: path.to_owned(),
@@ -477,7 +379,7 @@ fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
 }
 
 fn read_founding(path: &Path) -> Result<Founding, Error> {
-    serde_json::from_str(&read(path)?).map_err(|source| Error::Founding {
+    serde_json::from_str(&read(InputFile::Founding, path)?).map_err(|source| Error::Founding {
         path: path.to_owned(),
         source,
     })
@@ -502,14 +404,7 @@ async fn read_base(path: &Path, founding: &Founding) -> Result<domain::State, Er
 }
 
 fn read_keys(path: &Path) -> Result<Keyring, Error> {
-    Keyring::parse(&read(path)?).map_err(|source| Error::KeyFile {
-        path: path.to_owned(),
-        source,
-    })
-}
-
-fn read_anchors(path: &Path, pem: &str) -> Result<Anchors, Error> {
-    Anchors::from_pem(pem).map_err(|source| Error::Cards {
+    Keyring::parse(&read(InputFile::Keys, path)?).map_err(|source| Error::KeyFile {
         path: path.to_owned(),
         source,
     })

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request};
 
-use crate::allowance::counted;
+use crate::client_address::rate_limit_key;
 use crate::gate::Call;
 use crate::hashing::Lane;
 use crate::identity::Caller;
@@ -94,7 +94,8 @@ impl<B> Ask<B> {
     pub fn lane(&self, address: Option<IpAddr>, person: &str) -> Lane {
         Lane {
             caller: self.caller.actor().to_string(),
-            address: address.map_or_else(String::new, |address| counted(address).to_string()),
+            address: address
+                .map_or_else(String::new, |address| rate_limit_key(address).to_string()),
             person: person.to_owned(),
         }
     }

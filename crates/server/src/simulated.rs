@@ -30,6 +30,7 @@ use crate::identity::Listener;
 use crate::mail::Outbox;
 use crate::node::Error;
 use crate::reads::Reads;
+use crate::reloadable::Reloadable;
 use crate::rpc;
 use crate::table::Table;
 
@@ -108,8 +109,8 @@ pub fn edge(given: Given) -> Result<Edge, Error> {
         breached: None,
         params,
         outbox: Outbox::taken_by(given.taken)?,
-        anchors: no_cards,
-        anchors_pem: String::new(),
+        anchors: Reloadable::new(no_cards),
+        anchors_pem: Reloadable::new(String::new()),
         table: table()?,
         fence_hook: None,
         stopping: given.stopping,

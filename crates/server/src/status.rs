@@ -72,6 +72,8 @@ impl Field {
 /// Why a message never reached the service that it was sent to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unread {
+    /// It is compressed with an unsupported algorithm.
+    Compression,
     /// It is not a message of the rpc's type.
     Malformed,
     /// It is larger than the listener takes.

@@ -109,7 +109,7 @@ impl Pages {
             return Seen::Nowhere;
         };
         let last = last.to_str().ok().and_then(|text| text.rsplit(',').next());
-        match last.and_then(|text| text.trim().parse().ok()) {
+        match last.and_then(crate::client_address::parse) {
             Some(address) => Seen::At(SeenAt(address)),
             None => Seen::Unreadable,
         }
@@ -327,6 +327,8 @@ mod tests {
         assert_eq!(seen(&["192.0.2.1"]), "192.0.2.1");
         assert_eq!(seen(&["198.51.100.7, 192.0.2.1"]), "192.0.2.1");
         assert_eq!(seen(&["198.51.100.7", "192.0.2.1"]), "192.0.2.1");
+        assert_eq!(seen(&["198.51.100.7, 192.0.2.1:4711"]), "192.0.2.1");
+        assert_eq!(seen(&["[fe80::1%eth0]:4711"]), "fe80::1");
         assert_eq!(seen(&["192.0.2.1, unknown"]), "unreadable");
     }
 }

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 /// Acts on drills.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Drill {
-    /// Play a drill against running nodes.
+    /// Play a drill against a test cluster, one with a simulated clock.
     Run(Run),
     /// Read a drill and say what is wrong with it, without playing it.
     Check(Check),

@@ -15,6 +15,7 @@ pub mod backup;
 pub mod bench;
 pub mod calendar;
 pub mod caller;
+mod capabilities;
 pub mod centre;
 pub mod certificate;
 pub mod clock;

@@ -2,6 +2,7 @@
 //! it is compared with. Deliberately absent: any judgement of the figures.
 
 mod crowd;
+mod guard;
 pub mod load;
 pub mod plot;
 mod scenario;

@@ -48,6 +48,15 @@ impl Clock {
         Ok(time(self.ahead_ms.load(Ordering::Relaxed)))
     }
 
+    /// Whether the cluster was initialised with a simulated clock, and so is not in production.
+    ///
+    /// # Errors
+    /// If no node responds.
+    pub async fn is_simulated(&self) -> Result<bool, Failure> {
+        let (_, simulated) = self.read(&self.doors).await?;
+        Ok(simulated)
+    }
+
     /// The time as it was last seen, and what has passed since; no node is asked.
     #[must_use]
     pub fn here(&self) -> UnixMs {

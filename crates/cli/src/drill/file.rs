@@ -2,20 +2,18 @@
 //! that a step uses is checked before anything is played.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use domain::calendar::Day;
 use domain::{AccountId, CardNumber, ParticipantId, SessionId, UnixMs};
 use serde::Deserialize;
+use server::input_file::InputFile;
 
 use super::action::Action;
 use crate::exit::{Failure, file_failure};
 
 /// The version of the form that this binary reads.
 pub const VERSION: u32 = 1;
-/// Longest drill file.
-const FILE_BYTES_MAX: usize = 1024 * 1024;
 
 /// A drill.
 #[derive(Debug, Clone, Deserialize)]
@@ -157,13 +155,9 @@ impl Drill {
     /// # Errors
     /// If it cannot be read; or all that is wrong with it.
     pub fn read(path: &Path) -> Result<Self, Failure> {
-        let text = fs::read_to_string(path).map_err(|error| file_failure("read", path, &error))?;
-        if text.len() > FILE_BYTES_MAX {
-            return Err(Failure::pre_check(format!(
-                "{} has more than {FILE_BYTES_MAX} bytes: is it a drill?",
-                path.display()
-            )));
-        }
+        let text = InputFile::Drill
+            .read_text(path)
+            .map_err(|error| file_failure("read", path, &error))?;
         let drill = Self::parse(&text)
             .map_err(|what| Failure::pre_check(format!("{}: {what}", path.display())))?;
         let problems = drill.problems();

@@ -13,6 +13,7 @@ use proto::operator::v1::{
     OpenSessionRequest, PlanAct, PreviewRolloverRequest, RollOverRequest, SetTimetableRequest,
     SuspendOnMainLineRequest,
 };
+use server::input_file::InputFile;
 
 use super::action::{
     Approve, Close, EmergencySuspend, Import, Open, Rollover, SetTimetable, Unready, Where,
@@ -47,8 +48,9 @@ impl Player {
 
     pub(super) async fn set_timetable(&mut self, act: &SetTimetable) -> Done {
         let path = self.setting.folder.join(&self.drill.data.timetable);
-        let mut text =
-            std::fs::read_to_string(&path).map_err(|error| file_failure("read", &path, &error))?;
+        let mut text = InputFile::Calendar
+            .read_text(&path)
+            .map_err(|error| file_failure("read", &path, &error))?;
         if let Some((right, wrong)) = &act.replace {
             text = text.replace(right.as_str(), wrong);
         }

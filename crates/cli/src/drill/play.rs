@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use domain::calendar::Timetable;
 use domain::{CentreName, SessionId, UnixMs};
+use server::input_file::InputFile;
 use tonic::Status;
 
 use super::action::Action;
@@ -124,8 +125,9 @@ impl Player {
     /// Everybody takes their place; nothing has been asked of a node yet.
     pub(super) fn new(drill: Drill, setting: Setting) -> Result<Self, Failure> {
         let path = setting.folder.join(&drill.data.timetable);
-        let text =
-            std::fs::read_to_string(&path).map_err(|error| file_failure("read", &path, &error))?;
+        let text = InputFile::Calendar
+            .read_text(&path)
+            .map_err(|error| file_failure("read", &path, &error))?;
         let timetable = Timetable::parse(&text).map_err(|problems| {
             let listed: Vec<String> = problems.iter().map(ToString::to_string).collect();
             Failure::pre_check(format!("{}:\n  {}", path.display(), listed.join("\n  ")))
@@ -404,6 +406,16 @@ pub async fn play(file: &Path, setting: Setting, output: Output) -> Result<Repor
     let drill = Drill::read(file)?;
     output.talk(&format!("{} ({})", drill.title, drill.source));
     let player = Player::new(drill, setting)?;
+    if !player.clock.is_simulated().await? {
+        return Err(Failure::pre_check(
+            "this cluster runs on the real clock, and a drill file signs as both operators and \
+             imports test accounts; nothing was changed",
+        )
+        .next(
+            "use a test cluster from tidemark init --simulated-clock; to drill this cluster, \
+             follow docs/runbooks/drill.md",
+        ));
+    }
     let report = player.play(output).await?;
     output.progress(&format!(
         "\n{}  {} steps, {} proofs",

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use server::input_file::InputFile;
 
 use super::markdown;
 use crate::exit::{Exit, Failure, file_failure};
@@ -276,7 +277,9 @@ impl Report {
     /// # Errors
     /// If it cannot be read, or is of a schema that is not known here.
     pub fn read(path: &Path) -> Result<Self, Failure> {
-        let text = fs::read_to_string(path).map_err(|error| file_failure("read", path, &error))?;
+        let text = InputFile::DrillReport
+            .read_text(path)
+            .map_err(|error| file_failure("read", path, &error))?;
         let report: Self = serde_json::from_str(&text).map_err(|error| {
             Failure::pre_check(format!("{} is no drill report: {error}", path.display()))
         })?;

@@ -1,6 +1,5 @@
 //! `calendar lint`, `calendar show`, `calendar set`, `calendar move`.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use domain::calendar::{Timetable, parse_holidays};
@@ -8,6 +7,7 @@ use proto::operator::v1::{
     CentreMove, GetCalendarRequest, LintCalendarRequest, Session, SetTimetableRequest, Verdict,
 };
 use serde::Serialize;
+use server::input_file::InputFile;
 
 use crate::args::calendar::{Calendar, Lint, Move, Set, Show};
 use crate::args::{Change, Connection};
@@ -34,7 +34,9 @@ pub async fn run(flags: &Calendar, output: Output) -> Result<(), Failure> {
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    fs::read_to_string(path).map_err(|error| file_failure("read", path, &error))
+    InputFile::Calendar
+        .read_text(path)
+        .map_err(|error| file_failure("read", path, &error))
 }
 
 #[derive(Serialize)]
@@ -55,7 +57,7 @@ async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
     };
     let errors = found.iter().filter(|row| row.verdict == "ERROR").count();
     let document = serde_json::json!({ "findings": found, "changes": changes });
-    output.data(&document, || {
+    let text = || {
         let mut lines: Vec<String> = found
             .iter()
             .map(|row| format!("{:<8} {}", row.verdict, row.text))
@@ -67,7 +69,12 @@ async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
             lines.push(changes.text());
         }
         lines.join("\n")
-    })?;
+    };
+    if output.csv() {
+        output.rows(&findings_table(&found))?;
+    } else {
+        output.data(&document, text)?;
+    }
     if errors == 0 {
         Ok(())
     } else {
@@ -75,6 +82,14 @@ async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
             "{errors} errors in the calendar"
         )))
     }
+}
+
+fn findings_table(found: &[Found]) -> Table {
+    let mut table = Table::new(&["VERDICT", "FINDING"]);
+    for row in found {
+        table.row([row.verdict, &row.text]);
+    }
+    table
 }
 
 /// The findings of this program alone: what the file itself has wrong.
@@ -168,7 +183,7 @@ fn moment(at: Option<&prost_types::Timestamp>) -> String {
     )
 }
 
-fn table(rows: &[Row]) -> String {
+fn table(rows: &[Row]) -> Table {
     let mut table = Table::new(&[
         "SESSION", "CENTRE", "ROLE", "OPENS", "CLOSES", "PURPOSE", "STAGE", "SOURCE",
     ]);
@@ -184,7 +199,7 @@ fn table(rows: &[Row]) -> String {
             &row.source,
         ]);
     }
-    table.text()
+    table
 }
 
 async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
@@ -192,6 +207,9 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let request = node.request(GetCalendarRequest {}, None);
     let calendar = told(node.calendar().get_calendar(request).await)?;
     let sessions = rows(&calendar.sessions);
+    if output.csv() {
+        return output.rows(&table(&sessions));
+    }
     let document = serde_json::json!({
         "zone": calendar.zone,
         "business_day": calendar.business_day,
@@ -210,7 +228,7 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
             calendar.next_business_day,
             calendar.zone,
             calendar.holidays.len(),
-            table(&sessions)
+            table(&sessions).text()
         )
     })
 }
@@ -293,7 +311,7 @@ async fn changed(
         let holidays = answer.holidays.len();
         format!(
             "{holidays} holidays\n{}\n\n{}",
-            table(&sessions),
+            table(&sessions).text(),
             changes.text()
         )
     })

@@ -12,6 +12,7 @@ use proto::operator::v1::{
     RegisterFrontEndRequest, RegisterOperatorRequest, RegisterScriptRequest, Registration,
     RetireCallerRequest,
 };
+use server::input_file::InputFile;
 use tonic::transport::Channel;
 
 use super::{already, confirmed};
@@ -148,7 +149,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     let (known, waiting) = all(&node, wanted).await?;
     let rows: Vec<&Registration> = waiting.iter().chain(&known).collect();
     let document: Vec<serde_json::Value> = rows.iter().map(|of| document(of)).collect();
-    output.data(&document, || {
+    output.list(&document, || {
         let mut table = Table::new(&["CALLER", "KEY", "PORTALS", "STATE", "APPROVED BY"]);
         for of in &rows {
             let key: String = of.key.chars().take(16).collect();
@@ -160,14 +161,16 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
                 of.approvers.join(", "),
             ]);
         }
-        table.text()
+        table
     })
 }
 
 /// Who holds the certificate, and what of it is pinned.
 fn read(flags: &Register) -> Result<Registering, Failure> {
     let path = &flags.certificate;
-    let text = std::fs::read_to_string(path).map_err(|error| file_failure("read", path, &error))?;
+    let text = InputFile::Pem
+        .read_text(path)
+        .map_err(|error| file_failure("read", path, &error))?;
     let wrong = |error: certificate::Error| {
         Failure::pre_check(format!("{}: {error}", path.display()))
             .next("issue one: tidemark certificate issue ROLE/ID --dir FOLDER")

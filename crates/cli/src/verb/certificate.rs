@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use credential::authority::{Authority, Validity};
 use credential::certificate::{Holder, Identity};
 use domain::UnixMs;
+use server::input_file::InputFile;
 
 use crate::args::certificate::{Certificate, Issue};
 use crate::exit::{Failure, file_failure};
@@ -41,7 +42,7 @@ fn place(holder: &Holder) -> Result<(&'static str, &'static str), Failure> {
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    std::fs::read_to_string(path).map_err(|error| {
+    InputFile::Pem.read_text(path).map_err(|error| {
         file_failure("read", path, &error)
             .next("bring ca/ back from the safe, or have your own authority issue it")
     })

@@ -217,17 +217,20 @@ fn told_of(checks: &[Check], took: Duration, output: Output) -> Result<(), Failu
         "verdict": verdict, "summary": summary(checks), "checks": all,
         "took_ms": u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
     });
+    let mut table = Table::new(&["VERDICT", "CHECK", "FOUND"]);
+    for check in checks {
+        let next = check.next.as_ref();
+        let next = next.map_or_else(String::new, |next| format!("; next: {next}"));
+        table.row([
+            check.level.word().to_owned(),
+            check.name.to_owned(),
+            format!("{}{next}", check.found),
+        ]);
+    }
+    if output.csv() {
+        return output.rows(&table);
+    }
     output.data(&document, || {
-        let mut table = Table::new(&["VERDICT", "CHECK", "FOUND"]);
-        for check in checks {
-            let next = check.next.as_ref();
-            let next = next.map_or_else(String::new, |next| format!("; next: {next}"));
-            table.row([
-                check.level.word().to_owned(),
-                check.name.to_owned(),
-                format!("{}{next}", check.found),
-            ]);
-        }
         format!(
             "{verdict}  {}   (took {:.1} s)\n\n{}",
             summary(checks),

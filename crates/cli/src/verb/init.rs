@@ -1,12 +1,12 @@
 //! `init`: founds a cluster from the flags.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use domain::calendar::{Calendar, Day, Timetable, parse_holidays};
 use domain::{CentreName, NodeId, UnixMs};
+use server::input_file::InputFile;
 
 use crate::args::cluster::Init;
 use crate::exit::{Failure, file_failure};
@@ -137,8 +137,11 @@ pub(crate) fn calendar(
     timetable: Option<&Path>,
     holidays: Option<&Path>,
 ) -> Result<Calendar, Failure> {
-    let read =
-        |path: &Path| fs::read_to_string(path).map_err(|error| file_failure("read", path, &error));
+    let read = |path: &Path| {
+        InputFile::Calendar
+            .read_text(path)
+            .map_err(|error| file_failure("read", path, &error))
+    };
     let listed = |path: &Path, problems: &[domain::calendar::Problem]| {
         let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
         Failure::pre_check(format!("{}:\n  {}", path.display(), lines.join("\n  ")))

@@ -101,7 +101,7 @@ fn document(key: &Shown) -> serde_json::Value {
     })
 }
 
-fn table(keys: &[Shown]) -> String {
+fn table(keys: &[Shown]) -> Table {
     let mut table = Table::new(&[
         "KEY",
         "PURPOSE",
@@ -124,7 +124,7 @@ fn table(keys: &[Shown]) -> String {
             public.to_owned(),
         ]);
     }
-    table.text()
+    table
 }
 
 async fn asked(connection: &Connection) -> Result<(Operator, ListKeysResponse), Failure> {
@@ -150,7 +150,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         "file_problem": (!answer.file_problem.is_empty()).then_some(&answer.file_problem),
         "waiting_values": answer.waiting_count,
     });
-    output.data(&document, || table(&answer.keys))
+    output.list(&document, || table(&answer.keys))
 }
 
 fn tell(output: Output, dry_run: bool, id: u32, key: Option<&Shown>) -> Result<(), Failure> {
@@ -159,7 +159,7 @@ fn tell(output: Output, dry_run: bool, id: u32, key: Option<&Shown>) -> Result<(
     }
     let document = serde_json::json!({ "dry_run": dry_run, "key": key.map(document) });
     output.data(&document, || match key {
-        Some(key) => table(std::slice::from_ref(key)),
+        Some(key) => table(std::slice::from_ref(key)).text(),
         None => format!("key {id} can be announced"),
     })
 }

@@ -43,7 +43,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         "nodes": found.nodes.iter().map(document).collect::<Vec<_>>(),
         "retired": found.retired.iter().map(document).collect::<Vec<_>>(),
     });
-    output.data(&document, || {
+    output.list(&document, || {
         let mut table = Table::new(&["NODE", "CENTRE", "PEER ADDRESS", "STATE"]);
         let row = |of: &NodePlace, state: &str| {
             let (centre, address) = (of.centre.clone(), of.address.clone());
@@ -55,7 +55,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         for of in &found.retired {
             table.row(row(of, "gone"));
         }
-        table.text()
+        table
     })
 }
 

@@ -58,7 +58,7 @@ pub(crate) fn state(of: ParticipantState) -> &'static str {
     }
 }
 
-fn table(rows: &[Row]) -> String {
+fn table(rows: &[Row]) -> Table {
     let or_none = |texts: &[String]| match texts.join(", ") {
         text if text.is_empty() => "-".to_owned(),
         text => text,
@@ -79,7 +79,7 @@ fn table(rows: &[Row]) -> String {
             or_none(&row.methods),
         ]);
     }
-    table.text()
+    table
 }
 
 async fn list(flags: &List, output: Output) -> Result<(), Failure> {
@@ -105,7 +105,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         }
         page_token = answer.next_page_token;
     }
-    output.data(&serde_json::json!({ "participants": rows }), || {
+    output.list(&serde_json::json!({ "participants": rows }), || {
         table(&rows)
     })
 }
@@ -155,5 +155,5 @@ async fn enrol(flags: &Enrol, output: Output) -> Result<(), Failure> {
     }
     let rows: Vec<Row> = firm.into_iter().map(Row::from).collect();
     let document = serde_json::json!({ "participants": rows, "last_day": last_day });
-    output.data(&document, || table(&rows))
+    output.data(&document, || table(&rows).text())
 }

@@ -3,6 +3,7 @@
 use domain::Digest;
 use domain::approval::Act;
 use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
+use server::input_file::InputFile;
 
 use super::already;
 use crate::args::policy::{Policy, Set, Show};
@@ -49,7 +50,9 @@ fn differences(before: &str, after: &str) -> Vec<String> {
 
 async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let path = &flags.file;
-    let text = std::fs::read_to_string(path).map_err(|error| file_failure("read", path, &error))?;
+    let text = InputFile::Policy
+        .read_text(path)
+        .map_err(|error| file_failure("read", path, &error))?;
     let node = Operator::connect(&flags.connection).await?;
     let seen = node.seen().await?;
     let request = node.request(GetPolicyRequest {}, None);

@@ -10,6 +10,7 @@ use proto::admin::v1::{
     ApproveChangeRequestRequest, ChangeRequest, ChangeRequestState, GetChangeRequestRequest,
     ListChangeRequestsRequest, RejectChangeRequestRequest, WithdrawChangeRequestRequest,
 };
+use server::input_file::InputFile;
 
 use super::already;
 use crate::args::request::{Approve, Decide, List, Request, Show};
@@ -142,7 +143,7 @@ fn document(of: &ChangeRequest) -> serde_json::Value {
     })
 }
 
-fn table(requests: &[ChangeRequest]) -> String {
+fn table(requests: &[ChangeRequest]) -> Table {
     let mut table = Table::new(&[
         "REQUEST", "ACCOUNT", "WHAT", "STATE", "MADE BY", "EXPIRES", "REASON",
     ]);
@@ -157,7 +158,7 @@ fn table(requests: &[ChangeRequest]) -> String {
             request.reason.clone(),
         ]);
     }
-    table.text()
+    table
 }
 
 async fn list(flags: &List, output: Output) -> Result<(), Failure> {
@@ -188,7 +189,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         page_token = answer.next_page_token;
     }
     let documents: Vec<_> = requests.iter().map(document).collect();
-    output.data(&serde_json::json!({ "requests": documents }), || {
+    output.list(&serde_json::json!({ "requests": documents }), || {
         table(&requests)
     })
 }
@@ -206,14 +207,14 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let request = get(&node, &flags.request).await?;
     output.data(&document(&request), || {
-        table(std::slice::from_ref(&request))
+        table(std::slice::from_ref(&request)).text()
     })
 }
 
 /// Shows what is decided on, on stderr.
 async fn look(node: &Operator, flags: &Decide, output: Output) -> Result<ChangeRequest, Failure> {
     let request = get(node, &flags.request).await?;
-    output.talk(&table(std::slice::from_ref(&request)));
+    output.talk(&table(std::slice::from_ref(&request)).text());
     Ok(request)
 }
 
@@ -239,7 +240,9 @@ fn verifier(of: &ChangeRequest, file: Option<&Path>) -> Result<Option<Digest>, F
     let Some(file) = file else {
         return Ok(brought);
     };
-    let text = std::fs::read_to_string(file).map_err(|error| file_failure("read", file, &error))?;
+    let text = InputFile::Secret
+        .read_text(file)
+        .map_err(|error| file_failure("read", file, &error))?;
     let given = verifier_digest(text.trim().as_bytes());
     if brought == Some(given) {
         return Ok(brought);

@@ -5,12 +5,13 @@ use proto::operator::v1::{
     GetRevocationListRequest, RevocationList, SetRevocationListOnBranchRequest,
     SetRevocationListRequest,
 };
+use server::input_file::InputFile;
 
 use crate::args::revocation::{Revocation, Set, Show};
 use crate::client::{Operator, told};
 use crate::drill::words;
 use crate::exit::{Exit, Failure, file_failure};
-use crate::output::Output;
+use crate::output::{Output, Table};
 use crate::verb::already;
 
 /// Shows the lists, or sets one.
@@ -53,10 +54,40 @@ fn text(list: &RevocationList) -> String {
     )
 }
 
+fn table(lists: &[RevocationList], issuers_without: &[String]) -> Table {
+    let mut table = Table::new(&[
+        "ISSUER",
+        "ANCHORED",
+        "NUMBER",
+        "REVOKED",
+        "THIS UPDATE",
+        "NEXT UPDATE",
+        "USABLE UNTIL",
+    ]);
+    for list in lists {
+        table.row([
+            list.issuer.clone(),
+            if list.anchored { "yes" } else { "no" }.to_owned(),
+            list.number.to_string(),
+            list.revoked_count.to_string(),
+            words::local(list.this_update_time.as_ref()),
+            words::local(list.next_update_time.as_ref()),
+            words::local(list.usable_until_time.as_ref()),
+        ]);
+    }
+    for issuer in issuers_without {
+        table.row([issuer.as_str(), "yes", "-", "-", "-", "-", "-"]);
+    }
+    table
+}
+
 async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let request = node.request(GetRevocationListRequest {}, None);
     let answer = told(node.revocation_list().get_revocation_list(request).await)?;
+    if output.csv() {
+        return output.rows(&table(&answer.revocation_lists, &answer.issuers_without));
+    }
     let lists = answer.revocation_lists.iter();
     let data = serde_json::json!({
         "required": answer.required,
@@ -77,8 +108,9 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
 /// Sets the list on the main line, and on the branch of a session that is open: two commands, each
 /// told by itself, since nothing flows from line to line.
 async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
-    let list =
-        std::fs::read(&flags.list).map_err(|error| file_failure("read", &flags.list, &error))?;
+    let list = InputFile::RevocationList
+        .read_bytes(&flags.list)
+        .map_err(|error| file_failure("read", &flags.list, &error))?;
     let node = Operator::connect(&flags.connection).await?;
     let id = node.request_id(&flags.change);
     let message = SetRevocationListRequest {

@@ -103,7 +103,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
             })
         })
         .collect();
-    output.data(&document, || {
+    output.list(&document, || {
         let mut table = Table::new(&[
             "GRANT",
             "SCRIPT",
@@ -128,7 +128,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
                 grant.approvers.join(", "),
             ]);
         }
-        table.text()
+        table
     })
 }
 

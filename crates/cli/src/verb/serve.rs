@@ -5,15 +5,18 @@ use std::time::Duration;
 
 use server::Config;
 use server::node::{Fault, Node};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
 use crate::args::cluster::Serve;
 use crate::exit::Failure;
+use crate::logging;
 use crate::output::Output;
 
 /// How long what is left of a node that has stopped may hold its folder.
 const FREED_WITHIN: Duration = Duration::from_secs(30);
+/// How long a shutdown may take before the process exits anyway.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Runs a node.
@@ -21,8 +24,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// # Errors
 /// If it cannot start: the file or address that is at fault.
 pub async fn run(flags: &Serve, output: Output) -> Result<(), Failure> {
+    logging::enter_daemon_mode();
+    // Before the start, which can take long: by default SIGHUP ends the process.
+    let mut hangups = listen_for(SignalKind::hangup())?;
     let mut node = start(&flags.config).await?;
-    while let Next::Again = Box::pin(serve(node, output)).await? {
+    while let Next::Again = Box::pin(serve(node, &mut hangups, output)).await? {
         node = start_again(&flags.config).await?;
     }
     Ok(())
@@ -35,7 +41,7 @@ enum Next {
     Again,
 }
 
-async fn serve(node: Node, output: Output) -> Result<Next, Failure> {
+async fn serve(node: Node, hangups: &mut Signal, output: Output) -> Result<Next, Failure> {
     let addresses = node.addresses();
     let pages = [("health", addresses.health), ("metrics", addresses.metrics)];
     let pages = pages.iter().filter_map(|(name, at)| Some((name, (*at)?)));
@@ -50,18 +56,40 @@ async fn serve(node: Node, output: Output) -> Result<Next, Failure> {
     ));
     let ended = tokio::select! {
         asked = stopped() => asked.map(|()| Next::Nothing),
+        () = reload_on_hangup(&node, hangups, output) => Ok(Next::Nothing),
         fault = node.failed() => match fault {
             Fault::AnotherLife(_) => {
                 output.talk(&fault.to_string());
                 Ok(Next::Again)
             }
             // A node that does nothing must not look as if it ran: whoever watches it starts it anew.
-            Fault::Line { .. } | Fault::Founding | Fault::Keys(_) => Err(failure(&fault)),
+            Fault::Line { .. } | Fault::Founding | Fault::Keys(_) | Fault::Task(_) => {
+                Err(failure(&fault))
+            }
         },
     };
     output.talk("stopping");
-    node.stop().await;
+    if tokio::time::timeout(STOP_TIMEOUT, node.stop())
+        .await
+        .is_err()
+    {
+        // Everything acknowledged is on disk, so exiting here loses nothing.
+        let stuck = format!("the node did not stop within {} s", STOP_TIMEOUT.as_secs());
+        return ended.and(Err(Failure::internal(stuck)));
+    }
     ended
+}
+
+/// Reloads certificates at each SIGHUP, for as long as the runtime delivers signals.
+async fn reload_on_hangup(node: &Node, hangups: &mut Signal, output: Output) {
+    while hangups.recv().await.is_some() {
+        match node.reload_certificates().await {
+            Ok(()) => output.talk("reloaded the certificate and the trust anchors"),
+            Err(error) => tracing::error!(
+                "reload failed, the previous certificate and trust anchors stay in use: {error}"
+            ),
+        }
+    }
 }
 
 fn failure(fault: &Fault) -> Failure {
@@ -70,7 +98,7 @@ fn failure(fault: &Fault) -> Failure {
             "start the node again; if it ends so again and names no later program, restore it from \
              its peers"
         }
-        Fault::AnotherLife(_) => "start the node again",
+        Fault::AnotherLife(_) | Fault::Task(_) => "start the node again",
         Fault::Founding => "start the node with the founding file that tidemark init wrote",
         Fault::Keys(_) => "put the key file of another node in its place, and start again",
     };
@@ -104,13 +132,15 @@ fn not_started(error: server::node::Error) -> Failure {
     Failure::pre_check(format!("the node does not start: {error}"))
 }
 
+fn listen_for(kind: SignalKind) -> Result<Signal, Failure> {
+    signal(kind).map_err(|error| Failure::internal(format!("cannot handle signals: {error}")))
+}
+
 /// Returns when the process is asked to stop.
 pub(crate) async fn stopped() -> Result<(), Failure> {
-    let watch =
-        |kind| signal(kind).map_err(|error| Failure::internal(format!("no signals: {error}")));
     let (mut terminate, mut interrupt) = (
-        watch(SignalKind::terminate())?,
-        watch(SignalKind::interrupt())?,
+        listen_for(SignalKind::terminate())?,
+        listen_for(SignalKind::interrupt())?,
     );
     tokio::select! {
         _ = terminate.recv() => {}

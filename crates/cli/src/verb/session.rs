@@ -353,7 +353,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
             })
         })
         .collect();
-    output.data(&document, || {
+    output.list(&document, || {
         let mut table = Table::new(&[
             "SESSION",
             "CENTRE",
@@ -376,6 +376,6 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
                 row.source.clone(),
             ]);
         }
-        table.text()
+        table
     })
 }

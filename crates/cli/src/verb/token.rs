@@ -60,7 +60,7 @@ fn document(of: &AccountToken) -> serde_json::Value {
     })
 }
 
-fn table(tokens: &[AccountToken]) -> String {
+fn table(tokens: &[AccountToken]) -> Table {
     let mut table = Table::new(&[
         "DIGEST",
         "ACCOUNT",
@@ -85,7 +85,7 @@ fn table(tokens: &[AccountToken]) -> String {
             words::local(token.idle_expire_time.as_ref()),
         ]);
     }
-    table.text()
+    table
 }
 
 async fn list(flags: &List, output: Output) -> Result<(), Failure> {
@@ -98,7 +98,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
             .await,
     )?;
     let documents: Vec<_> = answer.tokens.iter().map(document).collect();
-    output.data(&serde_json::json!({ "tokens": documents }), || {
+    output.list(&serde_json::json!({ "tokens": documents }), || {
         table(&answer.tokens)
     })
 }
@@ -133,7 +133,9 @@ async fn introspect(flags: &Introspect, output: Output) -> Result<(), Failure> {
             .await,
     )?;
     let token = answer.token.unwrap_or_default();
-    output.data(&document(&token), || table(std::slice::from_ref(&token)))
+    output.data(&document(&token), || {
+        table(std::slice::from_ref(&token)).text()
+    })
 }
 
 async fn end(flags: &End, output: Output) -> Result<(), Failure> {

@@ -18,24 +18,19 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
+use tokio::sync::watch;
 
 use crate::edge::Unserved;
-use crate::listener;
+use crate::listener::{self, Acceptor, DescriptorBudget};
 
 /// What one says to whoever asks whether the node serves.
 const TEXT: &str = "text/plain; charset=utf-8";
-/// Most connections at a time; more wait to be accepted.
-const CONNECTIONS_MAX: usize = 64;
 /// How long a connection may last, from its first byte to its last.
 const CONNECTION_LIMIT: Duration = Duration::from_secs(2);
 /// Most bytes of a request's head; hyper takes no less.
 const HEAD_BYTES_MAX: usize = 8 * 1024;
 /// Most headers of a request.
 const HEADERS_MAX: usize = 32;
-/// Pause after a connection could not be accepted, for want of file handles as a rule.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// Says which session people can log in to here now, or why they cannot.
 pub type People = Arc<dyn Fn() -> Result<SessionId, Unserved> + Send + Sync>;
@@ -107,34 +102,22 @@ impl Bound {
 /// Answers until the node stops. What is still asked then is dropped.
 pub async fn serve(bound: Bound, page: Page, mut stopping: watch::Receiver<bool>) {
     tokio::select! {
-        () = answer_all(&bound.socket, &page) => {}
+        () = answer_all(bound.socket, &page) => {}
         // The sender is gone only when the node is.
         _ = stopping.wait_for(|stop| *stop) => {}
     }
 }
 
-async fn answer_all(socket: &TcpListener, page: &Page) {
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let mut connections = JoinSet::new();
-    loop {
-        let Ok(slot) = Arc::clone(&slots).acquire_owned().await else {
-            return;
-        };
-        let stream = match socket.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                tracing::debug!(%error, "a connection was not accepted");
-                tokio::time::sleep(PAUSE).await;
-                continue;
-            }
-        };
+async fn answer_all(socket: TcpListener, page: &Page) {
+    let cap = DescriptorBudget::current().http_connections();
+    let serve = |stream, permit| {
         let page = page.clone();
-        connections.spawn(async move {
-            let _slot = slot;
+        async move {
+            let _permit = permit;
             let _too_slow = tokio::time::timeout(CONNECTION_LIMIT, connection(stream, page)).await;
-        });
-        while connections.try_join_next().is_some() {}
-    }
+        }
+    };
+    Acceptor::new(socket, "http", cap).run(serve).await;
 }
 
 /// One request of a connection, which then ends.
@@ -291,7 +274,7 @@ mod tests {
     async fn slow_callers_are_dropped_and_keep_nobody_out_for_long() {
         let health = listening().await;
         let mut slow = Vec::new();
-        for _ in 0..CONNECTIONS_MAX {
+        for _ in 0..64 {
             let mut stream = TcpStream::connect(health.address).await.unwrap();
             stream.write_all(b"GET /serving HTT").await.unwrap();
             slow.push(stream);

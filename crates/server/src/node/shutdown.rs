@@ -1,7 +1,6 @@
 //! The order in which a node, or a whole cluster in one process, shuts down.
 
 use futures::future::join_all;
-use tokio::task::JoinHandle;
 
 use super::Node;
 use crate::unheard;
@@ -16,19 +15,19 @@ impl Node {
         self.edge.node().leave().await;
         self.serving.stop().await;
         unheard::note_outside_session(&self.edge);
-        join_tasks(self.tasks).await;
+        self.tasks.join().await;
         self.edge.node().stop().await;
     }
 
     /// Stops all nodes of a cluster together. No leadership is transferred: no successor remains.
     #[consensus::boxed]
-    pub async fn stop_cluster(mut nodes: Vec<Self>) {
+    pub async fn stop_cluster(nodes: Vec<Self>) {
         join_all(nodes.iter().map(|node| unheard::record(&node.edge))).await;
-        for node in &mut nodes {
+        for node in &nodes {
             node.serving.begin_stop();
         }
-        for node in &mut nodes {
-            join_tasks(std::mem::take(&mut node.tasks)).await;
+        for node in &nodes {
+            node.tasks.join().await;
         }
         // Lines before listeners: a listener would wait for the open replication streams.
         join_all(nodes.iter().map(|node| node.lines().stop())).await;
@@ -37,13 +36,5 @@ impl Node {
             unheard::note_outside_session(&node.edge);
         }))
         .await;
-    }
-}
-
-async fn join_tasks(tasks: Vec<(&'static str, JoinHandle<()>)>) {
-    for (name, task) in tasks {
-        if let Err(error) = task.await {
-            tracing::error!(task = name, %error, "a background task failed");
-        }
     }
 }

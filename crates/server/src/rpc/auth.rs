@@ -166,7 +166,8 @@ async fn landing_options(
     let state = edge.serving_line().state();
     let now = edge.now(&state);
     // What is off for everybody is not offered; what is off for somebody is nobody else's business.
-    let mut anchors = edge.parts().anchors.issuers().iter();
+    let anchors = edge.parts().anchors.get();
+    let mut anchors = anchors.issuers().iter();
     let cards = anchors.any(|anchor| revocation::admit(&state, &anchor.id, now).is_ok());
     let on = |option: &LandingOption| {
         let method = option.method();

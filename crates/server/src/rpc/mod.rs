@@ -25,6 +25,7 @@ use proto::operator::v1::revocation_list_service_server::RevocationListServiceSe
 use proto::operator::v1::script_service_server::ScriptServiceServer;
 use proto::operator::v1::session_service_server::SessionServiceServer;
 use proto::token::v1::token_service_server::TokenServiceServer;
+use tonic::codec::CompressionEncoding::Gzip;
 use tonic::server::NamedService;
 use tonic::service::Routes;
 
@@ -76,10 +77,11 @@ macro_rules! answered {
 }
 pub(crate) use answered;
 
-/// A service with the limits of this surface.
+/// A service with the limits of this surface. The size limit also applies after decompression.
 macro_rules! limited {
     ($server:ident, $edge:expr) => {
         $server::new($edge.clone())
+            .accept_compressed(Gzip)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX * 8)
     };
@@ -122,11 +124,14 @@ pub fn routes(edge: &Edge, listener: Listener) -> Result<Routes, tonic_reflectio
             served.add(limited!(RevocationListServiceServer, edge));
             served.add(limited!(EmergencyServiceServer, edge));
             served.add(limited!(AuditServiceServer, edge));
-            let reflection = tonic_reflection::server::Builder::configure()
-                .register_encoded_file_descriptor_set(proto::FILE_DESCRIPTOR_SET)
-                .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-                .build_v1()?;
-            served.routes.add_service(reflection);
+            let reflection = || {
+                tonic_reflection::server::Builder::configure()
+                    .register_encoded_file_descriptor_set(proto::FILE_DESCRIPTOR_SET)
+                    .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            };
+            let v1 = reflection().build_v1()?.accept_compressed(Gzip);
+            let v1alpha = reflection().build_v1alpha()?.accept_compressed(Gzip);
+            served.routes.add_service(v1).add_service(v1alpha);
         }
         Listener::Peer => {
             let server = consensus::service::Service::server(edge.node().clone());
@@ -182,7 +187,8 @@ impl Served {
                 _ => Some(edge.answers(&edge.node().main())),
             }
         });
-        self.routes.add_service(health::Service::server(probe));
+        self.routes
+            .add_service(health::Service::server(probe).accept_compressed(Gzip));
         self.routes.routes()
     }
 }

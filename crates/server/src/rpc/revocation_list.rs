@@ -47,7 +47,7 @@ fn shown(edge: &Edge, list: &List, policy: &Policy) -> operator::RevocationList 
         usable_until_time: Some(wire::time(list.usable_until(policy))),
         revoked_count: u32::try_from(list.serials.len()).unwrap_or(u32::MAX),
         issuer: list.issuer.to_string(),
-        anchored: edge.parts().anchors.has(list.anchor),
+        anchored: edge.parts().anchors.get().has(list.anchor),
     }
 }
 
@@ -58,7 +58,8 @@ async fn get(
     let (_, state) = edge.fresh(&ask).await?;
     let policy = state.policy();
     let all = state.revocations();
-    let anchors = edge.parts().anchors.issuers().iter();
+    let anchors = edge.parts().anchors.get();
+    let anchors = anchors.issuers().iter();
     let without = anchors.filter(|anchor| state.revocation_list(&anchor.id).is_none());
     Ok(operator::GetRevocationListResponse {
         required: policy.revocation_list_required,
@@ -69,7 +70,7 @@ async fn get(
 
 /// Reads the file, and checks who signed it.
 fn read(edge: &Edge, file: &[u8]) -> Result<List, Refusal> {
-    let read = credential::revocation::read(file, &edge.parts().anchors_pem);
+    let read = credential::revocation::read(file, &edge.parts().anchors_pem.get());
     read.map_err(|wrong| Refusal::Problems {
         reason: "BAD_REVOCATION_LIST",
         problems: vec![("list".to_owned(), wrong.to_string())],

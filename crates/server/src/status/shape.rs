@@ -338,6 +338,11 @@ fn of_unread(why: Unread) -> Shape {
             ),
         )
         .with("bytes_max", MESSAGE_BYTES_MAX),
+        Unread::Compression => Shape::new(
+            Code::Unimplemented,
+            "UNSUPPORTED_COMPRESSION",
+            "the call's grpc-encoding is not supported; use gzip or no compression",
+        ),
         Unread::UnknownRpc => Shape::new(
             Code::Unimplemented,
             "UNKNOWN_RPC",

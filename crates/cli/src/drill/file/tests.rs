@@ -7,6 +7,8 @@
     reason = "a test may fail loudly"
 )]
 
+use std::fs;
+
 use super::*;
 
 const ANNEX: &str = include_str!(concat!(

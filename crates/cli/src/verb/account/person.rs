@@ -8,6 +8,7 @@ use proto::admin::v1::{
     NewAccount, NewCard, Plain, RevokeCardRequest, SuspendAccountRequest, UpdateAccountRequest,
 };
 use proto::operator::v1::{RevokeFactorOnMainLineRequest, SuspendOnMainLineRequest};
+use server::input_file::InputFile;
 
 use super::shown::{find, row, show_to};
 use crate::args::person::{
@@ -378,7 +379,9 @@ fn card(number: &str, secret: &CardSecret) -> Result<NewCard, Failure> {
                 .next("give the file that its issuer made: --card-verifier-file FILE"),
         );
     };
-    let text = std::fs::read_to_string(file).map_err(|error| file_failure("read", file, &error))?;
+    let text = InputFile::Secret
+        .read_text(file)
+        .map_err(|error| file_failure("read", file, &error))?;
     Ok(NewCard {
         number: number.to_owned(),
         verifier: text.trim().to_owned(),

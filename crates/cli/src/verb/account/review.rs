@@ -39,7 +39,7 @@ fn document(of: &ActReview) -> serde_json::Value {
     })
 }
 
-fn table(acts: &[ActReview]) -> String {
+fn table(acts: &[ActReview]) -> Table {
     let mut table = Table::new(&["ACT", "WHAT", "WHOSE", "STATE", "DONE BY", "AT", "REASON"]);
     for act in acts {
         table.row([
@@ -52,7 +52,7 @@ fn table(acts: &[ActReview]) -> String {
             act.reason.clone(),
         ]);
     }
-    table.text()
+    table
 }
 
 async fn acts(
@@ -92,7 +92,7 @@ pub(super) async fn list(flags: &Reviews, output: Output) -> Result<(), Failure>
     };
     let acts = acts(&node, flags.participant.as_deref(), wanted).await?;
     let documents: Vec<_> = acts.iter().map(document).collect();
-    output.data(&serde_json::json!({ "acts": documents }), || table(&acts))
+    output.list(&serde_json::json!({ "acts": documents }), || table(&acts))
 }
 
 /// Says that another person has looked at the act.
@@ -109,7 +109,7 @@ async fn review(flags: &Review, output: Output) -> Result<(), Failure> {
     // What is reviewed is shown before it is, on stderr.
     let seen = acts(&node, None, ActReviewState::Unspecified).await?;
     if let Some(act) = seen.iter().find(|act| act.name == name) {
-        output.talk(&table(std::slice::from_ref(act)));
+        output.talk(&table(std::slice::from_ref(act)).text());
     }
     let id = node.request_id(&flags.change);
     let message = ReviewActRequest {

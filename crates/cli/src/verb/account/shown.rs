@@ -203,9 +203,7 @@ pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         .iter()
         .map(row)
         .collect();
-    output.data(&serde_json::json!({ "accounts": rows }), || {
-        table(&rows).text()
-    })
+    output.list(&serde_json::json!({ "accounts": rows }), || table(&rows))
 }
 
 /// A class as flags say it.

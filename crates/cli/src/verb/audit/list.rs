@@ -95,14 +95,14 @@ pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
         output.talk("there are more: raise --limit, or narrow the filter");
     }
     let documents: Vec<_> = events.iter().map(document).collect();
-    output.data(
+    output.list(
         &serde_json::json!({ "line": flags.line, "events": documents }),
         || {
             let mut table = Table::new(&HEADINGS);
             for event in &events {
                 table.row(cells(event));
             }
-            table.text()
+            table
         },
     )
 }

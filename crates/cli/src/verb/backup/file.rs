@@ -1,6 +1,6 @@
 //! What is found in a backup's file.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufReader};
 use std::path::Path;
 
@@ -12,6 +12,7 @@ use domain::backup::Backup;
 use domain::cluster::KeyProof;
 use domain::keys::Key;
 use domain::{LineId, State};
+use server::input_file::InputFile;
 use zeroize::Zeroizing;
 
 use crate::exit::{Failure, file_failure};
@@ -28,7 +29,9 @@ pub(super) struct Keys {
 
 impl Keys {
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
-        let text = fs::read_to_string(path).map_err(|error| file_failure("read", path, &error))?;
+        let text = InputFile::Keys
+            .read_text(path)
+            .map_err(|error| file_failure("read", path, &error))?;
         let text = Zeroizing::new(text);
         let ring = Keyring::parse(&text)
             .map_err(|error| Failure::pre_check(format!("{}: {error}", path.display())))?;

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use consensus::base::UNFINISHED;
 use domain::registration::{Holder, Registration};
 use domain::{ClusterId, OperatorId, State, UnixMs};
+use server::input_file::InputFile;
 
 use super::file::{self, Keys, Opened};
 use super::{document, time};
@@ -118,7 +119,9 @@ fn told(
 }
 
 fn anchors(path: &Path) -> Result<String, Failure> {
-    let text = fs::read_to_string(path).map_err(|error| file_failure("read", path, &error))?;
+    let text = InputFile::Pem
+        .read_text(path)
+        .map_err(|error| file_failure("read", path, &error))?;
     credential::card::Anchors::from_pem(&text)
         .map_err(|error| Failure::pre_check(format!("{}: {error}", path.display())))?;
     Ok(text)

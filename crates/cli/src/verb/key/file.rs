@@ -9,6 +9,7 @@ use consensus::clock::{Clock as _, WallClock};
 use credential::SystemEntropy;
 use credential::key_file::{self, KEYS_MAX, Purpose};
 use credential::keyring::Keyring;
+use server::input_file::InputFile;
 use zeroize::Zeroizing;
 
 use crate::args::key::{self, Add};
@@ -19,7 +20,9 @@ use crate::output::{Output, Table};
 const MODE: u32 = 0o600;
 
 fn read(path: &Path) -> Result<(Zeroizing<String>, Keyring), Failure> {
-    let text = fs::read_to_string(path).map_err(|error| file_failure("read", path, &error))?;
+    let text = InputFile::Keys
+        .read_text(path)
+        .map_err(|error| file_failure("read", path, &error))?;
     let text = Zeroizing::new(text);
     let keyring = Keyring::parse(&text)
         .map_err(|wrong| Failure::pre_check(format!("{}: {wrong}", path.display())))?;
@@ -49,7 +52,7 @@ pub(super) fn list(path: &Path, output: Output) -> Result<(), Failure> {
             })
         })
         .collect();
-    output.data(&serde_json::json!({ "keys": documents }), || {
+    output.list(&serde_json::json!({ "keys": documents }), || {
         let mut table = Table::new(&["KEY", "PURPOSE", "CREATED", "CHECKPOINTS ARE BELIEVED BY"]);
         for (id, purpose, created, public) in &rows {
             table.row([
@@ -59,7 +62,7 @@ pub(super) fn list(path: &Path, output: Output) -> Result<(), Failure> {
                 public.clone().unwrap_or_else(|| "-".to_owned()),
             ]);
         }
-        table.text()
+        table
     })
 }
 

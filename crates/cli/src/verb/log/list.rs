@@ -71,10 +71,10 @@ pub(super) fn run(flags: &List, output: Output) -> Result<(), Failure> {
         "last": header.last.to_string(),
         "entries": entries,
     });
-    output.data(&document, || table(&entries))
+    output.list(&document, || table(&entries))
 }
 
-fn table(entries: &[Entry]) -> String {
+fn table(entries: &[Entry]) -> Table {
     let mut table = Table::new(&["ENTRY", "TIME", "WHAT", "BY", "ABOUT"]);
     let or_none = |text: Option<&str>| text.unwrap_or("-").to_owned();
     for entry in entries {
@@ -86,7 +86,7 @@ fn table(entries: &[Entry]) -> String {
             or_none(entry.about.as_deref()),
         ]);
     }
-    table.text()
+    table
 }
 
 /// Whose logins, tokens and the like are, as far as the entries before have said it. One that began

@@ -8,6 +8,7 @@ use std::path::Path;
 use credential::authority::{Issued, Validity};
 use domain::NodeId;
 use domain::id::PLACES;
+use server::input_file::InputFile;
 
 use crate::args::node::Prepare;
 use crate::exit::{Failure, file_failure};
@@ -32,7 +33,12 @@ const SAME: [(&str, bool); 7] = [
 ];
 
 fn read(path: &Path) -> Result<zeroize::Zeroizing<String>, Failure> {
-    fs::read_to_string(path)
+    let kind = match path.extension().and_then(|extension| extension.to_str()) {
+        Some("json") => InputFile::Founding,
+        Some("toml") => InputFile::Keys,
+        Some(_) | None => InputFile::Pem,
+    };
+    kind.read_text(path)
         .map(zeroize::Zeroizing::new)
         .map_err(|error| file_failure("read", path, &error))
 }

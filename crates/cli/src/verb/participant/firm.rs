@@ -39,7 +39,7 @@ pub(super) fn name(id: &str) -> String {
 fn shown(firm: Option<Participant>, output: Output) -> Result<(), Failure> {
     let rows: Vec<Row> = firm.into_iter().map(Row::from).collect();
     output.data(&serde_json::json!({ "participants": rows }), || {
-        table(&rows)
+        table(&rows).text()
     })
 }
 

@@ -367,7 +367,7 @@ fn of_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
 /// Revocation lists that will not do for long, or are not there, of the authorities that this node
 /// believes: another's cards are refused whatever its list is.
 fn of_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
-    let (anchors, policy) = (&edge.parts().anchors, state.policy());
+    let (anchors, policy) = (edge.parts().anchors.get(), state.policy());
     let believed = state.revocations().filter(|list| anchors.has(list.anchor));
     for list in believed.filter(|list| list.next_update <= now) {
         let text = format!(

@@ -1,0 +1,146 @@
+//! Supervision of long-lived background tasks.
+//!
+//! A task that panics is not restarted, because it may have left shared state half updated. Its
+//! set records the failure, and the owner of the node stops the process.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, join_all};
+use tokio::task::JoinHandle;
+
+/// A background task that no longer does its job.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the background task \"{task}\" failed: {cause}")]
+pub struct TaskFailure {
+    /// The task's name.
+    pub task: &'static str,
+    /// The panic message, or another reason.
+    pub cause: String,
+}
+
+type NamedTask = (&'static str, JoinHandle<()>);
+
+/// Named tasks that are watched and stopped together.
+#[derive(Debug, Default)]
+pub struct TaskSet {
+    tasks: Mutex<Vec<NamedTask>>,
+    failure: Arc<OnceLock<TaskFailure>>,
+}
+
+impl TaskSet {
+    /// Starts a task. If it panics, [`Self::failure`] reports that.
+    pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(name, Box::pin(task));
+    }
+
+    fn spawn_boxed(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        let failure = Arc::clone(&self.failure);
+        let handle = tokio::spawn(async move {
+            if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
+                failure.get_or_init(|| TaskFailure {
+                    task: name,
+                    cause: panic_message(panic.as_ref()),
+                });
+                // The simulation fails a run by the panics that its runtime sees.
+                resume_unwind(panic);
+            }
+        });
+        self.tasks().push((name, handle));
+    }
+
+    /// The first task that panicked.
+    #[must_use]
+    pub fn failure(&self) -> Option<TaskFailure> {
+        self.failure.get().cloned()
+    }
+
+    /// As [`Self::failure`], for a set whose tasks must not return either.
+    #[must_use]
+    pub fn failure_or_exit(&self) -> Option<TaskFailure> {
+        let exited = self.tasks().iter().find_map(|(task, handle)| {
+            handle.is_finished().then(|| TaskFailure {
+                task,
+                cause: "it ended unexpectedly".to_owned(),
+            })
+        });
+        self.failure().or(exited)
+    }
+
+    /// Cancels all tasks. Each runs on until its next await; [`Self::join`] waits for that.
+    pub fn abort(&self) {
+        for (_, handle) in self.tasks().iter() {
+            handle.abort();
+        }
+    }
+
+    /// Waits until all tasks have ended.
+    #[crate::boxed]
+    pub async fn join(&self) {
+        let tasks = std::mem::take(&mut *self.tasks());
+        join_all(tasks.into_iter().map(|(_, handle)| handle)).await;
+    }
+
+    /// Waits until all tasks have ended, and cancels those that take longer than `grace`.
+    #[crate::boxed]
+    pub async fn join_within(&self, grace: Duration) {
+        let deadline = tokio::time::Instant::now() + grace;
+        let tasks = std::mem::take(&mut *self.tasks());
+        for (task, mut handle) in tasks {
+            let joined = tokio::time::timeout_at(deadline, &mut handle).await;
+            if joined.is_err() {
+                tracing::debug!(task, "cancelling a task that did not stop in time");
+                handle.abort();
+                let _cancelled = handle.await;
+            }
+        }
+    }
+
+    fn tasks(&self) -> MutexGuard<'_, Vec<NamedTask>> {
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn panic_message(panic: &(dyn Any + Send)) -> String {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    let message = formatted.or_else(|| panic.downcast_ref::<&str>().copied());
+    message.unwrap_or("it panicked").to_owned()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail loudly")]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_is_reported_with_its_task_and_message() {
+        let tasks = TaskSet::default();
+        tasks.spawn("healthy", async {});
+        tasks.spawn("broken", async { panic!("index out of range") });
+        tasks.join().await;
+        assert_eq!(
+            tasks.failure().unwrap().to_string(),
+            "the background task \"broken\" failed: index out of range"
+        );
+    }
+
+    #[tokio::test]
+    async fn a_return_is_a_failure_only_where_tasks_must_not_return() {
+        let tasks = TaskSet::default();
+        tasks.spawn("listener", async {});
+        tokio::task::yield_now().await;
+        assert_eq!(tasks.failure(), None);
+        assert_eq!(tasks.failure_or_exit().unwrap().task, "listener");
+    }
+
+    #[tokio::test]
+    async fn a_stuck_task_is_cancelled_after_the_grace_period_and_is_no_failure() {
+        let tasks = TaskSet::default();
+        tasks.spawn("stuck", std::future::pending());
+        tasks.join_within(Duration::from_millis(1)).await;
+        assert_eq!(tasks.failure_or_exit(), None);
+    }
+}

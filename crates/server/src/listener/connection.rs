@@ -1,0 +1,108 @@
+//! One TLS connection to a gRPC listener, with time limits on its set-up.
+//!
+//! HTTP/2 keep-alive pings detect a silent client, but they begin only after the client's preface.
+//! The limits here cover the time before that.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use rustls::ServerConfig;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::time::Sleep;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+use tonic::transport::server::{Connected, TcpConnectInfo, TlsConnectInfo};
+
+use super::acceptor::ConnectionPermit;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The length of the HTTP/2 client preface. An HTTP/1.1 call is longer.
+const PREFACE_BYTES: usize = 24;
+
+/// A connection whose client has presented a trusted certificate.
+pub(super) struct TlsConnection {
+    stream: TlsStream<TcpStream>,
+    preface_missing: usize,
+    preface_deadline: Pin<Box<Sleep>>,
+    _permit: ConnectionPermit,
+}
+
+impl TlsConnection {
+    pub(super) async fn handshake(
+        socket: TcpStream,
+        permit: ConnectionPermit,
+        config: Arc<ServerConfig>,
+    ) -> io::Result<Self> {
+        socket.set_nodelay(true)?;
+        let handshake = TlsAcceptor::from(config).accept(socket);
+        Ok(Self {
+            stream: tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??,
+            preface_missing: PREFACE_BYTES,
+            preface_deadline: Box::pin(tokio::time::sleep(PREFACE_TIMEOUT)),
+            _permit: permit,
+        })
+    }
+}
+
+impl Connected for TlsConnection {
+    type ConnectInfo = TlsConnectInfo<TcpConnectInfo>;
+
+    fn connect_info(&self) -> Self::ConnectInfo {
+        self.stream.connect_info()
+    }
+}
+
+impl AsyncRead for TlsConnection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut self.stream).poll_read(context, buffer);
+        let received = buffer.filled().len() - before;
+        self.preface_missing = self.preface_missing.saturating_sub(received);
+        if read.is_pending()
+            && self.preface_missing > 0
+            && self.preface_deadline.as_mut().poll(context).is_ready()
+        {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        read
+    }
+}
+
+impl AsyncWrite for TlsConnection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

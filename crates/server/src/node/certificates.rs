@@ -1,0 +1,70 @@
+//! Loads a node's certificate and trust anchors, at start and again on a reload.
+
+use consensus::facts;
+use credential::card::Anchors;
+
+use super::{Error, read};
+use crate::config::Config;
+use crate::edge::Edge;
+use crate::input_file::InputFile;
+use crate::listener::{self, Credentials};
+use crate::reloadable::Reloadable;
+
+/// The contents of all files that a reload replaces.
+pub(super) struct CertificateFiles {
+    pub(super) credentials: Credentials,
+    pub(super) card_anchors: Anchors,
+    pub(super) card_anchors_pem: String,
+    pub(super) expiries: Vec<facts::Certificate>,
+}
+
+impl CertificateFiles {
+    pub(super) fn read(config: &Config) -> Result<Self, Error> {
+        let credentials = Credentials::read(config)?;
+        let path = &config.anchors.cards;
+        let card_anchors_pem = read(InputFile::Pem, path)?.to_string();
+        let card_anchors = Anchors::from_pem(&card_anchors_pem).map_err(|source| Error::Cards {
+            path: path.clone(),
+            source,
+        })?;
+        let mut expiries = credentials.expiries();
+        expiries.extend(listener::expiries("anchor/cards", &card_anchors_pem));
+        Ok(Self {
+            credentials,
+            card_anchors,
+            card_anchors_pem,
+            expiries,
+        })
+    }
+}
+
+/// Replaces the certificates that a running node uses.
+#[derive(Debug)]
+pub(super) struct CertificateReloader {
+    pub(super) config: Config,
+    pub(super) credentials: Reloadable<Credentials>,
+    pub(super) expiries: Reloadable<Vec<facts::Certificate>>,
+}
+
+impl CertificateReloader {
+    /// Reads and checks every file before it replaces anything.
+    pub(super) async fn reload(&self, edge: &Edge) -> Result<(), Error> {
+        let config = self.config.clone();
+        let read =
+            tokio::task::spawn_blocking(move || CertificateFiles::read(&config).map(Box::new));
+        let files = read.await.map_err(|error| Error::Read {
+            path: self.config.certificate.clone(),
+            source: std::io::Error::other(error),
+        })??;
+        let (node, credentials) = (edge.node(), files.credentials);
+        credentials.check_replacement(&self.config, node.cluster())?;
+        // The only step that can still fail, and it changes nothing if it does.
+        let redialled = node.peers().replace_tls(credentials.client());
+        redialled.map_err(consensus::node::Error::from)?;
+        self.credentials.set(credentials);
+        edge.parts().anchors.set(files.card_anchors);
+        edge.parts().anchors_pem.set(files.card_anchors_pem);
+        self.expiries.set(files.expiries);
+        Ok(())
+    }
+}

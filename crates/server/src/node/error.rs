@@ -1,0 +1,133 @@
+//! Why a node cannot start, and why a running node must stop.
+
+use std::path::PathBuf;
+
+use consensus::line;
+use consensus::tasks::TaskFailure;
+use domain::{LineId, NodeId};
+
+use crate::{hashing, listener, mail, table};
+
+/// Why a node cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A file cannot be read.
+    #[error("cannot read {path}: {source}")]
+    Read {
+        /// Which file.
+        path: PathBuf,
+        /// Why.
+        source: std::io::Error,
+    },
+    /// The founding file is none.
+    #[error("{path} is not a founding file: {source}")]
+    Founding {
+        /// Which file.
+        path: PathBuf,
+        /// What is wrong.
+        source: serde_json::Error,
+    },
+    /// The key file is none.
+    #[error("{path}: {source}")]
+    KeyFile {
+        /// Which file.
+        path: PathBuf,
+        /// What is wrong.
+        source: credential::key_file::Malformed,
+    },
+    /// The founding record is another than the cluster was founded from.
+    #[error(
+        "{path} is not the record that this cluster was founded from: use the file that tidemark init wrote"
+    )]
+    OtherFounding {
+        /// Which file.
+        path: PathBuf,
+    },
+    /// What the cluster was restored from is not there, or another one.
+    #[error("{0}: restore into a new folder, or copy it from another node of this cluster")]
+    Base(#[source] consensus::image::Error),
+    /// What the cluster was restored from was written by a later program.
+    #[error(transparent)]
+    LaterBase(consensus::image::Error),
+    /// The key file is not the cluster's, or not the one that the node was first started with.
+    #[error("{path}: {source} (compared with what {known} says)")]
+    Keys {
+        /// Which file.
+        path: PathBuf,
+        /// What it was compared with, which may be damaged instead.
+        known: PathBuf,
+        /// What is wrong.
+        source: credential::keyring::Error,
+    },
+    /// The cards' anchors cannot be used.
+    #[error("{path}: {source}")]
+    Cards {
+        /// Which file.
+        path: PathBuf,
+        /// What is wrong.
+        source: credential::card::Error,
+    },
+    /// A listener.
+    #[error(transparent)]
+    Listener(#[from] listener::Error),
+    /// The data folder or a line in it.
+    #[error(transparent)]
+    Node(#[from] consensus::node::Error),
+    /// The trail of what is read here.
+    #[error(transparent)]
+    Reads(#[from] consensus::audit::Error),
+    /// The hashing threads.
+    #[error(transparent)]
+    Hashing(#[from] hashing::Error),
+    /// The outbox.
+    #[error(transparent)]
+    Mail(#[from] mail::Error),
+    /// The list of stolen passwords.
+    #[error(transparent)]
+    Breached(#[from] credential::breached::Error),
+    /// A fault in the protos.
+    #[error(transparent)]
+    Table(#[from] table::Error),
+    /// A fault in the protos.
+    #[error("reflection: {0}")]
+    Reflection(#[from] tonic_reflection::server::Error),
+}
+
+impl Error {
+    /// Whether another node, or what is left of one, still holds the data folder.
+    #[must_use]
+    pub fn is_in_use(&self) -> bool {
+        matches!(
+            self,
+            Self::Node(consensus::node::Error::Store(
+                consensus::store::Error::InUse { .. }
+            ))
+        )
+    }
+}
+
+/// Why a node that runs can do no more what it is there for. Only a new start helps.
+#[derive(Debug, thiserror::Error)]
+pub enum Fault {
+    /// A line's engine has ended.
+    #[error("{line} has ended: {source}")]
+    Line {
+        /// Which line.
+        line: LineId,
+        /// Why.
+        source: line::Error,
+    },
+    /// The cluster that the node came to was founded from another record than its own.
+    #[error("this node's founding record is not the one that the cluster was founded from")]
+    Founding,
+    /// The main line has another id for this node's place: what was on its disk is given up, and it
+    /// comes back under that one when it is started again.
+    #[error("this node is {0} from now on, and starts anew without what it had")]
+    AnotherLife(NodeId),
+    /// The cluster uses a key that the node does not hold: its key file is not that of the others.
+    #[error(transparent)]
+    Keys(credential::keyring::Error),
+    /// A background task or a listener has died.
+    #[error(transparent)]
+    Task(TaskFailure),
+}

@@ -1,0 +1,33 @@
+//! A background task that dies stops the node.
+
+use std::time::Duration;
+
+use server::node::Fault;
+
+use crate::world::{Shape, World, world};
+
+async fn assert_stops_for_the_planted_task(world: World) {
+    let failed = tokio::time::timeout(Duration::from_secs(30), world.nodes[0].failed());
+    let fault = failed.await.unwrap();
+    assert!(
+        matches!(&fault, Fault::Task(failure) if failure.task == "planted"),
+        "{fault}"
+    );
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_panic_in_a_task_of_the_node_is_a_fault() {
+    let world = world(Shape::OneNode).await;
+    let tasks = world.nodes[0].lines().tasks();
+    tasks.spawn("planted", async { panic!("planted") });
+    assert_stops_for_the_planted_task(world).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_panic_in_a_task_of_a_line_is_a_fault() {
+    let world = world(Shape::OneNode).await;
+    let main = world.nodes[0].lines().main();
+    main.tasks().spawn("planted", async { panic!("planted") });
+    assert_stops_for_the_planted_task(world).await;
+}

@@ -1,0 +1,111 @@
+//! Compression, reflection, client addresses and time limits at the gRPC listeners.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::auth::v1::BeginLoginRequest;
+use proto::auth::v1::auth_service_client::AuthServiceClient;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tonic::codec::CompressionEncoding::Gzip;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
+use tonic_reflection::pb::v1alpha::ServerReflectionRequest;
+use tonic_reflection::pb::v1alpha::server_reflection_client::ServerReflectionClient;
+use tonic_reflection::pb::v1alpha::server_reflection_request::MessageRequest;
+use tower::ServiceExt as _;
+
+use crate::world::drill::reason;
+use crate::world::{Shape, world};
+
+fn login(client_address: &str) -> BeginLoginRequest {
+    BeginLoginRequest {
+        request_id: uuid::Uuid::now_v7().to_string(),
+        user_id: "KAY01".to_owned(),
+        option: "ccms-otp-online".to_owned(),
+        password: "low tide at noon".to_owned(),
+        client_address: client_address.to_owned(),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gzip_is_accepted_up_to_the_message_limit_and_other_encodings_are_named() {
+    let world = world(Shape::OneNode).await;
+    let front = world.nodes[0].addresses().front;
+    let channel = world.channel(front, &world.front).await.unwrap();
+    let mut health = HealthClient::new(channel.clone()).send_compressed(Gzip);
+    health.check(HealthCheckRequest::default()).await.unwrap();
+
+    let mut client = AuthServiceClient::new(channel.clone()).send_compressed(Gzip);
+    let oversized = " ".repeat(2 * server::listener::MESSAGE_BYTES_MAX);
+    for (address, expected) in [
+        ("192.0.2.1:4711", "SESSION_CLOSED"),
+        ("[fe80::1%eth0]:4711", "SESSION_CLOSED"),
+        ("localhost:4711", "MALFORMED_CLIENT_ADDRESS"),
+        (&oversized, "MESSAGE_TOO_LARGE"),
+    ] {
+        let refused = client.begin_login(login(address)).await.unwrap_err();
+        assert_eq!(reason(&refused), expected);
+    }
+
+    let snappy = channel.map_request(|mut request: http::Request<tonic::body::Body>| {
+        let name = http::HeaderValue::from_static("snappy");
+        request.headers_mut().insert("grpc-encoding", name);
+        request
+    });
+    let refused = AuthServiceClient::new(snappy)
+        .begin_login(login(""))
+        .await
+        .unwrap_err();
+    assert_eq!(reason(&refused), "UNSUPPORTED_COMPRESSION");
+    let accepted = refused.metadata().get("grpc-accept-encoding").unwrap();
+    assert!(accepted.to_str().unwrap().contains("gzip"));
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reflection_v1alpha_lists_the_services() {
+    let world = world(Shape::OneNode).await;
+    let mut client = ServerReflectionClient::new(world.operator(0, &world.kay).await);
+    let request = ServerReflectionRequest {
+        host: String::new(),
+        message_request: Some(MessageRequest::ListServices(String::new())),
+    };
+    let responses = client.server_reflection_info(tokio_stream::once(request));
+    let response = responses.await.unwrap().into_inner().message().await;
+    let listed = format!("{response:?}");
+    assert!(listed.contains("tidemark.auth.v1.AuthService"), "{listed}");
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_that_stall_before_their_first_call_are_closed() {
+    let world = world(Shape::OneNode).await;
+    let front = world.nodes[0].addresses().front;
+    let mut roots = rustls::RootCertStore::empty();
+    let anchor = CertificateDer::from_pem_file(world.folder().join("peer.pem"));
+    roots.add(anchor.unwrap()).unwrap();
+    let certificate = CertificateDer::from_pem_slice(world.front.certificate_pem.as_bytes());
+    let key = PrivateKeyDer::from_pem_slice(world.front.key_pem.as_bytes());
+    let config = rustls::ClientConfig::builder()
+        .with_root_certificates(roots)
+        .with_client_auth_cert(vec![certificate.unwrap()], key.unwrap())
+        .unwrap();
+
+    let mut without_tls = TcpStream::connect(front).await.unwrap();
+    let socket = TcpStream::connect(front).await.unwrap();
+    let mut without_preface = tokio_rustls::TlsConnector::from(Arc::new(config))
+        .connect("localhost".try_into().unwrap(), socket)
+        .await
+        .unwrap();
+    without_preface.write_all(b"PRI * ").await.unwrap();
+    let closed = async {
+        let _reset = without_tls.read_to_end(&mut Vec::new()).await;
+        let _reset = without_preface.read_to_end(&mut Vec::new()).await;
+    };
+    let closed = tokio::time::timeout(Duration::from_secs(30), closed).await;
+    assert!(closed.is_ok(), "a stalled connection stays open");
+    world.stop().await;
+}
