@@ -109,12 +109,25 @@ fn note_decided<T>(answer: &Result<tonic::Response<T>, Status>) {
     }
 }
 
+/// The slot of a node id. A replaced node keeps its slot and addresses: 1 becomes 1001.
+pub(crate) fn slot(id: u64) -> u64 {
+    domain::NodeId(id).place().0
+}
+
+/// Whether the node that sent this status is stalled itself, so that its view is out of date.
+pub(crate) fn is_stalled(status: &GetStatusResponse) -> bool {
+    let mut nodes = status.nodes.iter();
+    nodes.any(|node| node.node_id == status.node_id && !node.stalls.is_empty())
+}
+
 /// An operator's connection to one node.
 #[derive(Debug, Clone)]
 pub struct Operator {
     channel: Channel,
     pen: Pen,
     node: u64,
+    /// The id that `--node` gave, if it is a later one than the profile's number for that slot.
+    expected_id: Option<u64>,
     timeout: Duration,
     /// How far the cluster's clock is ahead of this machine's; 0 unless it is simulated.
     ahead_ms: i64,
@@ -122,7 +135,8 @@ pub struct Operator {
 
 impl Operator {
     /// Connects as the flags say: to the node that they name, or to the first that answers. One
-    /// whose line has stopped for another centre's promotion comes last: it knows no more.
+    /// whose line has stopped for another centre's promotion comes last: it knows no more. A
+    /// stalled node comes just before it.
     ///
     /// # Errors
     /// If the profile lacks the operator or the node, or no node answers.
@@ -133,7 +147,7 @@ impl Operator {
 
     /// The first of these that answers.
     async fn first(nodes: Vec<Self>) -> Result<Self, Failure> {
-        let (mut failures, mut stopped) = (Vec::new(), None);
+        let (mut failures, mut stalled, mut stopped) = (Vec::new(), None, None);
         let (mut left, mut asked) = (nodes.into_iter(), JoinSet::new());
         loop {
             if let Some(mut node) = left.next() {
@@ -152,10 +166,16 @@ impl Operator {
                 }
             };
             match answer {
-                Some(Ok((node, Ok(status)))) if status.promoted_centre.is_empty() => {
-                    return Ok(node);
+                Some(Ok((node, Ok(status)))) => {
+                    node.check_id(&status)?;
+                    if !status.promoted_centre.is_empty() {
+                        stopped = stopped.or(Some(node));
+                    } else if is_stalled(&status) {
+                        stalled = stalled.or(Some(node));
+                    } else {
+                        return Ok(node);
+                    }
                 }
-                Some(Ok((node, Ok(_)))) => stopped = stopped.or(Some(node)),
                 Some(Ok((node, Err(status)))) => {
                     failures.push(format!("node {}: {}", node.node, status.message()));
                 }
@@ -163,8 +183,8 @@ impl Operator {
                 None => {}
             }
         }
-        if let Some(stopped) = stopped {
-            return Ok(stopped);
+        if let Some(node) = stalled.or(stopped) {
+            return Ok(node);
         }
         failures.sort_unstable();
         Err(Failure::new(
@@ -172,6 +192,17 @@ impl Operator {
             format!("no node answers:\n  {}", failures.join("\n  ")),
         )
         .next("start the nodes, or check the addresses in the profile"))
+    }
+
+    fn check_id(&self, status: &GetStatusResponse) -> Result<(), Failure> {
+        match self.expected_id {
+            Some(id) if id != status.node_id => Err(Failure::usage(format!(
+                "there is no node {id}: the machine in that slot runs as node {}",
+                status.node_id
+            ))
+            .next(format!("use --node {}", status.node_id))),
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// As `connect`, to a node of this centre.
@@ -186,7 +217,10 @@ impl Operator {
         let mut nodes = Self::each(flags, &profile)?;
         nodes.retain(|node| there.contains(&node.node));
         if nodes.is_empty() {
-            let what = format!("the profile has no node in {centre}");
+            let what = match flags.node {
+                Some(only) => format!("the profile has no node {only} in {centre}"),
+                None => format!("the profile has no node in {centre}"),
+            };
             return Err(Failure::usage(what));
         }
         Self::first(nodes).await
@@ -221,7 +255,7 @@ impl Operator {
     pub fn each(flags: &Connection, profile: &Profile) -> Result<Vec<Self>, Failure> {
         let identity = profile.actor(flags.operator.as_deref())?;
         let pen = Pen::read(profile, identity)?;
-        let wanted = |id: u64| flags.node.is_none_or(|only| only == id);
+        let wanted = |id: u64| flags.node.is_none_or(|only| slot(only) == slot(id));
         let nodes = profile
             .nodes()
             .iter()
@@ -231,6 +265,7 @@ impl Operator {
                     channel: dial(profile, identity, &node.operator)?,
                     pen: pen.clone(),
                     node: node.id,
+                    expected_id: flags.node.filter(|only| *only > node.id),
                     timeout: flags.timeout,
                     ahead_ms: 0,
                 })

@@ -10,6 +10,7 @@ pub mod client;
 pub mod drill;
 pub mod exit;
 pub mod founding;
+mod interrupt;
 pub mod output;
 pub mod profile;
 pub mod refusal;

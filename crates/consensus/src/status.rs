@@ -9,6 +9,19 @@ use crate::line::{Line, Role};
 use crate::node::Node;
 use crate::wire;
 
+impl Node {
+    /// How far the line's clock is ahead of this node's, if that affects logins. A node whose own
+    /// clock disagrees with its peers' reports nothing: the line is probably right.
+    #[must_use]
+    pub fn line_clock_ahead_ms(&self, line: &Line) -> Option<u64> {
+        let state = line.state();
+        if state.header().ended || matches!(self.clock_verdict(), ClockVerdict::Off { .. }) {
+            return None;
+        }
+        state.clock_ahead_ms(self.time())
+    }
+}
+
 /// The node's status now.
 pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
     let verdict = match node.clock_verdict() {
@@ -23,7 +36,7 @@ pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
         clock_verdict: verdict.into(),
         lines: std::iter::once(node.main())
             .chain(node.branch())
-            .map(|line| of_line(&line))
+            .map(|line| of_line(node, &line))
             .collect(),
         geneses: node
             .verified()
@@ -56,6 +69,8 @@ pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
             .collect(),
         canaries: node.canaries_told(),
         fenced: node.is_fenced(),
+        frozen: Some(node.standing().releasable().is_some()),
+        clock_step_held_ms: node.clock_step_held_ms(),
     }
 }
 
@@ -69,7 +84,7 @@ fn registered(node: &Node) -> Vec<u64> {
     nodes.map(|node| node.id.0).collect()
 }
 
-fn of_line(line: &Line) -> peer::LineStatus {
+fn of_line(node: &Node, line: &Line) -> peer::LineStatus {
     let applied: Option<LogId> = *line.applied().borrow();
     let digests = applied.and_then(|log_id| line.digests_at(log_id));
     let head = line.state().header().audit;
@@ -99,5 +114,6 @@ fn of_line(line: &Line) -> peer::LineStatus {
         learners: members.learners.iter().map(|node| node.0).collect(),
         last_log_index: line.last_log_index().unwrap_or(0),
         running: line.running().is_ok(),
+        clock_ahead_ms: node.line_clock_ahead_ms(line),
     }
 }

@@ -29,6 +29,10 @@ use crate::Entropy;
 use crate::keyring::Keyring;
 use crate::statement::Statement;
 
+mod deployment;
+
+pub use deployment::Deployment;
+
 /// What every file begins with; its last number is the version of the form.
 pub const BEGINNING: &[u8] = b"tidemark backup 1\n";
 /// Most bytes that are sealed as one piece.
@@ -83,6 +87,9 @@ struct Header {
     backup: Backup,
     #[serde(with = "serde_bytes")]
     salt: [u8; 32],
+    /// Absent in backups taken by version 0.1.0, which ignores it when reading.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deployment: Option<Deployment>,
 }
 
 /// What each piece is authenticated with, and the key.
@@ -136,11 +143,16 @@ impl Sealer {
     pub fn begin(
         keyring: &Keyring,
         backup: Backup,
+        deployment: Option<Deployment>,
         entropy: &dyn Entropy,
     ) -> Result<(Self, Vec<u8>), Error> {
         let mut salt = [0; 32];
         entropy.fill(&mut salt);
-        let header = Header { backup, salt };
+        let header = Header {
+            backup,
+            salt,
+            deployment,
+        };
         let content = encoding::encode(&header);
         let mut bytes = BEGINNING.to_vec();
         bytes.extend_from_slice(&length(content.len()));
@@ -366,6 +378,12 @@ impl<R: Read> Opener<R> {
     #[must_use]
     pub fn backup(&self) -> &Backup {
         &self.records.header.backup
+    }
+
+    /// The recorded node settings. Like `backup`, they are authenticated by the first read.
+    #[must_use]
+    pub fn deployment(&self) -> Option<&Deployment> {
+        self.records.header.deployment.as_ref()
     }
 
     fn advance(&mut self) -> Result<(), Error> {

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use consensus::{Line, Node, Proposal, line};
 use credential::Entropy;
+use credential::backup::Deployment;
 use credential::breached::Breached;
 use credential::card::Anchors;
 use credential::keyring::Keyring;
@@ -29,6 +30,7 @@ use crate::mail::{About, Letter, Outbox};
 use crate::reads::{Read, Reads};
 use crate::request::Ask;
 use crate::rpc::centre::Waiting;
+use crate::rpc::cluster::progress::ProgressTracker;
 use crate::rpc::cluster::tally::Tally;
 use crate::status::{self, Refusal};
 use crate::table::Table;
@@ -65,6 +67,8 @@ pub struct Parts {
     pub reads: Reads,
     /// A program that stops the other centre for good.
     pub fence_hook: Option<std::path::PathBuf>,
+    /// The settings that backups record for a restore.
+    pub deployment: Option<Deployment>,
     /// True once the node stops.
     pub stopping: watch::Receiver<bool>,
 }
@@ -73,6 +77,7 @@ struct Inner {
     parts: Parts,
     refused_outside_session: AtomicU64,
     tally: Mutex<Option<Tally>>,
+    progress: ProgressTracker,
     keys: keys::Watch,
     unheard: Unheard,
     outside_session: Unheard,
@@ -112,6 +117,7 @@ impl Edge {
                 parts,
                 refused_outside_session: AtomicU64::new(0),
                 tally: Mutex::default(),
+                progress: ProgressTracker::default(),
                 keys: keys::Watch::default(),
                 unheard: Unheard::default(),
                 outside_session: Unheard::default(),
@@ -180,6 +186,11 @@ impl Edge {
     #[must_use]
     pub fn refused_outside_session(&self) -> u64 {
         self.inner.refused_outside_session.load(Ordering::Relaxed)
+    }
+
+    /// Which nodes are behind or stalled.
+    pub(crate) fn progress(&self) -> &ProgressTracker {
+        &self.inner.progress
     }
 
     /// What the open branch was counted to hold, so far.

@@ -14,8 +14,10 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
+pub(crate) mod certificates;
 pub mod metrics;
 pub mod plain;
+pub mod probes;
 
 /// How often a watch looks again: a session opens by the clock, and nothing tells that.
 const LOOK_EVERY: Duration = Duration::from_millis(200);

@@ -8,6 +8,7 @@ mod allowance;
 pub mod approvals;
 pub mod checkpoints;
 pub mod config;
+pub mod deployment;
 pub mod edge;
 pub mod factor;
 mod facts;

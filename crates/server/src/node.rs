@@ -29,7 +29,7 @@ use crate::facts;
 use crate::gate::{Gate, Register};
 use crate::hashing::{self, Pool};
 use crate::health::metrics::{self, Answers};
-use crate::health::plain::{self, Page};
+use crate::health::{plain, probes};
 use crate::identity::Listener;
 use crate::keys;
 use crate::listener::{self, Addresses, Bound, Credentials, Serving};
@@ -294,6 +294,7 @@ impl Node {
             table,
             reads,
             fence_hook: config.fence_hook.clone(),
+            deployment: Some(crate::deployment::from_config(&config)),
             stopping: serving.stopping(),
         });
         let checkpoints = tokio::spawn(checkpoints::keep(edge.clone()));
@@ -304,6 +305,7 @@ impl Node {
         let facts = tokio::spawn(facts::keep(edge.clone(), certificates, shown.clone()));
         let post = tokio::spawn(post::run(edge.clone(), environment.mail_pace));
         let keys = tokio::spawn(keys::keep(edge.clone(), config.keys.clone()));
+        let progress = tokio::spawn(rpc::cluster::progress::track(edge.clone()));
         let mut node = Self {
             tasks: vec![
                 ("mail", post),
@@ -311,6 +313,7 @@ impl Node {
                 ("checkpoints", checkpoints),
                 ("keys", keys),
                 ("node facts", facts),
+                ("progress", progress),
             ],
             edge,
             addresses,
@@ -362,9 +365,7 @@ impl Node {
             self.serving.add(bound, credentials, gate, routes, web)?;
         }
         if let Some(bound) = health {
-            let edge = self.edge.clone();
-            let people = Arc::new(move || edge.people());
-            self.serving.add_page(bound, Page::serving(people));
+            self.serving.add_page(bound, probes::page(&self.edge));
         }
         if let Some(bound) = bound.metrics {
             let page = metrics::page(&self.edge, &answers);

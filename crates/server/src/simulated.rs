@@ -112,6 +112,7 @@ pub fn edge(given: Given) -> Result<Edge, Error> {
         anchors_pem: String::new(),
         table: table()?,
         fence_hook: None,
+        deployment: None,
         stopping: given.stopping,
     }))
 }

@@ -74,24 +74,31 @@ pub struct Restore {
     /// The centre that is primary at first: one of the backup's two.
     #[arg(long, value_name = "CENTRE")]
     pub primary: Option<String>,
-    /// Nodes in each centre.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=7))]
-    pub nodes: u16,
+    /// Nodes in each centre. Default: one per --host address if there are several, else as many as
+    /// the backup's primary had.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=7))]
+    pub nodes: Option<u16>,
     /// The address that all nodes listen on, or one for each node: the primary's first.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1")]
     pub host: Vec<IpAddr>,
     /// The first of a node's four ports, as of `tidemark init`.
     #[arg(long, default_value_t = 7010)]
     pub port: u16,
-    /// Also answer load balancers in plain HTTP, as of `tidemark init`.
+    /// Switch the health listener on, even if the old cluster had none.
     #[arg(long)]
     pub health: bool,
-    /// Also give figures to a monitoring system in plain HTTP, as of `tidemark init`.
+    /// Switch the health listener off, even if the old cluster had one.
+    #[arg(long, conflicts_with = "health")]
+    pub no_health: bool,
+    /// Switch the metrics listener on, even if the old cluster had none.
     #[arg(long)]
     pub metrics: bool,
-    /// The name that clients call both centres by.
-    #[arg(long, default_value = "www.ccass.com")]
-    pub server_name: String,
+    /// Switch the metrics listener off, even if the old cluster had one.
+    #[arg(long, conflicts_with = "metrics")]
+    pub no_metrics: bool,
+    /// The name that clients call both centres by. Default: the old cluster's.
+    #[arg(long)]
+    pub server_name: Option<String>,
     /// The operators, each of whom gets a new certificate.
     #[arg(long, value_delimiter = ',')]
     pub operators: Vec<String>,

@@ -8,6 +8,9 @@ use clap::Args;
 
 use super::{Connection, duration};
 
+/// The server name of a cluster for which none is given.
+pub const DEFAULT_SERVER_NAME: &str = "www.ccass.com";
+
 /// Flags of `init`.
 #[derive(Debug, Clone, Args)]
 pub struct Init {
@@ -45,7 +48,7 @@ pub struct Init {
     #[arg(long)]
     pub metrics: bool,
     /// The name that clients call both centres by.
-    #[arg(long, default_value = "www.ccass.com")]
+    #[arg(long, default_value = DEFAULT_SERVER_NAME)]
     pub server_name: String,
     /// The first operators.
     #[arg(long, value_delimiter = ',', default_value = "alice,bob")]
@@ -107,6 +110,9 @@ pub struct Status {
     /// Also show each node's lines; JSON always has them.
     #[arg(long)]
     pub nodes: bool,
+    /// Exit with 6 on a WARNING too, such as degraded replication. By default only an ERROR fails.
+    #[arg(long)]
+    pub fail_on_warning: bool,
     /// Look again and again, until ctrl-c: in place at a terminal, else one block below the other,
     /// or one JSON document a line. Ends with the exit code of the last look.
     #[arg(long)]

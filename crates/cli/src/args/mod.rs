@@ -142,7 +142,7 @@ pub struct Connection {
     /// The operator or script to act as; the profile's first one if not said.
     #[arg(long = "as", value_name = "NAME")]
     pub operator: Option<String>,
-    /// Ask this node and no other.
+    /// Ask only this node: its id as `status` prints it, or its number in the profile.
     #[arg(long, value_name = "NUMBER")]
     pub node: Option<u64>,
     /// How long to wait for an answer.

@@ -308,7 +308,8 @@ impl Crowd {
 
 /// The doors of these nodes, or all where none is named.
 fn among(mut doors: Vec<Door>, nodes: &[u64]) -> Vec<Door> {
-    doors.retain(|door| nodes.is_empty() || nodes.contains(&door.node));
+    let is_named = |door: &Door| nodes.iter().any(|id| crate::client::slot(*id) == door.node);
+    doors.retain(|door| nodes.is_empty() || is_named(door));
     doors
 }
 

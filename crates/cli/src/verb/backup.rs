@@ -13,11 +13,13 @@ use crate::args::backup::{Backup as Flags, Show, Take, Verify};
 use crate::client::Operator;
 use crate::drill::words;
 use crate::exit::{Failure, file_failure};
+use crate::interrupt::Interrupts;
 use crate::output::Output;
 use crate::refusal::{self, Asked};
 
 mod file;
 mod restore;
+mod settings;
 
 /// How often the progress is told.
 const TOLD_EVERY_BYTES: u64 = 16 << 20;
@@ -165,11 +167,10 @@ impl Drop for Part {
 
 /// Takes one, or is stopped: what was written by then goes with it.
 async fn take(flags: &Take, output: Output) -> Result<(), Failure> {
+    let mut interrupts = Interrupts::catch()?;
     tokio::select! {
-        // The signals are waited for before there is a file.
         biased;
-        asked = super::serve::stopped() => {
-            asked?;
+        () = interrupts.recv() => {
             Err(Failure::internal("stopped: no backup was taken, and nothing is left of it"))
         }
         done = taken(flags, output) => done,

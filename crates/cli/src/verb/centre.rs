@@ -12,6 +12,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::{Output, Table};
 
 mod dropped;
+mod former_primary;
 mod promote;
 mod reinstate;
 mod release;

@@ -14,7 +14,7 @@ use tonic::Status;
 
 use crate::args::Connection;
 use crate::args::cluster::Doctor;
-use crate::client::{Operator, told};
+use crate::client::{Operator, is_stalled, told};
 use crate::exit::{Exit, Failure};
 use crate::output::{Output, Table};
 use crate::profile::Profile;
@@ -22,6 +22,7 @@ use crate::profile::Profile;
 mod asked;
 mod certificates;
 mod cluster;
+mod faults;
 mod grants;
 mod nodes;
 
@@ -139,9 +140,10 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
         let answers = found.iter();
         answers.filter_map(|found| Some((&found.asked, found.answer.as_ref().ok()?)))
     };
-    // A node that has stopped for another centre's promotion knows no more of the cluster.
-    let current = answers().find(|(_, status)| status.promoted_centre.is_empty());
-    if let Some((node, status)) = current.or_else(|| answers().next()) {
+    // A node that is stalled, or that a promotion has stopped, has an outdated view of the cluster.
+    let current = answers()
+        .min_by_key(|(_, status)| (!status.promoted_centre.is_empty(), is_stalled(status)));
+    if let Some((node, status)) = current {
         checks.extend(nodes::facts(&found, status));
         checks.extend(cluster::of_status(status));
         checks.extend(asked::of(connection, node, status).await);

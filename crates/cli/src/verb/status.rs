@@ -31,7 +31,7 @@ pub async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
     }
     let look = Look::at(&flags.connection).await?;
     output.data(&look.document(), || look.text(flags.nodes))?;
-    ended(&look.status)
+    ended(&look.status, flags.fail_on_warning)
 }
 
 /// What one look at the cluster found.
@@ -66,7 +66,7 @@ impl Look {
 }
 
 /// How a command ends that showed this status.
-fn ended(status: &GetStatusResponse) -> Result<(), Failure> {
+fn ended(status: &GetStatusResponse, fail_on_warning: bool) -> Result<(), Failure> {
     if status.digests_differ {
         return Err(
             Failure::mismatch("nodes have different digests at one entry")
@@ -74,6 +74,10 @@ fn ended(status: &GetStatusResponse) -> Result<(), Failure> {
         );
     }
     match status.verdict() {
+        Verdict::Warning if fail_on_warning => Err(Failure::new(
+            Exit::Loss,
+            format!("the cluster has warnings: {}", status.summary),
+        )),
         Verdict::Ok | Verdict::Warning => Ok(()),
         Verdict::Error | Verdict::Unspecified => Err(Failure::new(
             Exit::Loss,
@@ -96,6 +100,8 @@ fn document(status: &GetStatusResponse, rows: &[Row], age: Duration) -> serde_js
         "rules_version": status.rules_version,
         "digests_differ": status.digests_differ,
         "unreachable": lines::unreachable(status),
+        "stalled": lines::node_ids(status, |node| !node.stalls.is_empty()),
+        "frozen": lines::node_ids(status, |node| node.reachable && node.frozen),
         "lines": rows,
         "session": status.session.as_ref().map(session),
         "rollover": status.rollover.as_ref().map(rollover),
@@ -309,6 +315,21 @@ fn counted(count: u64, what: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_warning_fails_only_with_the_flag() {
+        let exit = |verdict: Verdict, flag| {
+            let status = GetStatusResponse {
+                verdict: verdict.into(),
+                ..GetStatusResponse::default()
+            };
+            ended(&status, flag).err().map(|failure| failure.exit)
+        };
+        assert_eq!(exit(Verdict::Ok, true), None);
+        assert_eq!(exit(Verdict::Warning, false), None);
+        assert_eq!(exit(Verdict::Warning, true), Some(Exit::Loss));
+        assert_eq!(exit(Verdict::Error, false), Some(Exit::Loss));
+    }
 
     #[test]
     fn spans_are_told_in_the_unit_that_fits() {

@@ -104,9 +104,9 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
 }
 
 /// The digest of a token that is typed or piped in. The token itself goes no further than here.
-fn typed_digest(output: Output) -> Result<String, Failure> {
+async fn typed_digest(output: Output) -> Result<String, Failure> {
     let text = Zeroizing::new(if std::io::stdin().is_terminal() {
-        output.ask_hidden("The token:")?
+        crate::interrupt::ask_hidden(output, "The token:").await?
     } else {
         let mut text = String::new();
         let mut input = std::io::stdin().lock().take(TYPED_BYTES_MAX);
@@ -123,7 +123,7 @@ fn typed_digest(output: Output) -> Result<String, Failure> {
 async fn introspect(flags: &Introspect, output: Output) -> Result<(), Failure> {
     let token_id = match &flags.digest {
         Some(digest) => digest.clone(),
-        None => typed_digest(output)?,
+        None => typed_digest(output).await?,
     };
     let node = Operator::serving(&flags.connection).await?;
     let message = GetAccountTokenRequest { token_id };

@@ -35,4 +35,5 @@ mod promotion;
 mod protection;
 mod refusals;
 mod sizes;
+mod true_status;
 mod verbs;

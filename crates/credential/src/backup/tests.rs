@@ -51,7 +51,7 @@ const PIECES: [&[u8]; 4] = [b"one", b"", b"three is longer", b"four"];
 /// The file in its parts: the header, each piece, the end, the checksum.
 fn parts(keyring: &Keyring, index: u64, salt: u64) -> Vec<Vec<u8>> {
     let (mut sealer, header) =
-        Sealer::begin(keyring, of(index), &SeededEntropy::new(salt)).unwrap();
+        Sealer::begin(keyring, of(index), None, &SeededEntropy::new(salt)).unwrap();
     let mut parts = vec![header];
     parts.extend(PIECES.map(|piece| sealer.piece(piece).unwrap()));
     let mut end = sealer.end().unwrap();
@@ -175,12 +175,12 @@ fn another_key_file_does_not_open_it() {
     assert!(open(&keyring(2), &file).is_err());
     let mut lacking = of(4);
     lacking.keys = vec![7];
-    let refused = Sealer::begin(&keyring(1), lacking, &SeededEntropy::new(1));
+    let refused = Sealer::begin(&keyring(1), lacking, None, &SeededEntropy::new(1));
     assert!(matches!(refused, Err(Error::Key { key: 7 })));
     // A key that does not seal seals no backup either.
     let mut digest = of(4);
     digest.keys = vec![2];
-    let refused = Sealer::begin(&keyring(1), digest, &SeededEntropy::new(1));
+    let refused = Sealer::begin(&keyring(1), digest, None, &SeededEntropy::new(1));
     assert!(matches!(refused, Err(Error::Key { key: 2 })));
 }
 

@@ -9,10 +9,11 @@ use std::time::Duration;
 use consensus::{Line, line};
 use domain::planted::{self, Fault};
 use domain::session::Phase;
-use domain::{CentreName, LineId, NodeId, Rejection, SessionId, State};
+use domain::{CentreName, LineId, NodeId, Rejection, SessionId, State, UnixMs};
 use futures::FutureExt;
 
 use super::{Edge, next_opening};
+use crate::health::probes;
 use crate::identity::Caller;
 use crate::request::Ask;
 use crate::status::Refusal;
@@ -27,6 +28,29 @@ pub enum Unserved {
     /// Nobody whom the node hears leads the line.
     #[error("no leader is heard here")]
     NoLeader,
+    /// A certificate in the node's own chain has expired.
+    #[error("this node's certificate expired at {0}")]
+    CertificateExpired(UnixMs),
+    /// A line's clock is ahead of the machine's by so many seconds.
+    #[error(
+        "CLOCK_AHEAD: the line's clock is {0} s ahead of this machine's; run tidemark clock repair"
+    )]
+    ClockAhead(u64),
+    /// The node has made no progress for so many seconds.
+    #[error("this node is behind and has made no progress for {0} s")]
+    Stalled(u64),
+    /// The node is so many entries behind.
+    #[error("this node is catching up, {0} entries behind")]
+    CatchingUp(u64),
+    /// The node has not applied the cluster's first entry.
+    #[error("this node has not joined the cluster yet")]
+    NotJoined,
+    /// The node is frozen for a promotion.
+    #[error("this node is frozen for a promotion")]
+    Frozen,
+    /// The node has stopped because this centre was promoted.
+    #[error("{0} was promoted, and this node has stopped")]
+    Superseded(CentreName),
     /// The other centre serves.
     #[error("{0} serves")]
     Elsewhere(CentreName),
@@ -171,13 +195,8 @@ impl Edge {
     /// # Errors
     /// Why they cannot.
     pub fn people(&self) -> Result<SessionId, Unserved> {
-        if !self.node().clock_verdict().is_good() {
-            return Err(Unserved::ClockOff);
-        }
         let line = self.serving_line();
-        if !self.answers(&line) {
-            return Err(Unserved::NoLeader);
-        }
+        probes::check_node(self, &line)?;
         let state = line.state();
         match state.open_session(self.now(&state)) {
             Ok(plan) => match self.has_the_role(&state) {

@@ -22,6 +22,7 @@ use prometheus_client::registry::Registry;
 use tonic::{Code, Status};
 
 use super::plain::Page;
+use super::{certificates, probes};
 use crate::edge::Edge;
 use crate::table::Rpc;
 
@@ -99,9 +100,9 @@ impl Answers {
 pub fn page(edge: &Edge, answers: &Answers) -> Page {
     let (edge, answers) = (edge.clone(), answers.clone());
     Page {
-        path: "/metrics",
+        paths: &["/metrics"],
         kind: KIND,
-        text: Arc::new(move || {
+        text: Arc::new(move |_| {
             let mut text = String::new();
             match text::encode(&mut text, &registry(&edge, &answers)) {
                 Ok(()) => (StatusCode::OK, text),
@@ -147,6 +148,7 @@ fn registry(edge: &Edge, answers: &Answers) -> Registry {
         "1 if this node's clock is near its peers'",
         i64::from(node.clock_verdict().is_good()),
     );
+    faults(&mut figures, edge);
     protection(&mut figures, &state, edge.now(&state));
     lines(&mut figures, edge);
     peers(&mut figures, edge);
@@ -175,6 +177,19 @@ fn registry(edge: &Edge, answers: &Answers) -> Registry {
     figures
 }
 
+fn faults(figures: &mut Registry, edge: &Edge) {
+    let node = edge.node();
+    let is_ready = probes::readiness(edge).is_ok();
+    let help = "1 if /readyz returns 200";
+    gauge(figures, "ready", help, i64::from(is_ready));
+    let is_frozen = node.standing().releasable().is_some();
+    let help = "1 while this node is frozen for a promotion";
+    gauge(figures, "frozen", help, i64::from(is_frozen));
+    let held = node.clock_step_held_ms().unwrap_or(0).div_ceil(1_000);
+    let help = "A forward step of the machine's clock that this node ignores for now";
+    gauge(figures, "clock_step_held_seconds", help, signed(held));
+}
+
 /// What the main line promises of its answers, and how often and how long it could not.
 fn protection(figures: &mut Registry, state: &domain::State, now: UnixMs) {
     let protection = state.header().protection;
@@ -201,24 +216,40 @@ fn protection(figures: &mut Registry, state: &domain::State, now: UnixMs) {
 }
 
 /// A line's figure: its name, what it is, and its value.
-type Figure = (&'static str, &'static str, fn(&Line) -> u64);
+type Figure = (&'static str, &'static str, fn(&Edge, &Line) -> u64);
 
 fn lines(figures: &mut Registry, edge: &Edge) {
-    let all: [Figure; 5] = [
-        ("line_running", "1 while the line runs here", |line| {
+    let all: [Figure; 7] = [
+        ("line_running", "1 while the line runs here", |_, line| {
             u64::from(crate::edge::fault(line).is_none() && line.running().is_ok())
         }),
-        ("line_leader", "1 if this node leads the line", |line| {
+        ("line_leader", "1 if this node leads the line", |_, line| {
             u64::from(line.is_leader())
         }),
-        ("line_term", "The term", Line::term),
-        ("line_applied_index", "The last entry applied", |line| {
+        ("line_term", "The term", |_, line| line.term()),
+        ("line_applied_index", "The last entry applied", |_, line| {
             let applied = *line.applied().borrow();
             applied.map_or(0, |at| at.index)
         }),
-        ("line_last_index", "The last entry in the log", |line| {
+        ("line_last_index", "The last entry in the log", |_, line| {
             line.last_log_index().unwrap_or(0)
         }),
+        (
+            "line_stalled",
+            "1 while this node is behind and makes no progress",
+            |edge, line| {
+                let lag = edge.progress().lag(edge.node().id(), line);
+                u64::from(lag.is_some_and(|lag| lag.is_stalled()))
+            },
+        ),
+        (
+            "line_clock_ahead_seconds",
+            "How far the line's clock is ahead of this node's; 0 unless logins are affected",
+            |edge, line| {
+                let ahead_ms = edge.node().line_clock_ahead_ms(line);
+                ahead_ms.unwrap_or(0).div_ceil(1_000)
+            },
+        ),
     ];
     let node = edge.node();
     for (name, help, value) in all {
@@ -229,7 +260,7 @@ fn lines(figures: &mut Registry, edge: &Edge) {
                 LineId::Branch { session, .. } => session.to_string(),
             };
             let gauge = family.get_or_create(&OfLine { line: of });
-            gauge.set(signed(value(&line)));
+            gauge.set(signed(value(edge, &line)));
         }
         figures.register(name, help, family);
     }
@@ -260,12 +291,12 @@ fn machine(figures: &mut Registry, edge: &Edge) {
         }
     }
     let ends: Family<OfCertificate, Gauge> = Family::default();
-    for one in facts.certificates {
+    for (name, not_after) in certificates::earliest(&facts.certificates) {
         let of = OfCertificate {
-            certificate: one.name,
+            certificate: name.to_owned(),
         };
-        ends.get_or_create(&of).set(signed(one.not_after.0 / 1_000));
+        ends.get_or_create(&of).set(signed(not_after.0 / 1_000));
     }
-    let help = "When a certificate expires, in Unix time";
+    let help = "When the earliest certificate of a file expires, in Unix time";
     figures.register("certificate_expiry_seconds", help, ends);
 }

@@ -1,17 +1,13 @@
-//! One page over plain HTTP, for machines that speak no gRPC. `GET /serving` tells load balancers
-//! whether a node serves people (R19): 200 or 503, with a line that says why. It is the answer that
-//! `grpc.health.v1` gives, from the same source. What `metrics` tells is the other one.
+//! A plain HTTP listener for the health probes or the metrics.
 //!
-//! Such a listener is off unless `[listen]` names its address. Anybody who reaches it may ask, so
-//! it says nothing of keys, accounts or people, reads no body, and holds few connections for a
-//! short time. Deliberately absent: every other path.
+//! It is off unless `[listen]` names its address. Anybody who reaches it may call it, so it reveals
+//! nothing about keys, accounts or people, reads no body, and holds few connections for a short time.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::SessionId;
 use http::{Method, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -21,11 +17,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-use crate::edge::Unserved;
 use crate::listener;
 
-/// What one says to whoever asks whether the node serves.
-const TEXT: &str = "text/plain; charset=utf-8";
+/// The content type of probes and errors.
+pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 /// Most connections at a time; more wait to be accepted.
 const CONNECTIONS_MAX: usize = 64;
 /// How long a connection may last, from its first byte to its last.
@@ -37,44 +32,23 @@ const HEADERS_MAX: usize = 32;
 /// Pause after a connection could not be accepted, for want of file handles as a rule.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Says which session people can log in to here now, or why they cannot.
-pub type People = Arc<dyn Fn() -> Result<SessionId, Unserved> + Send + Sync>;
+/// Returns the current status and body for one of a page's paths.
+pub type Render = Arc<dyn Fn(&str) -> (StatusCode, String) + Send + Sync>;
 
-/// The one page of a listener.
+/// The content that one listener serves.
 #[derive(Clone)]
 pub struct Page {
-    /// Its path.
-    pub path: &'static str,
-    /// The type of what it says.
+    /// The paths that exist.
+    pub paths: &'static [&'static str],
+    /// The content type.
     pub kind: &'static str,
-    /// What it says now.
-    pub text: Arc<dyn Fn() -> (StatusCode, String) + Send + Sync>,
-}
-
-impl Page {
-    /// Whether people can log in at the node.
-    #[must_use]
-    pub fn serving(people: People) -> Self {
-        Self {
-            path: "/serving",
-            kind: TEXT,
-            text: Arc::new(move || match people() {
-                Ok(session) => (
-                    StatusCode::OK,
-                    format!("serving: session {session} is open\n"),
-                ),
-                Err(why) => (
-                    StatusCode::SERVICE_UNAVAILABLE,
-                    format!("not serving: {why}\n"),
-                ),
-            }),
-        }
-    }
+    /// Renders a response.
+    pub text: Render,
 }
 
 impl std::fmt::Debug for Page {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Page({})", self.path)
+        write!(f, "Page({})", self.paths.join(", "))
     }
 }
 
@@ -157,13 +131,16 @@ async fn connection(stream: TcpStream, page: Page) {
 }
 
 fn answer<B>(request: &Request<B>, page: &Page) -> Response<String> {
-    let only = || format!("only GET {}\n", page.path);
-    let (status, kind, text) = match (request.method(), request.uri().path() == page.path) {
-        (&Method::GET, true) => {
-            let (status, text) = (page.text)();
+    let (method, path) = (request.method(), request.uri().path());
+    // Load balancers probe with any of these. hyper leaves out the body of a response to HEAD.
+    let is_allowed = [Method::GET, Method::HEAD, Method::OPTIONS].contains(method);
+    let only = || format!("only GET {}\n", page.paths.join(", "));
+    let (status, kind, text) = match (is_allowed, page.paths.contains(&path)) {
+        (true, true) => {
+            let (status, text) = (page.text)(path);
             (status, page.kind, text)
         }
-        (_, true) => (StatusCode::METHOD_NOT_ALLOWED, TEXT, only()),
+        (false, true) => (StatusCode::METHOD_NOT_ALLOWED, TEXT, only()),
         (_, false) => (StatusCode::NOT_FOUND, TEXT, only()),
     };
     let mut answer = Response::new(text);
@@ -172,9 +149,9 @@ fn answer<B>(request: &Request<B>, page: &Page) -> Response<String> {
     answer.headers_mut().insert(header::CONTENT_TYPE, kind);
     let never = header::HeaderValue::from_static("no-store");
     answer.headers_mut().insert(header::CACHE_CONTROL, never);
-    if status == StatusCode::METHOD_NOT_ALLOWED {
-        let get = header::HeaderValue::from_static("GET");
-        answer.headers_mut().insert(header::ALLOW, get);
+    if status == StatusCode::METHOD_NOT_ALLOWED || method == Method::OPTIONS {
+        let methods = header::HeaderValue::from_static("GET, HEAD, OPTIONS");
+        answer.headers_mut().insert(header::ALLOW, methods);
     }
     answer
 }
@@ -190,7 +167,7 @@ mod tests {
 
     struct Listening {
         address: SocketAddr,
-        says: Arc<Mutex<Result<SessionId, Unserved>>>,
+        says: Arc<Mutex<StatusCode>>,
         stop: watch::Sender<bool>,
         task: tokio::task::JoinHandle<()>,
     }
@@ -198,11 +175,15 @@ mod tests {
     async fn listening() -> Listening {
         let bound = Bound::at("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = bound.address();
-        let says = Arc::new(Mutex::new(Err(Unserved::Closed)));
+        let says = Arc::new(Mutex::new(StatusCode::SERVICE_UNAVAILABLE));
         let said = Arc::clone(&says);
         let (stop, stopping) = watch::channel(false);
-        let people: People = Arc::new(move || said.lock().unwrap().clone());
-        let task = tokio::spawn(serve(bound, Page::serving(people), stopping));
+        let page = Page {
+            paths: &["/serving"],
+            kind: TEXT,
+            text: Arc::new(move |path| (*said.lock().unwrap(), format!("{path}\n"))),
+        };
+        let task = tokio::spawn(serve(bound, page, stopping));
         Listening {
             address,
             says,
@@ -222,7 +203,7 @@ mod tests {
             String::from_utf8(told).unwrap()
         }
 
-        fn say(&self, says: Result<SessionId, Unserved>) {
+        fn say(&self, says: StatusCode) {
             *self.says.lock().unwrap() = says;
         }
     }
@@ -235,19 +216,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_load_balancer_is_told_in_one_line_whether_the_node_serves_and_why_not_r19() {
+    async fn head_and_options_get_the_status_of_get() {
         let health = listening().await;
-        ends_with(
-            &health.told(GET).await,
-            "503",
-            "not serving: no session is open",
-        );
-        let west = domain::CentreName::parse("west").unwrap();
-        health.say(Err(Unserved::Elsewhere(west)));
-        ends_with(&health.told(GET).await, "503", "not serving: west serves");
-        health.say(Ok(SessionId::parse("S1-2023-06-10").unwrap()));
-        let text = "serving: session S1-2023-06-10 is open";
-        ends_with(&health.told(GET).await, "200", text);
+        for status in [StatusCode::SERVICE_UNAVAILABLE, StatusCode::OK] {
+            health.say(status);
+            ends_with(&health.told(GET).await, status.as_str(), "/serving");
+            let options = health.told(b"OPTIONS /serving HTTP/1.0\r\n\r\n").await;
+            ends_with(&options, status.as_str(), "/serving");
+            assert!(options.contains("allow: GET, HEAD, OPTIONS"), "{options}");
+            let head = health.told(b"HEAD /serving?x=1 HTTP/1.0\r\n\r\n").await;
+            assert!(head.starts_with(&format!("HTTP/1.0 {status}")), "{head}");
+            assert!(head.contains("content-length: 9"), "{head}");
+            assert!(head.ends_with("\r\n\r\n"), "{head}");
+        }
+    }
+
+    #[tokio::test]
+    async fn each_connection_takes_one_request_until_the_node_stops() {
+        let health = listening().await;
+        health.say(StatusCode::OK);
         let told = health
             .told(b"GET /serving HTTP/1.1\r\nHost: n\r\n\r\n")
             .await;
@@ -262,7 +249,7 @@ mod tests {
     #[tokio::test]
     async fn nothing_else_is_served_and_no_request_is_long() {
         let health = listening().await;
-        health.say(Ok(SessionId::parse("S1").unwrap()));
+        health.say(StatusCode::OK);
         for (request, status) in [
             ("GET / HTTP/1.0\r\n\r\n", "404"),
             ("GET /serving/x HTTP/1.0\r\n\r\n", "404"),
@@ -270,7 +257,7 @@ mod tests {
                 "POST /serving HTTP/1.0\r\nContent-Length: 5\r\n\r\nhello",
                 "405",
             ),
-            ("OPTIONS /serving HTTP/1.0\r\n\r\n", "405"),
+            ("DELETE /serving HTTP/1.0\r\n\r\n", "405"),
         ] {
             ends_with(
                 &health.told(request.as_bytes()).await,
@@ -297,7 +284,7 @@ mod tests {
             slow.push(stream);
         }
         let asked = tokio::time::timeout(3 * CONNECTION_LIMIT, health.told(GET)).await;
-        ends_with(&asked.unwrap(), "503", "not serving: no session is open");
+        ends_with(&asked.unwrap(), "503", "/serving");
         for mut stream in slow {
             let mut rest = Vec::new();
             let _reset = stream.read_to_end(&mut rest).await;

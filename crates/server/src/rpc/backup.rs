@@ -109,7 +109,8 @@ fn write(
     to: mpsc::Sender<Result<Vec<u8>, Status>>,
 ) -> io::Result<()> {
     let digests = backup.digests;
-    let (sealer, beginning) = Sealer::begin(edge.keyring(), backup, edge.entropy())?;
+    let deployment = edge.parts().deployment.clone();
+    let (sealer, beginning) = Sealer::begin(edge.keyring(), backup, deployment, edge.entropy())?;
     let mut pieces = Pieces {
         sealer,
         waiting: Vec::with_capacity(PIECE_BYTES_MAX),

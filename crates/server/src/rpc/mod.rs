@@ -171,8 +171,8 @@ impl Served {
         let probe: health::Probe = Arc::new(move |name| {
             let table = &edge.parts().table;
             match name {
-                // The node as a whole: it is up, and has a leader to ask.
-                "" => Some(edge.answers(&edge.serving_line())),
+                // The node as a whole.
+                "" => Some(health::probes::readiness(&edge).is_ok()),
                 name if !names.contains(&name) => None,
                 name if table.follows_sessions(name) => Some(edge.serves_people()),
                 // Everything works without the file until the next start.

@@ -29,9 +29,14 @@ pub(super) fn session(
     now: UnixMs,
 ) -> operator::Session {
     let plan = state.plan(&of.id);
-    let is_primary = state
-        .primary()
-        .is_some_and(|primary| primary.name == of.centre);
+    let primary = state.primary().map(|primary| &primary.name);
+    // An open session of the main line moves with the primary. Its plan keeps the centre that
+    // opened it.
+    let follows_primary = plan.is_some_and(|plan| {
+        plan.phase == Phase::Open && plan.boundary.is_none() && plan.unplanned.is_none()
+    });
+    let centre = primary.filter(|_| follows_primary).unwrap_or(&of.centre);
+    let is_primary = primary == Some(centre);
     let on_branch = branch.and_then(|branch| branch.plan(&of.id));
     // The branch knows first that it has closed.
     let phase = match (
@@ -55,7 +60,7 @@ pub(super) fn session(
     };
     operator::Session {
         session: of.id.to_string(),
-        centre: of.centre.to_string(),
+        centre: centre.to_string(),
         centre_role: role.into(),
         open_time: Some(wire::time(of.opens)),
         close_time: Some(wire::time(of.closes)),

@@ -13,6 +13,7 @@ mod looking;
 mod node;
 mod password;
 mod policy;
+mod probes;
 mod revocation;
 mod rollover;
 mod session;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use consensus::image::{self, Image, Kind};
 use credential::associated::Associated;
-use credential::backup::{Error, Opener};
+use credential::backup::{Deployment, Error, Opener};
 use credential::keyring::Keyring;
 use domain::backup::Backup;
 use domain::cluster::KeyProof;
@@ -39,6 +39,7 @@ impl Keys {
 /// A backup that was opened and found to be what it says.
 pub(super) struct Opened {
     pub(super) backup: Backup,
+    pub(super) deployment: Option<Deployment>,
     pub(super) state: State,
     /// How many sealed values are in it; all open.
     pub(super) sealed: u64,
@@ -72,6 +73,7 @@ pub(super) fn open(path: &Path, keys: &Keys) -> Result<Opened, Failure> {
     let from = BufReader::with_capacity(BUFFER_BYTES, file);
     let opener = checked(path, Opener::open(&keys.ring, from))?;
     let backup = opener.backup().clone();
+    let deployment = opener.deployment().cloned();
     let held: Vec<u32> = keys.ring.keys().map(|(id, _, _)| id).collect();
     if let Some(lacking) = backup.keys.iter().find(|id| !held.contains(id)) {
         let what = format!("the key file does not hold key {lacking}, which the backup needs");
@@ -92,6 +94,7 @@ pub(super) fn open(path: &Path, keys: &Keys) -> Result<Opened, Failure> {
     let sealed = all_open(path, &state, keys)?;
     Ok(Opened {
         backup,
+        deployment,
         state,
         sealed,
     })

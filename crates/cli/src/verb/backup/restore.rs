@@ -13,6 +13,7 @@ use domain::registration::{Holder, Registration};
 use domain::{ClusterId, OperatorId, State, UnixMs};
 
 use super::file::{self, Keys, Opened};
+use super::settings::NodeSettings;
 use super::{document, time};
 use crate::args::backup::Restore;
 use crate::args::cluster::Init;
@@ -35,7 +36,8 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
     let keys = Keys::read(&flags.keys)?;
     output.talk("opening the backup");
     let opened = file::open(&flags.file, &keys)?;
-    let plan = plan(flags, &opened)?;
+    let settings = NodeSettings::choose(flags, opened.deployment.as_ref());
+    let plan = plan(flags, &settings, &opened)?;
     let by: OperatorId = flags
         .by
         .parse()
@@ -62,6 +64,9 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         by,
         reason: flags.reason.clone(),
     };
+    for warning in &settings.warnings {
+        output.talk(&format!("warning: {warning}"));
+    }
     let cluster = if flags.dry_run {
         founding::check(&plan, &base)?;
         None
@@ -69,13 +74,14 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         output.talk("writing the new cluster");
         Some(write(&plan, &base, &flags.init)?)
     };
-    told(flags, &opened, &plan, cluster, output)
+    told(flags, &opened, &plan, &settings, cluster, output)
 }
 
 fn told(
     flags: &Restore,
     opened: &Opened,
     plan: &Plan,
+    settings: &NodeSettings,
     cluster: Option<ClusterId>,
     output: Output,
 ) -> Result<(), Failure> {
@@ -85,6 +91,10 @@ fn told(
         "dry_run": flags.dry_run,
         "folder": flags.init,
         "nodes": plan.nodes.iter().map(|node| node.id.0).collect::<Vec<u64>>(),
+        "server_name": settings.server_name,
+        "health": settings.health,
+        "metrics": settings.metrics,
+        "warnings": settings.warnings,
         "operators": plan.operators,
         "front_ends": plan.front_ends,
         "back_ends": plan.back_ends,
@@ -93,11 +103,12 @@ fn told(
     output.data(&document, || {
         let dir = flags.init.display();
         let from = format!(
-            "backup {} of cluster {}: {} accounts as of {}",
+            "backup {} of cluster {}: {} accounts as of {}\n{}",
             backup.id,
             backup.cluster,
             backup.accounts,
-            time(backup.clock)
+            time(backup.clock),
+            settings.text()
         );
         let Some(cluster) = cluster else {
             return format!("{from}\na cluster could be founded with it; nothing was written");
@@ -125,12 +136,17 @@ fn anchors(path: &Path) -> Result<String, Failure> {
 }
 
 /// What the flags say, and else the backup.
-fn plan(flags: &Restore, opened: &Opened) -> Result<Plan, Failure> {
+fn plan(flags: &Restore, settings: &NodeSettings, opened: &Opened) -> Result<Plan, Failure> {
     let state = &opened.state;
     let broken = || Failure::mismatch("the backup holds no founding");
     let founding = state.founding().ok_or_else(broken)?;
     // As they are now: the primary's role may have moved since the founding.
     let centres = state.centres().ok_or_else(broken)?;
+    let nodes = match flags.host.len() {
+        0 | 1 => centres.primary.nodes.len(),
+        hosts => hosts / centres.all().count(),
+    };
+    let nodes = u16::try_from(nodes).unwrap_or(u16::MAX).clamp(1, 7);
     let centres: Vec<&str> = centres.all().map(|centre| centre.name.as_str()).collect();
     let primary = flags.primary.as_deref().or(centres.first().copied());
     let primary = primary.ok_or_else(broken)?;
@@ -154,12 +170,12 @@ fn plan(flags: &Restore, opened: &Opened) -> Result<Plan, Failure> {
         primary: primary.to_owned(),
         secondary: secondary.map_or("", |name| name).to_owned(),
         single_centre: secondary.is_none(),
-        nodes: flags.nodes,
+        nodes: flags.nodes.unwrap_or(nodes),
         host: flags.host.clone(),
         port: flags.port,
-        health: flags.health,
-        metrics: flags.metrics,
-        server_name: flags.server_name.clone(),
+        health: settings.health,
+        metrics: settings.metrics,
+        server_name: settings.server_name.clone(),
         operators: or(&flags.operators, |known| match &known.holder {
             Holder::Operator(id) => Some(id.to_string()),
             Holder::FrontEnd(_) | Holder::BackEnd(_) | Holder::Script(_) => None,

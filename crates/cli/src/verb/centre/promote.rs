@@ -2,6 +2,7 @@
 //! Two operators sign the same terms at the same node; the second call does it.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use domain::promotion::Loss as Accepted;
 use prost_types::Timestamp;
@@ -11,15 +12,20 @@ use proto::operator::v1::{
     PromotionTerms,
 };
 
+use super::former_primary;
 use super::release::{by_hand, released};
 use crate::approval::Seen;
 use crate::args::centre::Promote;
 use crate::client::{Operator, acted, told};
 use crate::drill::words;
 use crate::exit::{Exit, Failure};
+use crate::interrupt::Interrupts;
 use crate::output::{Output, Table};
 use crate::terms;
 use crate::verb::{calendar, confirmed};
+
+/// How long the prompt may keep the centre frozen. A dead SSH connection sends no hang-up.
+const PROMPT_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// A loss in words.
 fn loss(of: Loss, entries: u64) -> String {
@@ -226,27 +232,33 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
         Some(_) | None => {}
     }
     let node = Operator::connect_at(&flags.connection, &flags.to).await?;
-    let seen = node.seen().await?;
-    output.talk(&super::topology(&node.status().await?));
+    let status = node.status().await?;
+    former_primary::refuse_if_stopped(&status, &flags.to)?;
+    let seen = Seen::of(&status)?;
+    output.talk(&super::topology(&status));
+    // The assessment freezes nodes, so a signal during it must wait until they can be released.
+    let mut interrupts = Interrupts::catch()?;
     output.talk(&format!("sealing the nodes of {}", flags.to));
     let assessed = node
         .centre()
         .assess_promotion(node.request(AssessPromotionRequest {}, Some(&flags.reason)))
         .await;
-    let found = acted(assessed).map_err(|failure| {
-        if failure.exit == Exit::Already {
-            Failure::new(Exit::Already, format!("{} is the primary", flags.to))
-        } else if failure.exit == Exit::Unknown {
-            // It may have sealed some before it was given up.
-            failure.next(format!(
+    let found = match acted(assessed) {
+        Ok(found) => found,
+        Err(failure) if failure.exit == Exit::Already => {
+            let found = former_primary::already_primary(&flags.connection, &status, &flags.to);
+            return Err(found.await);
+        }
+        // It may have sealed some before it was given up.
+        Err(failure) if failure.exit == Exit::Unknown => {
+            return Err(failure.next(format!(
                 "repeat it; or take back what it sealed: {}",
                 by_hand(&flags.to)
-            ))
-        } else {
-            failure
+            )));
         }
-    })?;
-    let message = match signed(flags, &node, &seen, &found, output).await {
+        Err(failure) => return Err(failure),
+    };
+    let message = match signed(flags, &node, &seen, &found, &mut interrupts, output).await {
         Ok(Some(message)) => message,
         ended => {
             let back = match found.was_sealed {
@@ -269,7 +281,7 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
     let answer = tokio::select! {
         answer = promoted => acted(answer)?,
         // It was asked for, and goes on there or does not.
-        Ok(()) = tokio::signal::ctrl_c() => return Err(cut_off(&flags.to, node.node())),
+        () = interrupts.recv() => return Err(cut_off(&flags.to, node.node())),
     };
     if !answer.primary.is_empty() {
         output.talk(&super::topology(&node.status().await?));
@@ -297,7 +309,8 @@ fn cut_off(centre: &str, node: u64) -> Failure {
     let what = format!("interrupted after the signature: {centre} may be promoted, or may be yet");
     Failure::new(Exit::Unknown, what).next(format!(
         "tidemark status --node {node}; the same command again with --node {node} goes on with what \
-         was begun"
+         was begun, and {} gives it up",
+        by_hand(centre)
     ))
 }
 
@@ -307,14 +320,19 @@ async fn signed(
     node: &Operator,
     seen: &Seen,
     found: &AssessPromotionResponse,
+    interrupts: &mut Interrupts,
     output: Output,
 ) -> Result<Option<PromoteRequest>, Failure> {
     let asked = (flags.clone(), found.clone());
     let decided = tokio::task::spawn_blocking(move || decided(&asked.0, &asked.1, output));
     let decided = tokio::select! {
-        decided = decided => decided.map_err(|_| Failure::internal("the decision broke off"))?,
-        Ok(()) = tokio::signal::ctrl_c() => {
+        biased;
+        () = interrupts.recv() => {
             Err(Failure::new(Exit::Refused, "interrupted; nothing was promoted"))
+        }
+        decided = decided => decided.map_err(|_| Failure::internal("the decision broke off"))?,
+        () = tokio::time::sleep(PROMPT_MAX) => {
+            Err(Failure::usage("not confirmed within 10 minutes; nothing was promoted"))
         }
     };
     let Some(terms) = decided? else {

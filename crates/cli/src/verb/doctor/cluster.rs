@@ -53,14 +53,12 @@ fn lag(status: &GetStatusResponse) -> Check {
     const NAME: &str = "lag";
     let index =
         |line: &proto::operator::v1::LineStatus| line.applied_log_id.as_ref().map(|at| at.index);
-    let name =
-        |line: &proto::operator::v1::LineStatus| line.line.as_ref().map(|line| line.line.clone());
     let lines = || {
         let reachable = status.nodes.iter().filter(|node| node.reachable);
         reachable.flat_map(|node| node.lines.iter().map(move |line| (node.node_id, line)))
     };
     let trails = lines().filter_map(|(node, line)| {
-        let same = lines().filter(|(_, other)| name(other) == name(line));
+        let same = lines().filter(|(_, other)| other.line == line.line);
         let furthest = same.filter_map(|(_, other)| index(other)).max()?;
         // One that has applied nothing yet trails by everything.
         Some((furthest.saturating_sub(index(line).unwrap_or(0)), node))

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use proto::operator::v1::{GetStatusResponse, NodeStatus};
 
-use super::{Check, Found, Level, certificates, size};
+use super::{Check, Found, Level, certificates, faults, size};
 
 /// A clock that is further off is told of; past two seconds a node does not serve.
 const OFFSET_MS: u64 = 500;
@@ -20,7 +20,8 @@ const NONE_PERCENT: u64 = 2;
 /// Whether operators reach each node.
 pub(super) fn reached(found: &[Found<'_>]) -> Vec<Check> {
     let check = |found: &Found<'_>| {
-        let who = format!("node {} of {}", found.node.id, found.node.centre);
+        let id = found.itself().map_or(found.node.id, |node| node.node_id);
+        let who = format!("node {id} of {}", found.node.centre);
         match &found.answer {
             Ok(_) => {
                 let took = format!("{who} answers, in {} ms", found.took.as_millis());
@@ -43,11 +44,14 @@ pub(super) fn reached(found: &[Found<'_>]) -> Vec<Check> {
 /// What nodes say of themselves.
 pub(super) fn facts(found: &[Found<'_>], status: &GetStatusResponse) -> Vec<Check> {
     let said: Vec<&NodeStatus> = found.iter().filter_map(Found::itself).collect();
-    let mut checks = vec![
-        peers(found, status),
-        // How far clocks are apart, one node can tell of all.
-        clocks(&status.nodes),
-    ];
+    let mut checks = vec![peers(found, status)];
+    // Nodes of version 0.1.0 report none of these faults, so every node's view is used.
+    let answers = found.iter().filter_map(|found| found.answer.as_ref().ok());
+    let current = answers.filter(|answer| answer.promoted_centre.is_empty());
+    let views: Vec<&NodeStatus> = current.flat_map(|answer| &answer.nodes).collect();
+    // How far clocks are apart, one node can tell of all.
+    checks.extend(faults::with_clock_faults(clocks(&status.nodes), &views));
+    checks.extend(faults::progress(&views));
     checks.push(versions(&said));
     checks.extend(disks(&said));
     checks.extend(certificates::of_nodes(found, status));

@@ -73,12 +73,19 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
         not_before: now.minus(LEEWAY_MS),
         not_after: now.plus(u64::from(flags.days).saturating_mul(DAY_MS)),
     };
+    // The new node gets the plain HTTP listeners that the others have, at the same offsets.
+    let others = server::Config::read(&like.join("node.toml")).ok();
+    let others = others.map(|config| config.listen);
+    let like_others = |other: Option<SocketAddr>, offset: u16| {
+        let port = other.and(flags.port.checked_add(offset))?;
+        Some(SocketAddr::new(flags.host, port))
+    };
     let node = PlannedNode {
         id: NodeId(flags.node),
         centre: flags.centre.clone(),
         listen: listen(flags.host, flags.port)?,
-        health: None,
-        metrics: None,
+        health: like_others(others.and_then(|listen| listen.health), 4),
+        metrics: like_others(others.and_then(|listen| listen.metrics), 5),
     };
     let peer_name = server::node::peer_name(node.id);
     let issued = authority

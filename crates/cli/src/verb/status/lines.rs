@@ -16,6 +16,8 @@ pub(super) struct Row {
     serves: bool,
     node: u64,
     reachable: bool,
+    stalled: bool,
+    frozen: bool,
     heard_ms: Option<u64>,
     clock_ahead_ms: Option<i64>,
     line: Option<String>,
@@ -65,6 +67,8 @@ fn row(status: &GetStatusResponse, node: &NodeStatus, line: Option<&LineStatus>)
         serves: centre.is_some_and(|centre| centre.serving),
         node: node.node_id,
         reachable: node.reachable,
+        stalled: line.is_some_and(|line| node.stalls.iter().any(|stall| stall.line == line.line)),
+        frozen: node.frozen && !is_branch,
         heard_ms: node.heard_ms,
         clock_ahead_ms: node.clock_ahead_ms,
         line: name,
@@ -79,8 +83,12 @@ fn row(status: &GetStatusResponse, node: &NodeStatus, line: Option<&LineStatus>)
 
 /// The nodes that were not heard lately.
 pub(super) fn unreachable(status: &GetStatusResponse) -> Vec<u64> {
-    let away = status.nodes.iter().filter(|node| !node.reachable);
-    away.map(|node| node.node_id).collect()
+    node_ids(status, |node| !node.reachable)
+}
+
+pub(super) fn node_ids(status: &GetStatusResponse, matches: fn(&NodeStatus) -> bool) -> Vec<u64> {
+    let nodes = status.nodes.iter().filter(|node| matches(node));
+    nodes.map(|node| node.node_id).collect()
 }
 
 /// The youngest canary of the secondary, in milliseconds: what it lacks is younger still.
@@ -118,7 +126,8 @@ pub(super) fn grouped(status: &GetStatusResponse, rows: &[Row]) -> String {
         let count = |reachable: &[&Row]| {
             let nodes = status.nodes.iter();
             let all = nodes.filter(|node| node.centre == centre.centre).count();
-            format!("{}/{all}", reachable.len())
+            let working = reachable.iter().filter(|row| !row.stalled && !row.frozen);
+            format!("{}/{all}", working.count())
         };
         let mut lines: Vec<&str> = of_centre().filter_map(|row| row.line.as_deref()).collect();
         // The main line first: it is the one that every node has.
@@ -223,6 +232,8 @@ pub(super) fn each(rows: &[Row]) -> String {
             row.centre.clone(),
             row.line.clone().unwrap_or_else(dash),
             match (row.reachable, row.line_role) {
+                (true, _) if row.frozen => "frozen".to_owned(),
+                (true, _) if row.stalled => "stalled".to_owned(),
                 (true, Some(role)) => role.to_owned(),
                 (true, None) => dash(),
                 (false, _) => "unreachable".to_owned(),

@@ -30,7 +30,7 @@ pub(super) async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
         };
         left -= 1;
         end = match &looked {
-            Ok(look) => ended(&look.status),
+            Ok(look) => ended(&look.status, flags.fail_on_warning),
             Err(failure) => Err(failure.clone()),
         };
         let missed = looked.map(|look| seen = Some(look)).err();

@@ -149,6 +149,16 @@ pub(super) async fn assess(
     ask: Ask<operator::AssessPromotionRequest>,
 ) -> Result<operator::AssessPromotionResponse, Refusal> {
     let centre = own_centre(edge)?;
+    // This node's state ends before that promotion, and still names its own centre as primary.
+    if let Some(promoted) = edge.superseded().filter(|other| *other != centre.name) {
+        return Err(Refusal::NotPromoted {
+            why: format!(
+                "{promoted} was promoted, and {0} has stopped: bring it back with tidemark centre \
+                 reinstate --centre {0}",
+                centre.name
+            ),
+        });
+    }
     if let Some(accepted) = accepted_before(edge, &centre) {
         // Promoted already, unless too many nodes were lost since.
         drop(begun(edge, &accepted.terms, Instant::now()).await);

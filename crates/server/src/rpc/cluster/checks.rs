@@ -118,6 +118,10 @@ fn lag(last: u64, there: &[&Known]) -> Check {
             let text = format!("node {} does not follow the main line", node.id);
             return check("LAG", Verdict::Error, text);
         };
+        if !node.stalls.is_empty() {
+            let text = format!("node {} is stalled: see tidemark status", node.id);
+            return check("LAG", Verdict::Error, text);
+        }
         furthest = furthest.max(last.saturating_sub(applied.index));
     }
     if furthest > LAG_MAX {

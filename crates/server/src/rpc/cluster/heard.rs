@@ -11,9 +11,17 @@ use domain::id::{CentreName, NodeId};
 use domain::{Digest, Digests, LineRef, LogId};
 use proto::operator::v1 as operator;
 use proto::peer::v1 as peer;
+use tokio::time::Instant;
 
+use super::progress::Lag;
 use crate::edge::{self, Edge, WORD_AGE_MAX};
 use crate::wire;
+
+/// A refresh waits only for peers that responded this recently.
+const RESPONSIVE_WITHIN: Duration = Duration::from_millis(1_500);
+/// The longest that a refresh delays a status.
+const REFRESH_MAX: Duration = Duration::from_millis(300);
+const REFRESH_POLL: Duration = Duration::from_millis(2);
 
 /// A line at a node.
 pub(super) struct Heard {
@@ -23,6 +31,11 @@ pub(super) struct Heard {
     pub(super) leader: Option<NodeId>,
     pub(super) role: operator::LineRole,
     pub(super) running: bool,
+    /// The last entry in its log, committed or not.
+    pub(super) last_index: u64,
+    pub(super) voters: Vec<NodeId>,
+    /// How far the line's clock is ahead of the node's, if that affects logins.
+    pub(super) clock_ahead_ms: Option<u64>,
 }
 
 /// A node, as it is known here.
@@ -32,6 +45,10 @@ pub(super) struct Known {
     pub(super) runs_as: NodeId,
     /// Whether that machine has stopped for good, by its own word.
     pub(super) is_fenced: bool,
+    /// Whether it is frozen for a promotion. None for version 0.1.0, which does not report it.
+    pub(super) frozen: Option<bool>,
+    pub(super) clock_step_held_ms: Option<u64>,
+    pub(super) stalls: Vec<Lag>,
     pub(super) centre: CentreName,
     pub(super) address: String,
     pub(super) heard_ms: Option<u64>,
@@ -54,6 +71,9 @@ impl Known {
             id,
             runs_as: id,
             is_fenced: false,
+            frozen: None,
+            clock_step_held_ms: None,
+            stalls: Vec::new(),
             centre: centre.clone(),
             address: String::new(),
             heard_ms: None,
@@ -70,6 +90,14 @@ impl Known {
     pub(super) fn is_reachable(&self) -> bool {
         self.heard_ms
             .is_some_and(|ms| u128::from(ms) <= WORD_AGE_MAX.as_millis())
+    }
+
+    pub(super) fn is_frozen(&self) -> bool {
+        self.frozen == Some(true)
+    }
+
+    pub(super) fn line(&self, reference: &LineRef) -> Option<&Heard> {
+        self.lines.iter().find(|line| line.reference == *reference)
     }
 
     pub(super) fn message(&self) -> operator::NodeStatus {
@@ -92,11 +120,18 @@ impl Known {
             fence_hook,
             fence_hook_problem,
             canary_age_ms: self.canary_age_ms,
+            stalls: self.stalls.iter().map(Lag::message).collect(),
+            frozen: self.is_frozen(),
+            clock_step_held_ms: self.clock_step_held_ms,
         }
     }
 }
 
 impl Heard {
+    pub(super) fn applied_index(&self) -> u64 {
+        self.applied.map_or(0, |at| at.index)
+    }
+
     pub(super) fn message(&self) -> operator::LineStatus {
         operator::LineStatus {
             line: Some(wire::line_reference(&self.reference)),
@@ -104,6 +139,7 @@ impl Heard {
             digests: self.digests.as_ref().map(wire::digests),
             leader_node_id: self.leader.map_or(0, |node| node.0),
             role: self.role.into(),
+            clock_ahead_ms: self.clock_ahead_ms,
         }
     }
 }
@@ -115,6 +151,31 @@ fn certificate(one: &facts::Certificate) -> operator::NodeCertificate {
     }
 }
 
+/// Polls the peers now, so that a status shows what the previous command did. The regular poll
+/// runs only once a second. Peers that have gone silent are not waited for.
+pub(super) async fn refresh(edge: &Edge) {
+    let (node, began) = (edge.node(), Instant::now());
+    let heard_within = |peer: NodeId, limit: Duration| {
+        let heard = node.heard().from(peer);
+        heard.is_some_and(|(ago, _)| ago <= limit)
+    };
+    let others = node.peers().others().into_iter().map(|peer| peer.node);
+    let mut awaited: Vec<NodeId> = others
+        .filter(|peer| heard_within(*peer, RESPONSIVE_WITHIN))
+        .collect();
+    let refreshed = async {
+        while !awaited.is_empty() && began.elapsed() < REFRESH_MAX {
+            tokio::time::sleep(REFRESH_POLL).await;
+            awaited.retain(|peer| !heard_within(*peer, began.elapsed()));
+        }
+    };
+    tokio::select! {
+        biased;
+        _ = node.hear() => {}
+        () = refreshed => {}
+    }
+}
+
 /// All registered nodes, the primary's first.
 pub(super) fn nodes(edge: &Edge) -> Vec<Known> {
     let centres = edge.node().centres();
@@ -122,9 +183,13 @@ pub(super) fn nodes(edge: &Edge) -> Vec<Known> {
     centres
         .all()
         .flat_map(|centre| centre.nodes.iter().map(move |node| (centre, node)))
-        .map(|(centre, node)| Known {
-            canary_age_ms: canaries.get(&node.id).map(ms),
-            ..known(edge, centre, node)
+        .map(|(centre, node)| {
+            let known = known(edge, centre, node);
+            Known {
+                canary_age_ms: canaries.get(&node.id).map(ms),
+                stalls: edge.progress().stalls(&known),
+                ..known
+            }
         })
         .collect()
 }
@@ -146,9 +211,11 @@ fn known(edge: &Edge, centre: &Centre, node: &domain::cluster::Node) -> Known {
         known.clock_is_off = !own.clock_verdict().is_good();
         known.version = VERSION.to_owned();
         known.facts = own.facts();
+        known.frozen = Some(own.standing().releasable().is_some());
+        known.clock_step_held_ms = own.clock_step_held_ms();
         known.lines = std::iter::once(&own.main())
             .chain(own.branch().as_ref())
-            .map(own_line)
+            .map(|line| own_line(own, line))
             .collect();
     } else if let Some((ago, said)) = own.heard().from(node.id) {
         let ago_ms = ms(&ago);
@@ -163,6 +230,8 @@ fn known(edge: &Edge, centre: &Centre, node: &domain::cluster::Node) -> Known {
         };
         known.runs_as = NodeId(said.node);
         known.is_fenced = said.fenced;
+        known.frozen = said.frozen;
+        known.clock_step_held_ms = said.clock_step_held_ms;
         known.version = said.version;
         known.facts = said.facts.map(Facts::read).unwrap_or_default();
         known.lines = said.lines.into_iter().filter_map(heard_line).collect();
@@ -170,7 +239,7 @@ fn known(edge: &Edge, centre: &Centre, node: &domain::cluster::Node) -> Known {
     known
 }
 
-fn own_line(line: &Line) -> Heard {
+fn own_line(node: &consensus::Node, line: &Line) -> Heard {
     let applied: Option<LogId> = *line.applied().borrow();
     // An engine that ended by a fault had no time to take its role back.
     let role = match edge::fault(line) {
@@ -190,6 +259,9 @@ fn own_line(line: &Line) -> Heard {
         leader: line.leader().filter(|_| running),
         role,
         running,
+        last_index: line.last_log_index().unwrap_or(0),
+        voters: line.membership().voters.into_iter().collect(),
+        clock_ahead_ms: node.line_clock_ahead_ms(line),
     }
 }
 
@@ -213,6 +285,9 @@ fn heard_line(line: peer::LineStatus) -> Option<Heard> {
         leader: (line.leader != 0).then_some(NodeId(line.leader)),
         role,
         running: line.running,
+        last_index: line.last_log_index,
+        voters: line.voters.into_iter().map(NodeId).collect(),
+        clock_ahead_ms: line.clock_ahead_ms,
     })
 }
 
@@ -265,4 +340,39 @@ pub(super) fn differing_from(
 pub(super) fn listed(nodes: &[NodeId]) -> String {
     let texts: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     texts.join(", ")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+impl Known {
+    /// A reachable node of `east` on a main line that node 1 leads and nodes 1 to 3 vote on.
+    pub(super) fn example(id: u64, applied: u64) -> Self {
+        let main = Heard {
+            reference: LineRef {
+                cluster: domain::ClusterId([7; 16]),
+                epoch: 1,
+                line: domain::LineId::Main,
+            },
+            applied: Some(LogId {
+                index: applied,
+                ..LogId::default()
+            }),
+            digests: None,
+            leader: Some(NodeId(1)),
+            role: match id {
+                1 => operator::LineRole::Leader,
+                _ => operator::LineRole::Follower,
+            },
+            running: true,
+            last_index: applied,
+            voters: (1..=3).map(NodeId).collect(),
+            clock_ahead_ms: None,
+        };
+        Self {
+            heard_ms: Some(0),
+            frozen: Some(false),
+            lines: vec![main],
+            ..Self::unheard(NodeId(id), &CentreName::parse("east").unwrap())
+        }
+    }
 }

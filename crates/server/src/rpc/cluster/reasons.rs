@@ -12,8 +12,9 @@ use proto::operator::v1::Verdict;
 
 use super::super::session;
 use super::heard::{Known, listed};
+use super::progress::BEHIND_MAX;
 use super::status::waiting;
-use super::waiting;
+use super::{node_faults, waiting};
 use crate::edge::Edge;
 
 /// Whose access waits for an operator's answer.
@@ -25,12 +26,10 @@ fn held(of: &Whose) -> String {
     }
 }
 
-/// Entries that a node may trail without being named.
-const TRAILS_MAX: u64 = 1_000;
 /// How long a notice may wait for its mail without being told of.
 const MAIL_LATE_MS: u64 = 10 * 60_000;
 
-type Reason = (Verdict, String);
+pub(super) type Reason = (Verdict, String);
 
 /// What is not as it should be: the worst first.
 pub(super) fn all(
@@ -46,6 +45,8 @@ pub(super) fn all(
             (Verdict::Error, text)
         })
         .collect();
+    let node = edge.node();
+    reasons.extend(node_faults::reasons(node.id(), known, node.base_time()));
     of_this_node(edge, &mut reasons);
     of_centres(edge, state, known, &mut reasons);
     of_lines(known, state.header().epoch, &mut reasons);
@@ -97,7 +98,7 @@ fn of_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
     }
     if let Some(text) = stands_still(node) {
         reasons.push((Verdict::Error, text));
-    } else if !edge.answers(&node.main()) {
+    } else if node.standing().releasable().is_none() && !edge.answers(&node.main()) {
         let text = "the main line has no leader here: nothing can be changed".to_owned();
         reasons.push((Verdict::Error, text));
     }
@@ -113,7 +114,7 @@ pub(super) fn is_contested(node: &consensus::Node) -> bool {
     node.standing().is_contested(epoch)
 }
 
-/// Why the main line stands still at this node by its own promise, and what to do.
+/// Why a promotion has stopped the main line at this node. `node_faults` reports a frozen node.
 fn stands_still(node: &consensus::Node) -> Option<String> {
     let (standing, id) = (node.standing(), node.id());
     let epoch = node.main().reference().epoch;
@@ -138,7 +139,7 @@ fn stands_still(node: &consensus::Node) -> Option<String> {
     if !standing.stops(epoch) {
         return None;
     }
-    Some(match standing.accepted {
+    match standing.accepted {
         Some(accepted) if accepted.terms.epoch >= standing.sealed.map_or(0, |seal| seal.epoch) => {
             let is_apart = standing.apart >= accepted.terms.epoch;
             let (centre, epoch) = (accepted.terms.centre, accepted.terms.epoch);
@@ -146,17 +147,12 @@ fn stands_still(node: &consensus::Node) -> Option<String> {
                 true => ", from another line than is here: tidemark node replace, or add",
                 false => "",
             };
-            format!("node {id} has stopped: {centre} was promoted, in epoch {epoch}{next}")
+            Some(format!(
+                "node {id} has stopped: {centre} was promoted, in epoch {epoch}{next}"
+            ))
         }
-        Some(_) | None => {
-            let here = node.centre().map(|here| here.name.to_string());
-            let here = here.unwrap_or_else(|| "CENTRE".to_owned());
-            format!(
-                "node {id} is sealed for a promotion: finish it with tidemark centre promote, or \
-                 take it back with tidemark centre release --centre {here}"
-            )
-        }
-    })
+        Some(_) | None => None,
+    }
 }
 
 /// Who cannot be reached. It is an error where it leaves a line without a majority.
@@ -245,6 +241,10 @@ fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
         }
         for line in &node.lines {
             let name = &line.reference.line;
+            let is_main = *name == LineId::Main;
+            if is_main && node.is_frozen() {
+                continue;
+            }
             if !line.running && line.reference.epoch < epoch {
                 let text = format!(
                     "node {}: {name} stands there in epoch {}, and has yet to begin in epoch {epoch}",
@@ -252,14 +252,20 @@ fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
                 );
                 reasons.push((Verdict::Warning, text));
             } else if !line.running {
-                let text = format!("node {}: {name} has stopped there; see its log", node.id);
+                let mut text = format!("node {}: {name} has stopped there; see its log", node.id);
+                if is_main && node.frozen.is_none() && !node.is_fenced {
+                    text.push_str(&format!(
+                        "; if it is frozen: tidemark centre release --centre {}",
+                        node.centre
+                    ));
+                }
                 reasons.push((Verdict::Error, text));
             }
             let applied = line.applied.map_or(0, |at| at.index);
             let trails = furthest(&line.reference)
                 .unwrap_or(0)
                 .saturating_sub(applied);
-            if trails > TRAILS_MAX {
+            if trails > BEHIND_MAX {
                 let text = format!("node {}: {name} trails by {trails} entries", node.id);
                 reasons.push((Verdict::Warning, text));
             }
@@ -415,6 +421,9 @@ mod tests {
                 leader: None,
                 role: operator::LineRole::Follower,
                 running: true,
+                last_index: 0,
+                voters: Vec::new(),
+                clock_ahead_ms: None,
             }],
             ..Known::unheard(NodeId(id), &west)
         }

@@ -4,7 +4,7 @@ use domain::cluster::Centre;
 use domain::id::NodeId;
 use domain::protection::Mode;
 use domain::session::Plan;
-use domain::{State, UnixMs};
+use domain::{CentreName, State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 
@@ -22,6 +22,7 @@ pub(super) async fn status(
     edge: &Edge,
     _ask: Ask<operator::GetStatusRequest>,
 ) -> Result<operator::GetStatusResponse, Refusal> {
+    heard::refresh(edge).await;
     let node = edge.node();
     let state = node.main().state();
     let now = edge.now(&state);
@@ -57,7 +58,7 @@ pub(super) async fn status(
             .unwrap_or_default(),
         centres: centres
             .all()
-            .map(|of| centre(of, &centres.primary, serving))
+            .map(|of| centre(of, &centres.primary, superseded.as_ref(), serving))
             .collect(),
         nodes: known.iter().map(Known::message).collect(),
         lines: known
@@ -65,9 +66,15 @@ pub(super) async fn status(
             .filter(|known| known.id == node.id())
             .flat_map(|own| own.lines.iter().map(heard::Heard::message))
             .collect(),
+        // A node that a promotion has stopped does not know which session is open now.
         session: current
             .as_ref()
-            .and_then(|current| session::shown(edge, &current.id)),
+            .filter(|_| superseded.is_none())
+            .and_then(|current| {
+                let mut session = session::shown(edge, &current.id)?;
+                session.serving &= current.open == Open::Served;
+                Some(session)
+            }),
         refused_outside_session_count: edge.refused_outside_session(),
         rules_version: state.header().rules_version,
         rollover,
@@ -143,11 +150,18 @@ fn protection(edge: &Edge, state: &State, now: UnixMs) -> Option<operator::Prote
     })
 }
 
-fn centre(of: &Centre, primary: &Centre, serving: Option<&str>) -> operator::CentreStatus {
-    let role = if of.name == primary.name {
-        operator::CentreRole::Primary
-    } else {
-        operator::CentreRole::Secondary
+/// `promoted` overrides the roles in this node's state, which stopped before the promotion.
+fn centre(
+    of: &Centre,
+    primary: &Centre,
+    promoted: Option<&CentreName>,
+    serving: Option<&str>,
+) -> operator::CentreStatus {
+    let role = match promoted {
+        Some(promoted) if *promoted == of.name => operator::CentreRole::Primary,
+        Some(_) => operator::CentreRole::Unspecified,
+        None if of.name == primary.name => operator::CentreRole::Primary,
+        None => operator::CentreRole::Secondary,
     };
     operator::CentreStatus {
         centre: of.name.to_string(),

@@ -1,5 +1,6 @@
 //! What waits for somebody: notices for their mail, acts for another operator, holds for an answer.
 
+use domain::approval::Act;
 use domain::{State, UnixMs};
 use proto::operator::v1 as operator;
 
@@ -30,7 +31,11 @@ pub(super) fn mail(edge: &Edge) -> operator::MailStatus {
 /// Acts that too few operators have approved yet; a promotion's terms wait at this node alone.
 pub(super) fn pending_acts(edge: &Edge, state: &State, now: UnixMs) -> Vec<operator::PendingAct> {
     let count = |approvals: usize| u32::try_from(approvals).unwrap_or(u32::MAX);
-    let acts = state.pending(now).map(|pending| operator::PendingAct {
+    // An approved import stays in the table, because its rows are checked against it.
+    let acts = state.pending(now).filter(|pending| {
+        !matches!(pending.act, Act::Import(_)) || count(pending.by.len()) < state.policy().approvals
+    });
+    let acts = acts.map(|pending| operator::PendingAct {
         about: pending.about.clone(),
         approval_count: count(pending.by.len()),
         expire_time: Some(wire::time(pending.ends_at)),
@@ -40,7 +45,10 @@ pub(super) fn pending_acts(edge: &Edge, state: &State, now: UnixMs) -> Vec<opera
         approval_count: count(proposal.by.len()),
         expire_time: Some(wire::time(proposal.ends_at)),
     });
-    let promotion = edge.waiting().read().and_then(|(terms, by)| {
+    // The promotion may have been finished or released through another node.
+    let is_frozen = edge.node().standing().releasable().is_some();
+    let signed = edge.waiting().read().filter(|_| is_frozen);
+    let promotion = signed.and_then(|(terms, by)| {
         let ends_at = by.values().map(|given| given.statement.expires_at).max();
         let ends_at = ends_at.filter(|ends_at| now < *ends_at)?;
         Some(operator::PendingAct {

@@ -96,6 +96,9 @@ fn following(id: u64, index: u64, full: u8) -> Known {
         leader: None,
         role: LineRole::Learner,
         running: true,
+        last_index: index,
+        voters: Vec::new(),
+        clock_ahead_ms: None,
     };
     Known {
         heard_ms: Some(10),
@@ -131,6 +134,19 @@ fn a_node_that_trails_or_does_not_follow_refuses_the_switchover() {
     let mut away = following(5, 0, 2);
     away.heard_ms = None;
     assert_eq!(verdict(&lag(last, &[&away])), Verdict::Ok);
+}
+
+#[test]
+fn a_stalled_node_refuses_the_switchover_however_little_it_trails() {
+    let nodes = [Known::example(1, 9), Known::example(2, 8)];
+    let tracker = super::super::progress::ProgressTracker::default();
+    let start = tokio::time::Instant::now();
+    tracker.record(&nodes, None, start);
+    tracker.record(&nodes, None, start + std::time::Duration::from_secs(7));
+    let [_, mut behind] = nodes;
+    assert_eq!(verdict(&lag(9, &[&behind])), Verdict::Ok);
+    behind.stalls = tracker.stalls(&behind);
+    assert_eq!(verdict(&lag(9, &[&behind])), Verdict::Error);
 }
 
 #[test]

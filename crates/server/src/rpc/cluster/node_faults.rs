@@ -1,0 +1,215 @@
+//! Status reasons for reachable nodes that cannot do their work: stalled, frozen, with an expired
+//! certificate or with a clock fault. Every node reports these for all nodes.
+
+use std::collections::BTreeMap;
+
+use domain::{CentreName, LineId, NodeId, UnixMs};
+use proto::operator::v1::Verdict;
+
+use super::heard::{Known, listed};
+use super::progress::Lag;
+use super::reasons::Reason;
+use crate::health::certificates;
+
+/// The reasons as node `own` reports them. `machine_time` is the time that TLS goes by.
+pub(super) fn reasons(own: NodeId, known: &[Known], machine_time: UnixMs) -> Vec<Reason> {
+    let nodes: Vec<&Known> = known.iter().filter(|node| node.is_reachable()).collect();
+    let mut reasons = frozen(&nodes);
+    reasons.extend(clocks_ahead(&nodes));
+    for node in &nodes {
+        let stalls = node.stalls.iter();
+        reasons.extend(stalls.map(|lag| stalled(own, node, lag, &nodes)));
+        reasons.extend(expired_certificates(node, machine_time));
+        reasons.extend(clock_step_held(node));
+    }
+    reasons
+}
+
+fn frozen(nodes: &[&Known]) -> Vec<Reason> {
+    let mut by_centre: BTreeMap<&CentreName, Vec<NodeId>> = BTreeMap::new();
+    for node in nodes.iter().filter(|node| node.is_frozen()) {
+        by_centre.entry(&node.centre).or_default().push(node.id);
+    }
+    let reason = |(centre, ids): (&CentreName, Vec<NodeId>)| {
+        let (noun, verb) = match ids.len() {
+            1 => ("node", "is"),
+            _ => ("nodes", "are"),
+        };
+        let text = format!(
+            "NODE_FROZEN: {noun} {} of {centre} {verb} frozen (sealed for a promotion), so the main \
+             line does not replicate there: finish with tidemark centre promote, or undo it with \
+             tidemark centre release --centre {centre}",
+            listed(&ids)
+        );
+        (Verdict::Error, text)
+    };
+    by_centre.into_iter().map(reason).collect()
+}
+
+/// A stall is an error if it stops writes, or if this node's own view is out of date.
+fn stalled(own: NodeId, node: &Known, lag: &Lag, nodes: &[&Known]) -> Reason {
+    let leads = |other: &Known| {
+        let line = other.line(&lag.line);
+        line.is_some_and(|line| line.leader == Some(other.id))
+    };
+    let leader = nodes.iter().find(|other| leads(other));
+    let voters = leader.and_then(|leader| leader.line(&lag.line));
+    let voters = voters.map_or(&[][..], |line| line.voters.as_slice());
+    let working = nodes.iter().filter(|other| {
+        voters.contains(&other.id) && other.stalls.iter().all(|stall| stall.line != lag.line)
+    });
+    let has_quorum = !voters.contains(&node.id) || working.count() > voters.len() / 2;
+    let (id, line, seconds) = (node.id, &lag.line.line, lag.duration().as_secs());
+    if leads(node) {
+        let text = format!(
+            "NODE_STALLED: node {id} leads {line} but has applied nothing for {seconds} s, with {} \
+             entries waiting: check the logs and disks of the nodes of {}",
+            lag.entries, node.centre
+        );
+        return (Verdict::Error, text);
+    }
+    let text = format!(
+        "NODE_STALLED: node {id} of {} is {} entries behind on {line} and has made no progress for \
+         {seconds} s{}: check its log and disk; unless it is receiving a snapshot, restart it or \
+         run tidemark node replace {id}",
+        node.centre,
+        lag.entries,
+        if has_quorum {
+            ""
+        } else {
+            "; no quorum is left"
+        },
+    );
+    match has_quorum && id != own {
+        true => (Verdict::Warning, text),
+        false => (Verdict::Error, text),
+    }
+}
+
+/// One reason per line. Only the secondary's nodes can see a branch's clock.
+fn clocks_ahead(nodes: &[&Known]) -> Vec<Reason> {
+    let mut by_line: BTreeMap<&LineId, u64> = BTreeMap::new();
+    let lines = nodes.iter().flat_map(|node| &node.lines);
+    for line in lines.filter(|line| line.running) {
+        if let Some(ahead_ms) = line.clock_ahead_ms {
+            let most = by_line.entry(&line.reference.line).or_default();
+            *most = ahead_ms.max(*most);
+        }
+    }
+    let reason = |(line, ahead_ms): (&LineId, u64)| {
+        let text = format!(
+            "CLOCK_AHEAD: the clock of {line} is {} s ahead of the machines' clocks, so logins \
+             fail: check that the machines' time is right, then run tidemark clock repair",
+            ahead_ms.div_ceil(1_000)
+        );
+        (Verdict::Error, text)
+    };
+    by_line.into_iter().map(reason).collect()
+}
+
+fn clock_step_held(node: &Known) -> Option<Reason> {
+    let text = format!(
+        "CLOCK_STEP_HELD: the machine clock of node {} stepped {} s ahead, and the node ignores the \
+         step for up to five minutes: if the new time is wrong, correct it now",
+        node.id,
+        node.clock_step_held_ms?.div_ceil(1_000)
+    );
+    Some((Verdict::Warning, text))
+}
+
+fn expired_certificates(node: &Known, now: UnixMs) -> Vec<Reason> {
+    let (id, all) = (node.id, &node.facts.certificates);
+    let own = certificates::chain_expired_at(all, now).map(|at| {
+        let text = format!(
+            "CERTIFICATE_EXPIRED: a certificate in the chain of node {id} expired at {at}, so new \
+             TLS connections fail: replace the node's certificate file"
+        );
+        (Verdict::Error, text)
+    });
+    let anchors = certificates::expired_anchors(all, now).map(|(name, at)| {
+        let text = format!(
+            "CERTIFICATE_EXPIRED: {name} of node {id} expired at {at}: add a valid trust anchor to \
+             that file"
+        );
+        (Verdict::Warning, text)
+    });
+    own.into_iter().chain(anchors).collect()
+}
+
+#[cfg(test)]
+#[allow(clippy::indexing_slicing, reason = "a test may fail loudly")]
+mod tests {
+    use std::time::Duration;
+
+    use consensus::facts::Certificate;
+    use tokio::time::Instant;
+
+    use super::super::progress::ProgressTracker;
+    use super::*;
+
+    fn cluster(applied: [u64; 3]) -> Vec<Known> {
+        let nodes = (1..).zip(applied);
+        let mut nodes: Vec<Known> = nodes.map(|(id, at)| Known::example(id, at)).collect();
+        let (tracker, start) = (ProgressTracker::default(), Instant::now());
+        tracker.record(&nodes, None, start);
+        tracker.record(&nodes, None, start + Duration::from_secs(7));
+        for node in &mut nodes {
+            node.stalls = tracker.stalls(node);
+        }
+        nodes
+    }
+
+    #[track_caller]
+    fn assert_only_reason(own: u64, nodes: &[Known], verdict: Verdict, words: &[&str]) {
+        let found = reasons(NodeId(own), nodes, UnixMs(5_000));
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert_eq!(found[0].0, verdict, "{found:?}");
+        for word in words {
+            assert!(found[0].1.contains(word), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn a_stalled_voter_is_a_warning_until_the_quorum_is_lost() {
+        assert!(reasons(NodeId(1), &cluster([9, 9, 9]), UnixMs(0)).is_empty());
+        let mut nodes = cluster([9, 9, 6]);
+        let words = ["node 3 of east is 3 entries behind", "node replace 3"];
+        assert_only_reason(1, &nodes, Verdict::Warning, &words);
+        assert_only_reason(3, &nodes, Verdict::Error, &words);
+        nodes[1].heard_ms = None;
+        assert_only_reason(1, &nodes, Verdict::Error, &["no quorum is left"]);
+    }
+
+    #[test]
+    fn other_frozen_nodes_are_named_with_the_release_command() {
+        let mut nodes = cluster([9, 9, 9]);
+        (nodes[1].frozen, nodes[2].frozen) = (Some(true), Some(true));
+        let words = ["nodes 2, 3 of east", "centre release --centre east"];
+        assert_only_reason(1, &nodes, Verdict::Error, &words);
+    }
+
+    #[test]
+    fn a_line_clock_that_is_ahead_is_one_error_and_a_held_step_is_a_warning() {
+        let mut nodes = cluster([9, 9, 9]);
+        for node in &mut nodes[1..] {
+            node.lines[0].clock_ahead_ms = Some(28_800_000);
+        }
+        let words = ["CLOCK_AHEAD", "28800 s", "tidemark clock repair"];
+        assert_only_reason(1, &nodes, Verdict::Error, &words);
+        let mut nodes = cluster([9, 9, 9]);
+        nodes[1].clock_step_held_ms = Some(60_000);
+        assert_only_reason(1, &nodes, Verdict::Warning, &["CLOCK_STEP_HELD", "node 2"]);
+    }
+
+    #[test]
+    fn an_expired_chain_is_an_error_and_an_expired_anchor_a_warning() {
+        for (name, verdict) in [("node", Verdict::Error), ("anchor/front", Verdict::Warning)] {
+            let mut nodes = cluster([9, 9, 9]);
+            nodes[1].facts.certificates.push(Certificate {
+                name: name.to_owned(),
+                not_after: UnixMs(1_000),
+            });
+            assert_only_reason(1, &nodes, verdict, &["CERTIFICATE_EXPIRED", "node 2"]);
+        }
+    }
+}
