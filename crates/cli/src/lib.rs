@@ -11,6 +11,7 @@ pub mod drill;
 pub mod exit;
 pub mod founding;
 pub mod logging;
+mod interrupt;
 pub mod output;
 pub mod profile;
 pub mod refusal;

@@ -9,6 +9,7 @@ pub mod approvals;
 pub mod checkpoints;
 mod client_address;
 pub mod config;
+pub mod deployment;
 pub mod edge;
 pub mod factor;
 mod facts;

@@ -28,7 +28,7 @@ use crate::facts;
 use crate::gate::{Gate, Register};
 use crate::hashing::Pool;
 use crate::health::metrics::{self, Answers};
-use crate::health::plain::{self, Page};
+use crate::health::{plain, probes};
 use crate::identity::Listener;
 use crate::input_file::InputFile;
 use crate::keys;
@@ -179,6 +179,7 @@ impl Node {
             table,
             reads,
             fence_hook: config.fence_hook.clone(),
+            deployment: Some(crate::deployment::from_config(&config)),
             stopping: serving.stopping(),
         });
         let shown = Shown::default();
@@ -194,6 +195,7 @@ impl Node {
         tasks.spawn("facts", facts::keep(edge.clone(), expiries, shown.clone()));
         tasks.spawn("mail", post::run(edge.clone(), environment.mail_pace));
         tasks.spawn("keys", keys::keep(edge.clone(), config.keys.clone()));
+        tasks.spawn("progress", rpc::cluster::progress::track(edge.clone()));
         let mut node = Self {
             tasks,
             certificates,
@@ -247,9 +249,7 @@ impl Node {
             self.serving.add(bound, credentials, gate, routes, web);
         }
         if let Some(bound) = health {
-            let edge = self.edge.clone();
-            let people = Arc::new(move || edge.people());
-            self.serving.add_page(bound, Page::serving(people));
+            self.serving.add_page(bound, probes::page(&self.edge));
         }
         if let Some(bound) = bound.metrics {
             let page = metrics::page(&self.edge, &answers);

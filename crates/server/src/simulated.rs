@@ -113,6 +113,7 @@ pub fn edge(given: Given) -> Result<Edge, Error> {
         anchors_pem: Reloadable::new(String::new()),
         table: table()?,
         fence_hook: None,
+        deployment: None,
         stopping: given.stopping,
     }))
 }

@@ -36,4 +36,5 @@ mod protection;
 mod refusals;
 mod sizes;
 mod unix;
+mod true_status;
 mod verbs;

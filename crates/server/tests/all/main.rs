@@ -15,6 +15,7 @@ mod node;
 mod password;
 mod policy;
 mod reload;
+mod probes;
 mod revocation;
 mod rollover;
 mod session;
