@@ -168,7 +168,7 @@ impl Line {
             command: proposal.command,
         };
         let bytes = encoding::encode(&envelope).len();
-        if bytes > ENVELOPE_BYTES_MAX {
+        if bytes > ENVELOPE_BYTES_MAX + domain::revocation::bytes_in(&envelope.command) {
             return Attempt::Refused(Error::TooLarge { bytes });
         }
         if let Some(advance) = self.advance(&envelope) {

@@ -5,49 +5,41 @@
 //! configuration, never input. Whose card it is, that nothing of its chain was revoked, and that a
 //! nonce counts once, is `domain`'s.
 
-use std::time::Duration;
+mod anchors;
+mod identity;
+#[cfg(test)]
+mod issued_tests;
 
-use rustls_pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
-use webpki::{
-    EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter, KeyUsage,
-    RequiredEkuNotFoundContext,
-};
-use x509_parser::prelude::X509Certificate;
+use x509_cert::der::asn1::ObjectIdentifier;
 
+use domain::card::CardRejection;
 use domain::id::CardNumber;
 use domain::line::{LineId, LineRef};
 use domain::portal::Portal;
-use domain::revocation::{Certificate, Issuer, IssuerId, NAME_LETTERS_MAX, Serial};
-use domain::text::misleads;
+use domain::revocation::Certificate;
 use domain::{Digest, UnixMs};
 
-use crate::authority::SERIAL_NUMBER_OID;
+pub use anchors::Anchors;
+pub use identity::CardIdentity;
+
 use crate::certificate;
 use crate::statement::Statement;
+use crate::x509::certificate::{KeyUsage, ParsedCertificate};
+use crate::x509::path::{CertificatePath, PathBuilder};
+use crate::x509::signature::SignatureError;
 
 /// Bytes of a challenge's nonce (S36 asks for 8 at least).
 pub const NONCE_BYTES: usize = 16;
 /// Most certificates in a chain, the card's own included.
-pub const CHAIN_MAX: usize = 4;
+pub const CHAIN_MAX: usize = 8;
 /// Most bytes of a signature.
 pub const SIGNATURE_BYTES_MAX: usize = 1024;
 
 const PURPOSE: &str = "tidemark card login v1";
 
-/// Extended key usages of a card: TLS client, or Microsoft's smartcard logon.
-/// The contents of their object identifiers in DER: 1.3.6.1.5.5.7.3.2 and 1.3.6.1.4.1.311.20.2.2.
-const CLIENT_AUTH: KeyPurposeId<'static> = KeyPurposeId::new(&[43, 6, 1, 5, 5, 7, 3, 2]);
-const SMARTCARD_LOGON: KeyPurposeId<'static> =
-    KeyPurposeId::new(&[43, 6, 1, 4, 1, 130, 55, 20, 2, 2]);
-const SMARTCARD_LOGON_TEXT: &str = "1.3.6.1.4.1.311.20.2.2";
-
-/// How a card may sign a challenge. PKCS #1 v1.5 is left to chains.
-static SIGNATURES: [&dyn SignatureVerificationAlgorithm; 4] = [
-    webpki::ring::ECDSA_P256_SHA256,
-    webpki::ring::ECDSA_P384_SHA384,
-    webpki::ring::ED25519,
-    webpki::ring::RSA_PSS_2048_8192_SHA256_LEGACY_KEY,
-];
+const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
+const SMARTCARD_LOGON: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.4.1.311.20.2.2");
+const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
 
 /// What a card signs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,8 +87,7 @@ impl Challenge {
     }
 }
 
-/// Why a card proves nothing. For the audit: the person is told that the credentials were
-/// rejected, whatever it was.
+/// Why a card was rejected. Only the audit gets the reason; the caller never does.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// No certificates, or more than a chain has.
@@ -105,17 +96,17 @@ pub enum Error {
     /// A certificate cannot be read.
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
-    /// The chain does not end in a configured anchor, or something in it does not hold.
-    #[error("the card's chain does not hold: {0}")]
-    Chain(webpki::Error),
+    /// There is no valid path from a configured anchor.
+    #[error(transparent)]
+    Chain(CardRejection),
     /// The certificate may not sign.
     #[error("the card's certificate is not for digital signatures")]
     KeyUsage,
     /// The certificate is not a card's.
     #[error("the card's certificate is neither for client authentication nor smartcard logon")]
     ExtendedKeyUsage,
-    /// The subject has no card number, or several.
-    #[error("the certificate's subject has no single serial number that is a card number")]
+    /// The certificate has no identity of the configured kind, or several.
+    #[error("the certificate has no single identity that is a card number")]
     Number,
     /// The challenge has ended.
     #[error("the challenge has expired")]
@@ -125,75 +116,27 @@ pub enum Error {
     Signature,
 }
 
-/// The configured trust anchors for cards.
-#[derive(Debug, Clone)]
-pub struct Anchors {
-    trusted: Vec<TrustAnchor<'static>>,
-    issuers: Vec<Issuer>,
-}
-
-impl Anchors {
-    /// Reads the anchors from PEM.
-    ///
-    /// # Errors
-    /// [`Error`] if there is none, or one cannot be used.
-    pub fn from_pem(pem: &str) -> Result<Self, Error> {
-        Self::from_certificates(&certificate::from_pem(pem)?)
-    }
-
-    /// Takes certificates as anchors.
-    ///
-    /// # Errors
-    /// [`Error`] if one cannot be used.
-    pub fn from_certificates(certificates: &[CertificateDer<'_>]) -> Result<Self, Error> {
-        let mut anchors = Self {
-            trusted: Vec::new(),
-            issuers: Vec::new(),
-        };
-        for one in certificates {
-            let anchor = webpki::anchor_from_trusted_cert(one).map_err(Error::Chain)?;
-            anchors.issuers.push(issuer(one)?);
-            anchors.trusted.push(anchor.to_owned());
+impl Error {
+    /// The reason that the audit records.
+    #[must_use]
+    pub fn reason(&self) -> CardRejection {
+        match self {
+            Self::ChainLength => CardRejection::ChainLength,
+            Self::Certificate(_) => CardRejection::Malformed,
+            Self::Chain(reason) => *reason,
+            Self::KeyUsage => CardRejection::KeyUsage,
+            Self::ExtendedKeyUsage => CardRejection::ExtendedKeyUsage,
+            Self::Number => CardRejection::NoIdentity,
+            Self::Expired => CardRejection::ChallengeExpired,
+            Self::Signature => CardRejection::Signature,
         }
-        Ok(anchors)
     }
-
-    /// The authorities that they stand for.
-    #[must_use]
-    pub fn issuers(&self) -> &[Issuer] {
-        &self.issuers
-    }
-
-    /// Whether this authority is one of them.
-    #[must_use]
-    pub fn has(&self, issuer: IssuerId) -> bool {
-        self.issuers.iter().any(|anchor| anchor.id == issuer)
-    }
-}
-
-/// The authority whose certificate this is, as revocation lists and cards name it.
-///
-/// # Errors
-/// [`Error`] if it is no certificate.
-pub(crate) fn issuer(certificate: &CertificateDer<'_>) -> Result<Issuer, Error> {
-    let anchor = webpki::anchor_from_trusted_cert(certificate).map_err(Error::Chain)?;
-    let name = certificate::parse(certificate)?.subject().to_string();
-    let shown = name.chars().filter(|letter| !misleads(*letter));
-    Ok(Issuer {
-        id: issuer_id(&anchor),
-        name: shown.take(NAME_LETTERS_MAX).collect(),
-    })
-}
-
-fn issuer_id(anchor: &TrustAnchor<'_>) -> IssuerId {
-    let (name, key) = (&anchor.subject, &anchor.subject_public_key_info);
-    IssuerId(Digest::of("tidemark card issuer", &[name, key]))
 }
 
 /// A card that proved itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proved {
-    /// The number in its certificate's subject.
+    /// The identity in its certificate.
     pub number: CardNumber,
     /// Its certificate, and those of the authorities between it and the anchor: whoever relies on
     /// the card looks them up on revocation lists.
@@ -202,14 +145,36 @@ pub struct Proved {
     pub certificate: Digest,
 }
 
-/// Checks chain, usage and signature.
+/// As [`verify_as`], for a card that is identified by its subject's serial number.
 ///
-/// `chain` is the card's certificate and those that lead to an anchor, as DER; `now` is the
+/// # Errors
+/// As [`verify_as`].
+pub fn verify(
+    anchors: &Anchors,
+    chain: &[impl AsRef<[u8]>],
+    challenge: &Challenge,
+    signature: &[u8],
+    now: UnixMs,
+) -> Result<Proved, Error> {
+    verify_as(
+        CardIdentity::default(),
+        anchors,
+        chain,
+        challenge,
+        signature,
+        now,
+    )
+}
+
+/// Validates the card's path, usage and signature, and reads its identity.
+///
+/// `chain` is in DER: the card's certificate, then the intermediates in any order. `now` is the
 /// cluster's time.
 ///
 /// # Errors
-/// [`Error`] for the first that does not hold.
-pub fn verify(
+/// [`Error`] for the first check that fails.
+pub fn verify_as(
+    identity: CardIdentity,
     anchors: &Anchors,
     chain: &[impl AsRef<[u8]>],
     challenge: &Challenge,
@@ -222,147 +187,55 @@ pub fn verify(
     if signature.len() > SIGNATURE_BYTES_MAX {
         return Err(Error::Signature);
     }
-    let Some((card, issuers)) = chain.split_first() else {
+    let Some((der, others)) = chain.split_first().filter(|_| chain.len() <= CHAIN_MAX) else {
         return Err(Error::ChainLength);
     };
-    if chain.len() > CHAIN_MAX {
-        return Err(Error::ChainLength);
-    }
-    let card = CertificateDer::from(card.as_ref());
-    let issuers: Vec<_> = issuers
-        .iter()
-        .map(|issuer| CertificateDer::from(issuer.as_ref()))
-        .collect();
-
-    let certificate = certificate::parse(&card)?;
-    check_usage(&certificate)?;
-    let number = number_of(&certificate)?;
-    let end_entity = EndEntityCert::try_from(&card).map_err(Error::Chain)?;
-    let chain = check_chain(&end_entity, &issuers, anchors, now)?;
-    check_signature(&end_entity, &challenge.to_bytes(), signature)?;
+    let card = ParsedCertificate::parse(der.as_ref()).ok_or(certificate::Error::Unreadable)?;
+    let others = others.iter().map(AsRef::as_ref);
+    let intermediates: Vec<_> = others.filter_map(ParsedCertificate::parse).collect();
+    let builder = PathBuilder {
+        anchors: anchors.certificates(),
+        intermediates: &intermediates,
+    };
+    let path = builder
+        .find(&card, |path| {
+            path.validate(now).and_then(|()| check_issuer_usage(path))
+        })
+        .map_err(Error::Chain)?;
+    check_usage(&card)?;
+    let number = identity.number(&card).ok_or(Error::Number)?;
+    let signed = card.key.verify_any(&challenge.to_bytes(), signature);
+    signed.map_err(|error| match error {
+        SignatureError::Unsupported => Error::Chain(CardRejection::UnsupportedAlgorithm),
+        SignatureError::Invalid => Error::Signature,
+    })?;
     Ok(Proved {
         number,
-        chain,
-        certificate: crate::digest_of(ring::digest::digest(&ring::digest::SHA256, &card)),
+        chain: path.for_revocation().map_err(Error::Chain)?,
+        certificate: crate::digest_of(ring::digest::digest(&ring::digest::SHA256, der.as_ref())),
     })
 }
 
-/// The certificates of the way to an anchor, the card's own first, each with who issued it.
-fn check_chain(
-    card: &EndEntityCert<'_>,
-    issuers: &[CertificateDer<'_>],
-    anchors: &Anchors,
-    now: UnixMs,
-) -> Result<Vec<Certificate>, Error> {
-    let path = card
-        .verify_for_usage(
-            webpki::ALL_VERIFICATION_ALGS,
-            &anchors.trusted,
-            issuers,
-            UnixTime::since_unix_epoch(Duration::from_millis(now.0)),
-            CardUsage,
-            None,
-            None,
-        )
-        .map_err(Error::Chain)?;
-    let mut serials = vec![card.serial()];
-    let mut signed_by = Vec::new();
-    for authority in path.intermediate_certificates() {
-        serials.push(authority.serial());
-        let certificate = authority.der();
-        let authority = webpki::anchor_from_trusted_cert(&certificate).map_err(Error::Chain)?;
-        signed_by.push(issuer_id(&authority));
-    }
-    signed_by.push(issuer_id(path.anchor()));
-    let chain = serials.into_iter().zip(signed_by);
-    chain
-        .map(|(serial, issuer)| {
-            Serial::from_bytes(serial)
-                .map(|serial| Certificate { issuer, serial })
-                .ok_or(Error::Certificate(certificate::Error::Unreadable))
-        })
-        .collect()
-}
-
-fn check_signature(
-    card: &EndEntityCert<'_>,
-    message: &[u8],
-    signature: &[u8],
-) -> Result<(), Error> {
-    // The key in the certificate says which algorithm can fit; the caller has no say in it.
-    let fits = SIGNATURES.iter().any(|algorithm| {
-        card.verify_signature(*algorithm, message, signature)
-            .is_ok()
-    });
-    if fits { Ok(()) } else { Err(Error::Signature) }
-}
-
-/// webpki does not look at key usage, and takes an absent extended usage for all; a card must
-/// state both.
-fn check_usage(card: &X509Certificate<'_>) -> Result<(), Error> {
-    let unreadable = |_| certificate::Error::Unreadable;
-    let signs = card
-        .key_usage()
-        .map_err(unreadable)?
-        .is_some_and(|usage| usage.value.digital_signature());
-    if !signs {
+/// A card must state both its key usage and its extended key usage.
+fn check_usage(card: &ParsedCertificate) -> Result<(), Error> {
+    if card.key_usage(KeyUsage::DigitalSignature) != Some(true) {
         return Err(Error::KeyUsage);
     }
-    let logs_in = card
-        .extended_key_usage()
-        .map_err(unreadable)?
-        .is_some_and(|usage| {
-            usage.value.client_auth
-                || usage
-                    .value
-                    .other
-                    .iter()
-                    .any(|oid| oid.to_id_string() == SMARTCARD_LOGON_TEXT)
-        });
-    if !logs_in {
+    if card.extended_key_usage(&[CLIENT_AUTH, SMARTCARD_LOGON]) != Some(true) {
         return Err(Error::ExtendedKeyUsage);
+    }
+    if card.is_authority() {
+        return Err(Error::Chain(CardRejection::AuthorityAsCard));
     }
     Ok(())
 }
 
-fn number_of(card: &X509Certificate<'_>) -> Result<CardNumber, Error> {
-    let mut numbers = card.subject().iter_attributes().filter(|attribute| {
-        attribute
-            .attr_type()
-            .iter()
-            .is_some_and(|arcs| arcs.eq(SERIAL_NUMBER_OID))
-    });
-    match (numbers.next(), numbers.next()) {
-        (Some(number), None) => {
-            let text = number.as_str().map_err(|_| Error::Number)?;
-            CardNumber::parse(text).map_err(|_| Error::Number)
-        }
-        (None | Some(_), _) => Err(Error::Number),
+/// An intermediate need not state an extended key usage. One that does must permit logins.
+fn check_issuer_usage(path: &CertificatePath<'_>) -> Result<(), CardRejection> {
+    let purposes = [CLIENT_AUTH, SMARTCARD_LOGON, ANY_PURPOSE];
+    let mut intermediates = path.certificates.iter().skip(1);
+    if intermediates.any(|one| one.extended_key_usage(&purposes) == Some(false)) {
+        return Err(CardRejection::ExtendedKeyUsage);
     }
-}
-
-/// The extended key usage of a whole chain: an issuer need not state one.
-struct CardUsage;
-
-impl ExtendedKeyUsageValidator for CardUsage {
-    fn validate(&self, usages: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
-        let mut stated = false;
-        for usage in usages {
-            stated = true;
-            let usage = usage?;
-            if usage == CLIENT_AUTH || usage == SMARTCARD_LOGON {
-                return Ok(());
-            }
-        }
-        if stated {
-            Err(webpki::Error::RequiredEkuNotFoundContext(
-                RequiredEkuNotFoundContext {
-                    required: KeyUsage::client_auth(),
-                    present: Vec::new(),
-                },
-            ))
-        } else {
-            Ok(())
-        }
-    }
+    Ok(())
 }

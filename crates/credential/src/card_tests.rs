@@ -272,6 +272,7 @@ fn a_card_and_the_list_that_revokes_it_name_one_issuer_and_one_serial_s36() {
     let of_list = Certificate {
         issuer: list.issuer.id,
         serial: list.serials[0].clone(),
+        coverage: proved.chain[0].coverage.clone(),
     };
     assert_eq!(proved.chain, [of_list]);
     assert!(ours.anchors.has(list.issuer.id));

@@ -29,6 +29,7 @@ pub mod software_card;
 pub mod totp;
 
 mod statement;
+mod x509;
 
 pub use entropy::{Entropy, SeededEntropy, SystemEntropy};
 

@@ -1,55 +1,81 @@
-//! Revocation lists (RFC 5280 §5): read from the file that a card authority publishes, and believed
-//! only with the signature of a configured anchor, or of an authority that an anchor vouches for.
+//! Reads a card authority's revocation list (RFC 5280 §5) and verifies who signed it.
 //!
-//! A list that says more than this service understands is refused whole: a delta, an indirect or
-//! partial list would look like a complete one with nothing revoked.
+//! Complete and partitioned lists are accepted. Delta and indirect lists are refused, even where
+//! the extension that marks them is not critical: they would pass for complete lists.
+
+mod body;
+
+use std::borrow::Cow;
 
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
-use x509_parser::extensions::ParsedExtension;
-use x509_parser::prelude::{CertificateRevocationList as Parsed, FromDer};
 
-use domain::UnixMs;
-use domain::revocation::{Issuer, IssuerId, List, REVOKED_MAX, Serial};
+use domain::card::CardRejection;
+use domain::revocation::{Issuer, IssuerId, List, REVOKED_MAX};
 
-use crate::card::{self, CHAIN_MAX};
-use crate::certificate;
+use self::body::ListBody;
+use crate::card::{self, Anchors, CHAIN_MAX};
+use crate::x509::certificate::{KeyUsage, ParsedCertificate};
+use crate::x509::path::{CertificatePath, PathBuilder};
+use crate::x509::signature::{SignatureError, SignedData};
 
 /// Most bytes of a list's file.
-pub const LIST_BYTES_MAX: usize = 900 * 1024;
+pub const LIST_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Why a list is not believed.
+/// Why a list is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// It is larger than any that the service keeps.
-    #[error("the list has more than {LIST_BYTES_MAX} bytes or {REVOKED_MAX} certificates")]
+    /// It exceeds a limit.
+    #[error(
+        "the list has more than {LIST_BYTES_MAX} bytes or {REVOKED_MAX} entries; ask the authority \
+         for partitioned lists"
+    )]
     TooLarge,
-    /// It is no revocation list.
-    #[error("the file is no revocation list in DER or PEM")]
+    /// It is not a revocation list.
+    #[error("the file is not a revocation list in DER or PEM")]
     Unreadable,
-    /// An anchor, or a certificate beside the list, cannot be read.
+    /// The file holds more than one list.
+    #[error("the file holds several revocation lists; set each from a file of its own")]
+    SeveralLists,
+    /// An anchor cannot be read.
     #[error(transparent)]
     Certificate(#[from] card::Error),
-    /// Nobody who is trusted signed it.
+    /// No trusted authority signed it.
     #[error(
-        "the list is not signed by a configured card anchor, nor by an authority whose \
-         certificates, up to an anchor's, stand beside it in the file"
+        "the list is not signed by a configured card anchor; if an intermediate authority signed \
+         it, append the certificates from that authority up to the anchor to the list, in PEM"
     )]
     Signature,
-    /// It lacks what says which list is newer, or until when it counts.
-    #[error("the list has no number below 2^64, or no time of its next update after this one")]
+    /// Its signature cannot be checked.
+    #[error("the list's signature algorithm, or its issuer's key, is not supported")]
+    UnsupportedAlgorithm,
+    /// Its signer may not sign lists.
+    #[error("the key usage of the issuer's certificate does not include cRLSign")]
+    KeyUsage,
+    /// Its age or its end is unknown.
+    #[error(
+        "the list needs a CRL number of at most 20 octets, and a nextUpdate after its thisUpdate"
+    )]
     NumberOrTime,
-    /// It is not a complete list of its issuer.
-    #[error("the list has a critical extension that is not understood: only complete lists are")]
-    Partial,
+    /// It lists only changes.
+    #[error("this is a delta list; set the authority's full list instead")]
+    Delta,
+    /// It is about certificates that its signer did not issue.
+    #[error(
+        "this is an indirect list or one of attribute certificates; set the card issuer's own list"
+    )]
+    Indirect,
+    /// It has a critical extension that is not processed.
+    #[error("the list has the unsupported critical extension {0}")]
+    CriticalExtension(String),
 }
 
-/// Reads a list in DER or PEM, and checks that one of the anchors (PEM) signed it, or an authority
-/// below one: then the certificates between them stand beside the list in the PEM, in any order.
+/// Reads a list in DER or PEM, and verifies that one of the anchors (PEM) signed it, or an
+/// authority below one. In that case the PEM file also holds the intermediates, in any order.
 ///
-/// It is about what was issued with the key that signed it, and nothing else. So it cannot harm the
-/// cards of others, and neither times nor constraints of those certificates are looked at: they are
-/// when a card shows them.
+/// A list applies only to certificates issued with the key that signed it, so it cannot harm other
+/// authorities' cards. The dates and constraints of the intermediates are therefore not checked
+/// here; they are checked when a card presents them.
 ///
 /// # Errors
 /// [`Error`].
@@ -57,133 +83,92 @@ pub fn read(file: &[u8], anchors_pem: &str) -> Result<List, Error> {
     if file.len() > LIST_BYTES_MAX {
         return Err(Error::TooLarge);
     }
-    let (der, beside) = match CertificateRevocationListDer::from_pem_slice(file) {
-        Ok(der) => (der.as_ref().to_vec(), certificates(file)?),
-        Err(_) => (file.to_vec(), Vec::new()),
+    let (der, intermediates) = split_file(file)?;
+    read_der(&der, &Anchors::from_pem(anchors_pem)?, &intermediates)
+}
+
+pub(crate) fn read_der(
+    der: &[u8],
+    anchors: &Anchors,
+    intermediates: &[ParsedCertificate],
+) -> Result<List, Error> {
+    let signed = SignedData::parse(der).ok_or(Error::Unreadable)?;
+    let body = ListBody::parse(signed.body).ok_or(Error::Unreadable)?;
+    let builder = PathBuilder {
+        anchors: anchors.certificates(),
+        intermediates,
     };
-    let ([], list) = Parsed::from_der(&der).map_err(|_| Error::Unreadable)? else {
-        return Err(Error::Unreadable);
+    let (issuer, anchor) = find_signer(&signed, &body, &builder)?;
+    body.into_list(issuer, anchor)
+}
+
+/// The list in DER, and as many of the file's certificates as a chain can have.
+fn split_file(file: &[u8]) -> Result<(Cow<'_, [u8]>, Vec<ParsedCertificate>), Error> {
+    if SignedData::parse(file).is_some() {
+        return Ok((Cow::Borrowed(file), Vec::new()));
+    }
+    // Windows tools start a text file with a byte order mark.
+    let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
+    let mut lists = CertificateRevocationListDer::pem_slice_iter(file);
+    let list = lists.next().and_then(Result::ok).ok_or(Error::Unreadable)?;
+    if lists.next().is_some_and(|second| second.is_ok()) {
+        return Err(Error::SeveralLists);
+    }
+    let mut intermediates = Vec::new();
+    for der in CertificateDer::pem_slice_iter(file).take(CHAIN_MAX) {
+        intermediates.extend(ParsedCertificate::parse(
+            &der.map_err(|_| Error::Unreadable)?,
+        ));
+    }
+    Ok((Cow::Owned(list.to_vec()), intermediates))
+}
+
+/// The authority that signed the list, and the anchor above it.
+fn find_signer<'a>(
+    signed: &SignedData<'_>,
+    body: &ListBody<'_>,
+    builder: &PathBuilder<'a>,
+) -> Result<(Issuer, IssuerId), Error> {
+    let all_authorities = |path: &CertificatePath<'a>| {
+        let all = path.certificates.iter().all(|one| one.is_authority());
+        all.then_some(()).ok_or(CardRejection::NotAnAuthority)
     };
-    let (issuer, anchor) = signer(&list, anchors_pem, &beside)?.ok_or(Error::Signature)?;
-    let understood = list.extensions().iter().all(|extension| {
-        matches!(extension.parsed_extension(), ParsedExtension::CRLNumber(_)) || !extension.critical
-    });
-    if !understood {
-        return Err(Error::Partial);
-    }
-    said(&list, issuer, anchor)
-}
-
-/// The certificates in the file; more than a card's chain has are not looked at.
-fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let found = CertificateDer::pem_slice_iter(file).take(CHAIN_MAX);
-    found
-        .collect::<Result<_, _>>()
-        .map_err(|_| Error::Unreadable)
-}
-
-fn said(list: &Parsed<'_>, issuer: Issuer, anchor: IssuerId) -> Result<List, Error> {
-    let ms = |seconds: i64| u64::try_from(seconds).ok()?.checked_mul(1_000);
-    let this_update = ms(list.last_update().timestamp());
-    let next_update = list.next_update().and_then(|at| ms(at.timestamp()));
-    let number = list.crl_number().and_then(|number| number.try_into().ok());
-    let there = (number, this_update, next_update);
-    let (Some(number), Some(this_update), Some(next_update)) = there else {
-        return Err(Error::NumberOrTime);
-    };
-    if next_update <= this_update {
-        return Err(Error::NumberOrTime);
-    }
-    let mut serials = Vec::new();
-    for revoked in list.iter_revoked_certificates() {
-        if serials.len() >= REVOKED_MAX {
-            return Err(Error::TooLarge);
-        }
-        // An entry may name another issuer: the list is then an indirect one.
-        if revoked.extensions().iter().any(|found| found.critical) {
-            return Err(Error::Partial);
-        }
-        serials.push(Serial::from_bytes(revoked.raw_serial()).ok_or(Error::Unreadable)?);
-    }
-    serials.sort_unstable();
-    serials.dedup();
-    Ok(List {
-        issuer,
-        anchor,
-        number,
-        this_update: UnixMs(this_update),
-        next_update: UnixMs(next_update),
-        serials,
-    })
-}
-
-/// Who signed the list, and the anchor that vouches for it: mostly itself.
-fn signer(
-    list: &Parsed<'_>,
-    anchors_pem: &str,
-    beside: &[CertificateDer<'_>],
-) -> Result<Option<(Issuer, IssuerId)>, card::Error> {
-    let anchors = certificate::from_pem(anchors_pem)?;
-    for anchor in &anchors {
-        if signed(anchor, list)? {
-            let issuer = card::issuer(anchor)?;
-            let anchor = issuer.id;
-            return Ok(Some((issuer, anchor)));
+    let anchors = builder.anchors.iter().map(|anchor| (anchor, true));
+    let intermediates = builder.intermediates.iter().map(|one| (one, false));
+    let mut named: Vec<_> = anchors
+        .chain(intermediates)
+        .filter(|(signer, _)| signer.subject.matches(&body.issuer))
+        .collect();
+    // Identical names are preferred, as in a card's path.
+    named.sort_by_key(|(signer, _)| signer.subject.raw != body.issuer.raw);
+    let mut error = Error::Signature;
+    for (signer, is_anchor) in named {
+        let anchor = match is_anchor {
+            true => Ok(signer),
+            false => builder
+                .find(signer, all_authorities)
+                .map(|path| path.anchor),
+        };
+        let Ok(anchor) = anchor else { continue };
+        match signed.verify_list(&signer.key) {
+            Ok(()) if signer.key_usage(KeyUsage::ListSigning) == Some(false) => {
+                error = Error::KeyUsage
+            }
+            Ok(()) => return Ok((signer.as_issuer.clone(), anchor.as_issuer.id)),
+            Err(SignatureError::Unsupported) => error = Error::UnsupportedAlgorithm,
+            Err(SignatureError::Invalid) => {}
         }
     }
-    for authority in beside {
-        if signed(authority, list)?
-            && let Some(anchor) = anchor_above(authority, &anchors, beside, CHAIN_MAX)?
-        {
-            return Ok(Some((card::issuer(authority)?, anchor)));
-        }
-    }
-    Ok(None)
-}
-
-/// The anchor that vouches for an authority, itself or through others, so many of them at most.
-fn anchor_above(
-    authority: &CertificateDer<'_>,
-    anchors: &[CertificateDer<'_>],
-    beside: &[CertificateDer<'_>],
-    others: usize,
-) -> Result<Option<IssuerId>, card::Error> {
-    for anchor in anchors {
-        if vouches(anchor, authority)? {
-            return Ok(Some(card::issuer(anchor)?.id));
-        }
-    }
-    let Some(others) = others.checked_sub(1) else {
-        return Ok(None);
-    };
-    for above in beside {
-        if vouches(above, authority)?
-            && let Some(anchor) = anchor_above(above, anchors, beside, others)?
-        {
-            return Ok(Some(anchor));
-        }
-    }
-    Ok(None)
-}
-
-/// Whether the authority signed the list, under its own name.
-fn signed(authority: &CertificateDer<'_>, list: &Parsed<'_>) -> Result<bool, card::Error> {
-    let authority = certificate::parse(authority)?;
-    let same_name = authority.subject().as_raw() == list.issuer().as_raw();
-    Ok(same_name && list.verify_signature(authority.public_key()).is_ok())
-}
-
-/// Whether one authority signed the certificate of another, under its own name.
-fn vouches(above: &CertificateDer<'_>, other: &CertificateDer<'_>) -> Result<bool, card::Error> {
-    let (above, other) = (certificate::parse(above)?, certificate::parse(other)?);
-    let is_its = above.subject().as_raw() == other.issuer().as_raw() && other.is_ca();
-    Ok(is_its && other.verify_signature(Some(above.public_key())).is_ok())
+    Err(error)
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
     use proptest::prelude::*;
+
+    use domain::UnixMs;
+    use domain::revocation::Serial;
 
     use super::*;
     use crate::authority::{Authority, Validity};
@@ -274,6 +259,14 @@ mod tests {
         }
         let large = vec![0x30; LIST_BYTES_MAX + 1];
         assert_eq!(read(&large, anchors), Err(Error::TooLarge));
+    }
+
+    #[test]
+    fn a_file_with_two_lists_is_refused_rather_than_read_in_part() {
+        let authority = Authority::create("test card CA", VALIDITY).unwrap();
+        let lists = [1, 2].map(|number| authority.revoke(number, &[], DAY).unwrap());
+        let refused = read(lists.concat().as_bytes(), authority.certificate_pem());
+        assert_eq!(refused, Err(Error::SeveralLists));
     }
 
     proptest! {

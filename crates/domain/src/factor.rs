@@ -95,7 +95,7 @@ impl Verdict {
 /// The smartcard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Card {
-    /// The serial number in the certificate's subject.
+    /// The identity in its certificate.
     pub number: CardNumber,
     /// The card's password.
     pub password: Password,

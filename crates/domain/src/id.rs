@@ -6,6 +6,8 @@ use std::sync::Arc;
 use serde::de::{Deserializer, Visitor};
 use serde::{Deserialize, Serialize};
 
+pub use crate::card::CardNumber;
+
 /// Longest name that any identifier may have, in bytes.
 pub const NAME_BYTES_MAX: usize = 48;
 
@@ -18,7 +20,7 @@ pub struct Malformed {
     kind: &'static str,
 }
 
-fn well_formed(text: &str) -> bool {
+pub(crate) fn well_formed(text: &str) -> bool {
     let first_is_plain = text
         .bytes()
         .next()
@@ -150,10 +152,6 @@ name!(
 name!(
     /// A data centre.
     CentreName, "a centre name", lower
-);
-name!(
-    /// The number printed on a smartcard: its certificate's subject serial number.
-    CardNumber, "a card number", upper
 );
 
 impl AccountId {

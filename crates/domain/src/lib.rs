@@ -11,6 +11,7 @@ pub mod attempts;
 pub mod audit;
 pub mod backup;
 pub mod calendar;
+pub mod card;
 pub mod centre;
 pub mod change;
 pub mod change_request;

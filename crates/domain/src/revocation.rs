@@ -1,37 +1,50 @@
-//! The revocation lists of smartcards as the main line holds them (S36), one for each authority:
-//! number, times and serial numbers. Their signatures were checked at the edge, against the
-//! configured anchors.
+//! Revocation lists of smartcards (S36), one for each issuer and partition. The edge has verified
+//! their signatures against the configured anchors.
 //!
-//! Deliberately absent: which card has which certificate, for that is in what a card shows; and
-//! which authorities are believed, for that is the nodes' configuration. The list of one that is
-//! believed no more changes nothing there, and stays: if it went, the cards that it revoked would
-//! be good again wherever that authority is an anchor still, or once more.
+//! Every list of an issuer revokes, whichever partition it covers. Partitions decide only which
+//! lists must be current for a certificate. A list stays after its authority has been removed from
+//! the anchors: otherwise its revoked cards would be valid again if the anchor came back.
+
+mod partition;
+mod update;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind, Repeat};
+pub use partition::{
+    CertificateScope, Coverage, DistributionPoint, POINT_NAMES_MAX, Partition, ReasonSet,
+};
+pub(crate) use update::set;
+
+use crate::card::CardRejection;
 use crate::digest::Digest;
-use crate::envelope::Actor;
-use crate::factor::{Card, CardProof};
+use crate::envelope::Command;
+use crate::factor::CardProof;
 use crate::line::Carry;
-use crate::outcome::{Answer, Rejection};
+use crate::outcome::Rejection;
 use crate::policy::Policy;
-use crate::session::Whose;
+use crate::session::{self, Whose};
 use crate::state::State;
 use crate::table::Record;
 use crate::time::UnixMs;
 
-/// Most authorities of which a line holds a list, former ones included.
-pub const LISTS_MAX: usize = 64;
-/// Most certificates on a list; on a branch, on all that were set there, for they go into its
-/// evidence together.
-pub const REVOKED_MAX: usize = 20_000;
+/// Most lists on a line, those of former authorities included.
+pub const LISTS_MAX: usize = 4_096;
+/// Most entries of one list.
+pub const REVOKED_MAX: usize = 250_000;
+/// Most entries of all lists of a line. Every node keeps them in memory.
+pub const LINE_REVOKED_MAX: usize = 2_000_000;
+/// Most encoded bytes of one list, and of all lists set on a branch: those go into its evidence,
+/// which is one log entry.
+pub const BRANCH_BYTES_MAX: usize = 6_000_000;
+/// Most lists on a line under rules 1.
+pub const LISTS_MAX_V1: usize = 64;
+/// Most entries of one list, and of all lists set on a branch, under rules 1.
+pub const REVOKED_MAX_V1: usize = 20_000;
 /// Most bytes of a certificate's serial number (RFC 5280 §4.1.2.2 allows 20).
 pub const SERIAL_BYTES_MAX: usize = 32;
-/// Most letters of an authority's name.
+/// Most letters of an authority's name or a partition's label.
 pub const NAME_LETTERS_MAX: usize = 120;
 
 /// A certificate's serial number, big endian, without leading zeros.
@@ -75,38 +88,171 @@ impl fmt::Display for Issuer {
     }
 }
 
-/// A certificate that a card showed: its own, or that of an authority below the anchor. A serial
-/// number says which only together with who issued it.
+/// A certificate that a card showed: its own, or that of an authority below the anchor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
     /// Who issued it.
     pub issuer: IssuerId,
     /// Its serial number.
     pub serial: Serial,
+    /// Selects the partitions that cover it. Absent under rules 1, which has no partitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub coverage: Option<Coverage>,
 }
 
-/// A list.
+impl Certificate {
+    /// Checks that current lists cover this certificate for every reason. `lists` are its issuer's.
+    ///
+    /// # Errors
+    /// `RevocationsOverdue` if they do not, and either a covering list is overdue beyond the
+    /// policy's grace or the policy requires lists.
+    pub fn check_lists_current<'a>(
+        &self,
+        lists: impl Iterator<Item = &'a List>,
+        policy: &Policy,
+        now: UnixMs,
+    ) -> Result<(), Rejection> {
+        let (current, overdue): (Vec<_>, Vec<_>) =
+            lists.partition(|list| now < list.usable_until(policy));
+        let reasons = current.iter().map(|list| list.reasons_for(self));
+        let covered = reasons.fold(ReasonSet::NONE, ReasonSet::union);
+        let missed = overdue
+            .iter()
+            .filter(|list| !covered.contains(list.reasons_for(self)));
+        let since = missed.map(|list| list.next_update).max();
+        if since.is_some() || (policy.revocation_list_required && covered != ReasonSet::ALL) {
+            return Err(Rejection::RevocationsOverdue { since });
+        }
+        Ok(())
+    }
+}
+
+/// A certificate revocation list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct List {
     /// Whose certificates it is about.
     pub issuer: Issuer,
     /// The anchor that vouched for the issuer: mostly the issuer itself.
     pub anchor: IssuerId,
-    /// Its number: a greater one of the same issuer is newer.
+    /// Its CRL number, or `u64::MAX` if that needs `long_number`.
     pub number: u64,
     /// When it was made.
     pub this_update: UnixMs,
     /// When the next one is due at the latest.
     pub next_update: UnixMs,
-    /// What was revoked, in order.
+    /// The revoked serial numbers, sorted.
     pub serials: Vec<Serial>,
+    /// Its CRL number, if that exceeds 64 bits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub long_number: Option<Serial>,
+    /// The certificates that it covers, unless it covers all of its issuer's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition: Option<Partition>,
 }
 
+/// Identifies a list across its versions: issuer and partition.
+type ListKey = (IssuerId, Option<Digest>);
+
 impl List {
-    /// From when on nothing that the issuer issued is relied on without a newer list.
+    /// The time from which the certificates that it covers are refused without a newer list.
     #[must_use]
     pub fn usable_until(&self, policy: &Policy) -> UnixMs {
         self.next_update.plus(policy.revocation_grace_ms)
+    }
+
+    /// Whether it lists the certificate.
+    #[must_use]
+    pub fn revokes(&self, certificate: &Certificate) -> bool {
+        self.issuer.id == certificate.issuer
+            && self.serials.binary_search(&certificate.serial).is_ok()
+    }
+
+    /// Its issuer and partition, for operators.
+    #[must_use]
+    pub fn title(&self) -> String {
+        match &self.partition {
+            Some(partition) => format!("{} [{}]", self.issuer, partition.label),
+            None => self.issuer.to_string(),
+        }
+    }
+
+    /// Its CRL number in decimal.
+    #[must_use]
+    pub fn number_text(&self) -> String {
+        let Some(Serial(bytes)) = &self.long_number else {
+            return self.number.to_string();
+        };
+        // Least significant digit first.
+        let mut digits: Vec<u32> = Vec::new();
+        for byte in bytes {
+            let mut carry = u32::from(*byte);
+            for digit in &mut digits {
+                carry += *digit * 256;
+                *digit = carry % 10;
+                carry /= 10;
+            }
+            while carry > 0 {
+                digits.push(carry % 10);
+                carry /= 10;
+            }
+        }
+        digits.iter().rev().map(u32::to_string).collect()
+    }
+
+    /// Whether it is overdue only because its authority has changed how it partitions its lists.
+    /// It still revokes, but operators cannot renew it and need no warning.
+    #[must_use]
+    pub fn is_superseded(&self, state: &State, now: UnixMs) -> bool {
+        self.next_update <= now
+            && of_issuer(state, self.issuer.id).any(|other| {
+                let partition = other.partition.as_ref();
+                now < other.next_update
+                    && other.this_update > self.this_update
+                    && partition.is_none_or(|new| new.continues(self.partition.as_ref()))
+            })
+    }
+
+    /// The line's list of the same issuer and partition.
+    pub(crate) fn counterpart<'a>(&self, state: &'a State) -> Option<&'a Self> {
+        state.revocations.get(&self.key()).map(|kept| &kept.list)
+    }
+
+    pub(crate) fn is_newer_than(&self, other: &Self) -> bool {
+        fn order(list: &List) -> (u64, usize, &[u8]) {
+            let long = list.long_number.as_ref().map_or(&[][..], Serial::as_bytes);
+            (list.number, long.len(), long)
+        }
+        order(self) > order(other)
+    }
+
+    pub(crate) fn needs_rules_v2(&self) -> bool {
+        self.partition.is_some()
+            || self.long_number.is_some()
+            || self.serials.len() > REVOKED_MAX_V1
+    }
+
+    fn key(&self) -> ListKey {
+        (self.issuer.id, self.partition.as_ref().map(Partition::id))
+    }
+
+    fn reasons_for(&self, certificate: &Certificate) -> ReasonSet {
+        match (&self.partition, &certificate.coverage) {
+            (None, _) => ReasonSet::ALL,
+            (Some(partition), Some(coverage)) => partition.reasons_for(coverage),
+            (Some(_), None) => ReasonSet::NONE,
+        }
+    }
+
+    /// An upper bound on its encoded size.
+    fn encoded_size(&self) -> usize {
+        const FIXED_FIELDS: usize = 384;
+        const BYTES_HEADER: usize = 2;
+        let serials = self.serials.iter();
+        let serials: usize = serials.map(|serial| BYTES_HEADER + serial.0.len()).sum();
+        let partition = self.partition.as_ref().map_or(0, |partition| {
+            partition.label.len() + partition.names.len() * (BYTES_HEADER + size_of::<Digest>())
+        });
+        FIXED_FIELDS + self.issuer.name.len() + partition + serials
     }
 }
 
@@ -115,68 +261,83 @@ impl List {
 pub struct Kept {
     /// The list.
     pub list: List,
-    /// What becomes of it: one that was set on a branch is forgotten with it, one that the branch
-    /// began with is the main line's.
+    /// A list that was set on a branch is discarded with it. One that the branch began with is the
+    /// main line's.
     pub carry: Carry,
 }
 
 impl Record for Kept {
-    type Key = IssuerId;
+    type Key = (IssuerId, Option<Digest>);
     const TABLE: &'static str = "revocations";
-    fn key(&self) -> IssuerId {
-        self.list.issuer.id
+    fn key(&self) -> ListKey {
+        self.list.key()
     }
 }
 
-/// Whether what this authority issued can be relied on at `now`, as long as nothing revokes it. The
-/// lists of others have no say in it.
+/// The bytes of revocation lists in a command, by which it may exceed the usual size limit.
+#[must_use]
+pub fn bytes_in(command: &Command) -> usize {
+    let bytes = if let Command::Signed(signed) = command {
+        bytes_in(&signed.command)
+    } else if let Command::SetRevocationList(list) = command {
+        list.encoded_size()
+    } else if let Command::Session(session::Command::RollOver { evidence, .. }) = command {
+        evidence.revocations.iter().map(List::encoded_size).sum()
+    } else {
+        0
+    };
+    bytes.min(BRANCH_BYTES_MAX)
+}
+
+/// The line's lists of one issuer. A complete list comes before the partitions.
+pub fn of_issuer(state: &State, issuer: IssuerId) -> impl Iterator<Item = &List> {
+    let from = state.revocations.iter_from(&(issuer, None));
+    from.map(|kept| &kept.list)
+        .take_while(move |list| list.issuer.id == issuer)
+}
+
+/// Checks that some certificates of this issuer can be accepted at `now`.
 ///
 /// # Errors
-/// `RevocationsOverdue` when the next update of its list is overdue beyond the grace of the policy,
-/// or the policy requires a list and there is none.
+/// `RevocationsOverdue` if none of its lists is current, and either its complete list is overdue
+/// or the policy requires lists.
 pub fn admit(state: &State, issuer: &IssuerId, now: UnixMs) -> Result<(), Rejection> {
     let policy = state.policy();
-    let since = match state.revocation_list(issuer) {
-        Some(list) if now < list.usable_until(policy) => return Ok(()),
-        Some(list) => Some(list.next_update),
-        None if policy.revocation_list_required => None,
-        None => return Ok(()),
-    };
-    Err(Rejection::RevocationsOverdue { since })
+    if of_issuer(state, *issuer).any(|list| now < list.usable_until(policy)) {
+        return Ok(());
+    }
+    let first = state.revocation_list(issuer);
+    if policy.revocation_list_required || first.is_some_and(|list| list.partition.is_none()) {
+        let since = first.map(|list| list.next_update);
+        return Err(Rejection::RevocationsOverdue { since });
+    }
+    Ok(())
 }
 
-/// Whether a list of its issuer revokes one of the certificates: the line's, or that of a branch
-/// that is forgotten and waits for an operator's answer.
-#[must_use]
-pub fn revoked(state: &State, chain: &[Certificate]) -> bool {
-    chain.iter().any(|shown| {
-        let mut lists = state.revocations().chain(held(state));
-        lists.any(|list| {
-            list.issuer.id == shown.issuer && list.serials.binary_search(&shown.serial).is_ok()
-        })
-    })
+/// Checks that no certificate of a card's chain is revoked: by a list of the line, or by a list of
+/// a discarded branch that still waits for an operator's answer.
+///
+/// # Errors
+/// `Revoked` or `AuthorityRevoked`.
+pub fn check_chain(state: &State, chain: &[Certificate]) -> Result<(), CardRejection> {
+    let revoked = chain.iter().position(|shown| {
+        let mut lists = of_issuer(state, shown.issuer).chain(held(state));
+        lists.any(|list| list.revokes(shown))
+    });
+    match revoked {
+        None => Ok(()),
+        Some(0) => Err(CardRejection::Revoked),
+        Some(_) => Err(CardRejection::AuthorityRevoked),
+    }
 }
 
-/// Whether the card that was shown is this one, and not revoked. The edge looked too; but a list
-/// that was set since counts as well.
-pub(crate) fn proved(state: &State, card: &Card, shown: Option<&CardProof>) -> bool {
-    shown.is_some_and(|shown| shown.number == card.number && !revoked(state, &shown.chain))
-}
-
-/// Whether the card is proved, and can be relied on at `now`.
-pub(crate) fn relied_on(
-    state: &State,
-    card: &Card,
-    shown: Option<&CardProof>,
-    now: UnixMs,
-) -> bool {
-    proved(state, card, shown) && overdue(state, shown, now).is_none()
-}
-
-/// Why the card that was shown cannot be relied on at `now`, though nothing revokes it.
+/// The rejection for a card whose chain has a certificate without current lists.
 pub(crate) fn overdue(state: &State, shown: Option<&CardProof>, now: UnixMs) -> Option<Rejection> {
     let mut chain = shown.into_iter().flat_map(|shown| &shown.chain);
-    chain.find_map(|shown| admit(state, &shown.issuer, now).err())
+    chain.find_map(|shown| {
+        let lists = of_issuer(state, shown.issuer);
+        shown.check_lists_current(lists, state.policy(), now).err()
+    })
 }
 
 /// The lists of branches that a rollover which ran by itself had to hold.
@@ -193,83 +354,4 @@ pub fn of_branch(state: &State) -> impl Iterator<Item = &List> {
     let kept = state.revocations.iter();
     let own = kept.filter(|kept| kept.carry == Carry::DiscardedAtRollover);
     own.map(|kept| &kept.list)
-}
-
-/// Puts a newer list in the place of the one that is held of its issuer. It takes access away, as a
-/// suspension does: a fenced main line takes it too, and so does a branch, whose own is forgotten
-/// with it and must be repeated. Nothing flows from line to line (LOGIN.md, "Administration").
-pub(crate) fn set(state: &mut State, context: &Context<'_>, list: &List) -> Effect {
-    let count = list.serials.len();
-    let detail = format!(
-        "number {} of {}, {count} revoked, next update {}",
-        list.number, list.issuer, list.next_update
-    );
-    let event = Event::new(Kind::RevocationListSet).detail(detail);
-    if let Err(rejection) = may_set(state, context, list) {
-        return Effect::rejected(rejection, event);
-    }
-    let carry = state.header.line.carry();
-    state.revocations.set(Kept {
-        list: list.clone(),
-        carry,
-    });
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(Repeat::RevocationList);
-    Effect::done(Answer::Nothing, event.repeat(repeat))
-}
-
-fn may_set(state: &State, context: &Context<'_>, list: &List) -> Result<(), Rejection> {
-    if !matches!(context.actor, Actor::Operator(_)) {
-        return Err(Rejection::NotAllowed);
-    }
-    match state.revocation_list(&list.issuer.id) {
-        Some(held) if held == list => return Err(Rejection::AlreadySo),
-        Some(held) if held.number >= list.number => {
-            return Err(Rejection::RevocationListOlder {
-                number: held.number,
-            });
-        }
-        Some(_) | None => {}
-    }
-    let problems = problems(state, context.now, list);
-    if problems.is_empty() {
-        return Ok(());
-    }
-    Err(Rejection::BadValues(problems))
-}
-
-fn problems(state: &State, now: UnixMs, list: &List) -> Vec<String> {
-    let mut problems = Vec::new();
-    if list.next_update <= list.this_update || list.usable_until(state.policy()) <= now {
-        problems.push(format!("its next update was due at {}", list.next_update));
-    }
-    if now.plus(state.policy().clock_skew_ms) < list.this_update {
-        problems.push(format!("it is of a time to come: {}", list.this_update));
-    }
-    if state.revocation_list(&list.issuer.id).is_none() && state.revocations.len() >= LISTS_MAX {
-        problems.push(format!(
-            "lists of {LISTS_MAX} authorities are held, and there is no room for another's"
-        ));
-    }
-    let orderly = list.serials.is_sorted_by(|one, next| one < next);
-    let whole =
-        |serial: &Serial| serial.0.len() <= SERIAL_BYTES_MAX && serial.0.first() != Some(&0);
-    if !orderly || !list.serials.iter().all(whole) {
-        problems.push(format!(
-            "its serial numbers have at most {SERIAL_BYTES_MAX} bytes, and are in order"
-        ));
-    }
-    let others = of_branch(state).filter(|other| other.issuer.id != list.issuer.id);
-    let others: usize = others.map(|other| other.serials.len()).sum();
-    if list.serials.len() + others > REVOKED_MAX {
-        problems.push(format!(
-            "it revokes at most {REVOKED_MAX} certificates, on a branch together with the others \
-             that were set there"
-        ));
-    }
-    if list.issuer.name.chars().count() > NAME_LETTERS_MAX {
-        problems.push(format!(
-            "its issuer's name has at most {NAME_LETTERS_MAX} letters"
-        ));
-    }
-    problems
 }

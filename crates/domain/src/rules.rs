@@ -41,6 +41,7 @@ impl Command {
             | Self::Centre(_)
             | Self::Promote(_) => false,
         };
+        let needs_v2 = needs_v2 || crate::card::needs_rules_v2(self);
         if needs_v2 { V2 } else { V1 }
     }
 }

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use consensus::peers::Peer;
+use credential::card::CardIdentity;
 use domain::id::PLACES;
 use domain::{CentreName, NodeId};
 use serde::Deserialize;
@@ -84,6 +85,8 @@ pub struct Config {
     pub pages: Pages,
     /// Whom the node trusts.
     pub anchors: Anchors,
+    /// Where in a card's certificate its identity is.
+    pub card_identity: CardIdentity,
     /// How passwords are hashed.
     pub hashing: Hashing,
     /// The list of stolen passwords that no new one may be on (S18), if there is one.
@@ -209,6 +212,8 @@ struct File {
     breached_passwords: Option<PathBuf>,
     fence_hook: Option<PathBuf>,
     #[serde(default)]
+    card_identity: CardIdentity,
+    #[serde(default)]
     peer: Vec<OtherNode>,
     listen: Listen,
     anchors: Anchors,
@@ -321,6 +326,7 @@ impl Config {
                 peer: base.join(file.anchors.peer),
                 cards: base.join(file.anchors.cards),
             },
+            card_identity: file.card_identity,
             hashing: file.hashing,
             breached_passwords: file.breached_passwords.map(|path| base.join(path)),
             fence_hook: file.fence_hook.map(|path| base.join(path)),

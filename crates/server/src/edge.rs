@@ -59,6 +59,8 @@ pub struct Parts {
     pub anchors: Anchors,
     /// The same as PEM, which revocation lists are checked against.
     pub anchors_pem: String,
+    /// Where in a card's certificate its identity is.
+    pub card_identity: credential::card::CardIdentity,
     /// The rpcs and their lines.
     pub table: Table,
     /// What is read here, by whom.

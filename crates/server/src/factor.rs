@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use credential::associated::Associated;
 use credential::breached::Wanted;
-use credential::card::{self, Challenge};
+use credential::card::Challenge;
 use credential::code::Code;
 use credential::password::{Verdict as Typed, Verifier};
 use credential::qr;
@@ -14,12 +14,10 @@ use credential::rules::{self, Person, Strength};
 use credential::secret::{Malformed, Password, Seed};
 use credential::totp::{self, LOOKBACK_STEPS, Parameters};
 use domain::account::Account;
-use domain::factor::{
-    CardProof, Channel, ChannelKind, CodeProof, Method, NewChannel, Sealed, Verdict,
-};
+use domain::factor::{Channel, ChannelKind, CodeProof, Method, NewChannel, Sealed, Verdict};
 use domain::id::{AccountId, ProcedureId};
 use domain::login::Subject;
-use domain::{Digest, Rejection, State, UnixMs, revocation};
+use domain::{Digest, Rejection, State, UnixMs};
 use proto::auth::v1 as auth;
 use tokio::sync::oneshot;
 use zeroize::Zeroizing;
@@ -407,46 +405,6 @@ pub fn enrol(
 #[must_use]
 pub fn plain(secret: &Zeroizing<String>) -> String {
     secret.as_str().to_owned()
-}
-
-/// The card that signed the challenge; none when chain or signature do not hold, or something in
-/// the chain was revoked.
-#[must_use]
-pub fn card_proof(
-    edge: &Edge,
-    state: &State,
-    proof: &auth::CardProof,
-    challenge: &Challenge,
-    now: UnixMs,
-) -> Option<CardProof> {
-    let proved = card::verify(
-        &edge.parts().anchors,
-        &proof.certificate_chain_der,
-        challenge,
-        &proof.signature,
-        now,
-    );
-    // What the main line revoked since the boundary is revoked on a branch too.
-    let main = edge.node().main().state();
-    let revoked = |proved: &card::Proved| {
-        let mut lines = [state, &main].into_iter();
-        lines.any(|line| revocation::revoked(line, &proved.chain))
-    };
-    match proved {
-        Ok(proved) if revoked(&proved) => {
-            tracing::info!("a card proved nothing: it or its authority was revoked");
-            None
-        }
-        Ok(proved) => Some(CardProof {
-            number: proved.number,
-            chain: proved.chain,
-        }),
-        Err(error) => {
-            // The person is told nothing of it.
-            tracing::info!(%error, "a card proved nothing");
-            None
-        }
-    }
 }
 
 /// A challenge as a message.

@@ -6,6 +6,7 @@
 
 mod allowance;
 pub mod approvals;
+mod card;
 pub mod checkpoints;
 pub mod config;
 pub mod edge;

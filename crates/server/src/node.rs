@@ -294,6 +294,7 @@ impl Node {
             table,
             reads,
             fence_hook: config.fence_hook.clone(),
+            card_identity: config.card_identity,
             stopping: serving.stopping(),
         });
         let checkpoints = tokio::spawn(checkpoints::keep(edge.clone()));
@@ -509,10 +510,14 @@ fn read_keys(path: &Path) -> Result<Keyring, Error> {
 }
 
 fn read_anchors(path: &Path, pem: &str) -> Result<Anchors, Error> {
-    Anchors::from_pem(pem).map_err(|source| Error::Cards {
+    let anchors = Anchors::from_pem(pem).map_err(|source| Error::Cards {
         path: path.to_owned(),
         source,
-    })
+    })?;
+    for warning in anchors.warnings() {
+        tracing::warn!(file = %path.display(), "{warning}");
+    }
+    Ok(anchors)
 }
 
 /// Whether the line's state was founded from another record.

@@ -112,6 +112,7 @@ pub fn edge(given: Given) -> Result<Edge, Error> {
         anchors_pem: String::new(),
         table: table()?,
         fence_hook: None,
+        card_identity: credential::card::CardIdentity::default(),
         stopping: given.stopping,
     }))
 }

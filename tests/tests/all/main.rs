@@ -21,6 +21,7 @@ mod flood;
 mod giving;
 mod initiation;
 mod keys;
+mod large_revocation_list;
 mod leaders;
 mod links;
 mod lists;

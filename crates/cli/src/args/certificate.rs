@@ -9,6 +9,11 @@ use clap::{Args, Subcommand};
 pub enum Certificate {
     /// Issue a caller's certificate, with the authorities of the founding folder.
     Issue(Issue),
+    /// Print a smartcard's card number for each value of `card_identity`.
+    CardIdentity {
+        /// The card's certificate, PEM or DER, of at most 1 MiB. It is not validated.
+        file: PathBuf,
+    },
 }
 
 /// Flags of `certificate issue`.

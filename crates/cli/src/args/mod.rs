@@ -118,7 +118,7 @@ pub enum Verb {
     /// Say which plans a script may run.
     #[command(subcommand)]
     Script(script::Script),
-    /// Issue a caller's certificate in the founding folder.
+    /// Issue a caller's certificate, or print a smartcard's identities.
     #[command(subcommand)]
     Certificate(certificate::Certificate),
     /// Export a line's log, or list or replay an exported one.

@@ -11,8 +11,8 @@ use super::{Change, Connection};
 pub enum Revocation {
     /// Show the list of each authority: its number, its times, and until when it is relied on.
     Show(Show),
-    /// Put a newer list in the place of the same authority's; on the branch too, while a session is
-    /// on one.
+    /// Replace the list of the same authority and distribution point with a newer one; on the branch
+    /// too, while a session is on one.
     #[command(visible_alias = "load")]
     Set(Set),
 }

@@ -25,6 +25,7 @@ const LEEWAY_MS: u64 = 3_600_000;
 pub fn run(flags: &Certificate, output: Output) -> Result<(), Failure> {
     match flags {
         Certificate::Issue(flags) => issue(flags, output),
+        Certificate::CardIdentity { file } => super::card_identity::run(file, output),
     }
 }
 

@@ -6,6 +6,7 @@ pub mod backup;
 pub mod bench;
 pub mod calendar;
 pub mod caller;
+mod card_identity;
 pub mod centre;
 pub mod certificate;
 pub mod clock;

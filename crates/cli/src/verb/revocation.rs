@@ -1,5 +1,5 @@
 //! `revocation show` and `revocation set`: the revocation lists of smartcards (S36), one for each
-//! authority.
+//! authority and distribution point.
 
 use proto::operator::v1::{
     GetRevocationListRequest, RevocationList, SetRevocationListOnBranchRequest,
@@ -24,11 +24,30 @@ pub async fn run(flags: &Revocation, output: Output) -> Result<(), Failure> {
     }
 }
 
+/// The CRL number. A node of release 0.1.0 sends no text.
+pub(super) fn number(list: &RevocationList) -> String {
+    match list.number_text.as_str() {
+        "" => list.number.to_string(),
+        text => text.to_owned(),
+    }
+}
+
+/// The issuer, and the partition if there is one.
+pub(super) fn title(list: &RevocationList) -> String {
+    match list.partition.as_str() {
+        "" => list.issuer.clone(),
+        partition => format!("{} [{partition}]", list.issuer),
+    }
+}
+
 fn document(list: &RevocationList) -> serde_json::Value {
     serde_json::json!({
         "issuer": list.issuer,
         "anchored": list.anchored,
         "number": list.number,
+        "number_text": number(list),
+        "partition": list.partition,
+        "superseded": list.superseded,
         "this_update": words::local(list.this_update_time.as_ref()),
         "next_update": words::local(list.next_update_time.as_ref()),
         "usable_until": words::local(list.usable_until_time.as_ref()),
@@ -37,15 +56,17 @@ fn document(list: &RevocationList) -> serde_json::Value {
 }
 
 fn text(list: &RevocationList) -> String {
-    let believed = if list.anchored {
-        ""
-    } else {
+    let note = if !list.anchored {
         "\nof no card anchor of this node, which believes none of its cards"
+    } else if list.superseded {
+        "\nsuperseded by a list with another scope; its entries stay revoked"
+    } else {
+        ""
     };
     format!(
-        "{}\nnumber {}: {} revoked\nmade         {}\nnext update  {}\nusable until {}{believed}",
-        list.issuer,
-        list.number,
+        "{}\nnumber {}: {} revoked\nmade         {}\nnext update  {}\nusable until {}{note}",
+        title(list),
+        number(list),
         list.revoked_count,
         words::local(list.this_update_time.as_ref()),
         words::local(list.next_update_time.as_ref()),

@@ -4,12 +4,12 @@ use super::{Act, Command, Kind, PROCEDURES_MAX, Procedure, Reason, StepUpProof, 
 use crate::account::Account;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Repeat};
+use crate::card;
 use crate::factor::{CodeProof, Method, NewChannel, Otp, Sealed, Verdict};
 use crate::id::{FrontEndId, ProcedureId};
 use crate::line::Carry;
 use crate::login;
 use crate::outcome::{Answer, Rejection};
-use crate::revocation;
 use crate::state::State;
 use crate::time::UnixMs;
 use crate::token::{self, Token, TokenId};
@@ -294,11 +294,13 @@ fn verify_step_up(
     }
     let steps = state.steps(context.now);
     let account = &mut person.account;
+    let card_rejection = match proof {
+        StepUpProof::Card(shown) => card::check(state, account, shown.as_ref(), context.now).err(),
+        StepUpProof::RejectedCard(reason) => Some(*reason),
+        StepUpProof::Code(_) => None,
+    };
     let right = match (proof, &mut account.otp) {
-        (StepUpProof::Card(shown), _) => account
-            .card
-            .as_ref()
-            .is_some_and(|card| revocation::relied_on(state, card, shown.as_ref(), context.now)),
+        (StepUpProof::Card(_) | StepUpProof::RejectedCard(_), _) => card_rejection.is_none(),
         (StepUpProof::Code(proof), Some(otp)) => {
             let right = !otp.locked() && login::code_proved(otp, *proof, steps, code.is_some());
             if right {
@@ -321,9 +323,12 @@ fn verify_step_up(
     match proof {
         StepUpProof::Code(_) => count_failure(state, procedure),
         // A card's nonce counts once (S36).
-        StepUpProof::Card(_) => drop(state.short.procedures.remove(id)),
+        StepUpProof::Card(_) | StepUpProof::RejectedCard(_) => {
+            drop(state.short.procedures.remove(id))
+        }
     }
-    Effect::failed(Answer::CredentialsRejected, person.event)
+    let event = card::with_reason(state, person.event, card_rejection);
+    Effect::failed(Answer::CredentialsRejected, event)
 }
 
 /// Whether this is a verified step-up of the token for the act.

@@ -7,6 +7,7 @@ mod carry_out;
 pub(crate) use carry_out::{apply, count_failure, own, use_step_up};
 
 use crate::audit::{self};
+use crate::card::CardRejection;
 use crate::factor::{CardProof, CodeProof, NewChannel, Sealed, Verdict};
 use crate::id::{AccountId, ChangeRequestId, FrontEndId, ProcedureId};
 use crate::initiation::Setting;
@@ -185,6 +186,8 @@ pub enum StepUpProof {
     Code(CodeProof),
     /// A card that signed the step-up's nonce; none when it did not hold.
     Card(Option<CardProof>),
+    /// A card that the edge rejected, with the reason for the audit (rules 2).
+    RejectedCard(CardRejection),
 }
 
 impl Command {

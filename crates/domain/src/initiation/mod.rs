@@ -17,12 +17,12 @@ use crate::account::{Account, SetUp};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::calendar;
+use crate::card::{self, CardRejection};
 use crate::change::{self, PROCEDURES_MAX, Procedure};
 use crate::factor::{CardProof, CodeProof, Method, NewChannel, Sealed, Verdict};
 use crate::id::{AccountId, FrontEndId, ProcedureId};
 use crate::login::{self, Subject};
 use crate::outcome::{Answer, Rejection};
-use crate::revocation;
 use crate::state::State;
 use crate::table::{Expires, Record};
 use crate::time::UnixMs;
@@ -142,6 +142,8 @@ pub enum SecondProof {
     CardPassword(Verdict),
     /// The card's signature; none when it did not hold.
     CardSignature(Option<CardProof>),
+    /// A card that the edge rejected, with the reason for the audit (rules 2).
+    RejectedCard(CardRejection),
     /// The half that an administrator issued.
     IssuedHalf {
         /// Whether it is that half.
@@ -367,6 +369,8 @@ fn begin(
     }
     let second_right = second_right(state, &mut account, &activation, shown, now);
     if !second_right {
+        let reason = shown.second.card_rejection(state, &account, now);
+        let event = card::with_reason(state, event, reason);
         activation.tries = activation.tries.saturating_add(1);
         state.short.activations.set(activation);
         state.put_account(account);
@@ -387,7 +391,21 @@ impl SecondProof {
         match self {
             Self::CardPassword(_) => Some(Method::Smartcard),
             Self::CurrentPassword(_) => Some(Method::Otp),
-            Self::CardSignature(_) | Self::IssuedHalf { .. } => None,
+            Self::CardSignature(_) | Self::RejectedCard(_) | Self::IssuedHalf { .. } => None,
+        }
+    }
+
+    /// Why the card was rejected, if this is a card's signature.
+    fn card_rejection(
+        &self,
+        state: &State,
+        account: &Account,
+        now: UnixMs,
+    ) -> Option<CardRejection> {
+        match self {
+            Self::CardSignature(shown) => card::check(state, account, shown.as_ref(), now).err(),
+            Self::RejectedCard(reason) => Some(*reason),
+            Self::CardPassword(_) | Self::CurrentPassword(_) | Self::IssuedHalf { .. } => None,
         }
     }
 }
@@ -425,13 +443,12 @@ fn second_right(
         {
             false
         }
-        SecondProof::CurrentPassword(_) => false,
+        SecondProof::CurrentPassword(_) | SecondProof::RejectedCard(_) => false,
         SecondProof::CardPassword(verdict) => {
             password_right(account, Method::Smartcard, *verdict, shown.address, now)
         }
         SecondProof::CardSignature(proof) => {
-            let card = account.card.as_ref();
-            card.is_some_and(|card| revocation::relied_on(state, card, proof.as_ref(), now))
+            card::check(state, account, proof.as_ref(), now).is_ok()
         }
         // Who has a card proves it: the half by voice is for those who have none.
         SecondProof::IssuedHalf { matched } => {

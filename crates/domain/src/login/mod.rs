@@ -15,6 +15,7 @@ use crate::account::{Account, Class};
 use crate::apply::{self, Context, Effect};
 use crate::attempts::{Attempts, FORGOTTEN_AFTER_MS};
 use crate::audit::{Event, Kind};
+use crate::card::CardRejection;
 use crate::digest::Digest;
 use crate::envelope::Actor;
 use crate::factor::{CardProof, Channel, CodeProof, Method, Sealed, Verdict};
@@ -247,6 +248,8 @@ pub enum Proof {
     Code(CodeProof),
     /// A card that signed this login's nonce; none when chain or signature did not hold.
     Card(Option<CardProof>),
+    /// A card that the edge rejected, with the reason for the audit (rules 2).
+    RejectedCard(CardRejection),
     /// Nothing that fits the login.
     None,
 }

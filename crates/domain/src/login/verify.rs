@@ -5,6 +5,7 @@ use crate::account::Account;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::calendar::Purpose;
+use crate::card;
 use crate::factor::{Channel, CodeProof, Method, Otp, Steps};
 use crate::id::LoginId;
 use crate::migration;
@@ -13,6 +14,7 @@ use crate::participant;
 use crate::planted::{self, Fault};
 use crate::portal::Portal;
 use crate::revocation;
+use crate::rules;
 use crate::session::Plan;
 use crate::state::State;
 use crate::time::UnixMs;
@@ -73,6 +75,7 @@ pub(super) fn verify(
         .as_ref()
         .filter(|account| code_right && may_log_in(state, account));
     let Some(account) = proved else {
+        let event = with_card_reason(state, event, &login, proof);
         match account.filter(|_| !code_right) {
             Some(account) => count_code_failure(state, account, method),
             None => work_as_much(state, &login),
@@ -106,6 +109,23 @@ pub(super) fn verify(
     }
 }
 
+/// Records why a card login failed. The card's reason does not depend on the password, so that a
+/// reader of the audit cannot test passwords without the card.
+fn with_card_reason(state: &State, event: Event, login: &Login, proof: &Proof) -> Event {
+    let account = login.subject.account().and_then(|id| state.account(id));
+    let reason = match (proof, account) {
+        (Proof::RejectedCard(reason), _) => Some(*reason),
+        (Proof::Card(shown), Some(account)) => {
+            card::check_holder(state, account, shown.as_ref()).err()
+        }
+        (Proof::Card(_), None) | (Proof::Code(_) | Proof::None, _) => return event,
+    };
+    if reason.is_none() && state.has_rules(rules::V2) {
+        return event.detail("card accepted; wrong password, or the account may not log in");
+    }
+    card::with_reason(state, event, reason)
+}
+
 /// Whether the password that the login began with is the account's still, and not locked since.
 fn password_stands(account: &Account, login: &Login) -> bool {
     let method = login.option.method();
@@ -122,10 +142,10 @@ fn factor_proved(
     (now, current): (UnixMs, bool),
 ) -> bool {
     match login.option.method() {
-        Method::Smartcard => account.card.as_ref().is_some_and(|card| match proof {
-            Proof::Card(shown) => revocation::proved(state, card, shown.as_ref()),
-            Proof::Code(_) | Proof::None => false,
-        }),
+        Method::Smartcard => match proof {
+            Proof::Card(shown) => card::check_holder(state, account, shown.as_ref()).is_ok(),
+            Proof::Code(_) | Proof::RejectedCard(_) | Proof::None => false,
+        },
         Method::Otp => account.otp.as_ref().is_some_and(|otp| {
             !otp.locked()
                 && match proof {
@@ -133,7 +153,7 @@ fn factor_proved(
                         let mailed = current && login.code.is_some() && now < login.code_ends;
                         code_proved(otp, *proof, state.steps(now), mailed)
                     }
-                    Proof::Card(_) | Proof::None => false,
+                    Proof::Card(_) | Proof::RejectedCard(_) | Proof::None => false,
                 }
         }),
     }
@@ -143,7 +163,7 @@ fn factor_proved(
 fn overdue(state: &State, proof: &Proof, now: UnixMs) -> Option<Rejection> {
     match proof {
         Proof::Card(shown) => revocation::overdue(state, shown.as_ref(), now),
-        Proof::Code(_) | Proof::None => None,
+        Proof::Code(_) | Proof::RejectedCard(_) | Proof::None => None,
     }
 }
 

@@ -193,8 +193,8 @@ pub fn stands(state: &State, (evidence, since): (&Evidence, UnixMs), item: &Must
         }
         Whose::Cards => {
             return evidence.revocations.iter().all(|list| {
-                let own = state.revocation_list(&list.issuer.id);
-                own.is_some_and(|own| list.number <= own.number)
+                let own = list.counterpart(state);
+                own.is_some_and(|own| !list.is_newer_than(own))
             });
         }
     };

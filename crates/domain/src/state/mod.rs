@@ -355,15 +355,15 @@ impl State {
         self.grants.iter()
     }
 
-    /// The revocation lists of smartcards, one for each authority.
+    /// The revocation lists of smartcards, one for each authority and partition.
     pub fn revocations(&self) -> impl Iterator<Item = &revocation::List> {
         self.revocations.iter().map(|kept| &kept.list)
     }
 
-    /// The revocation list of what this authority issued, if one was set.
+    /// One revocation list of this authority, if any was set: its complete list if it has one.
     #[must_use]
     pub fn revocation_list(&self, issuer: &revocation::IssuerId) -> Option<&revocation::List> {
-        self.revocations.get(issuer).map(|kept| &kept.list)
+        revocation::of_issuer(self, *issuer).next()
     }
 
     /// The plan of a session, once it was opened.

@@ -7,7 +7,7 @@ use crate::world::*;
 use domain::login::Proof;
 use domain::outcome::Result as Came;
 use domain::portal::LandingOption;
-use domain::revocation::{LISTS_MAX, List, REVOKED_MAX, Serial};
+use domain::revocation::{BRANCH_BYTES_MAX, LISTS_MAX, LISTS_MAX_V1, List, Serial};
 use domain::session::Reply;
 use domain::{Answer, Command, Outcome, Rejection};
 
@@ -133,28 +133,34 @@ fn where_lists_are_required_an_authority_without_one_is_not_relied_on() {
 
 #[test]
 fn lists_of_so_many_authorities_are_held_and_each_is_replaced_still() {
-    let mut world = World::in_session_1();
     let ann = operator("ann");
-    for issuer in 0..u8::try_from(LISTS_MAX).unwrap() {
-        let list = revoking(issuer, 1, world.now, &[]);
-        world.done(&ann, set(&list));
+    for (mut world, limit) in [
+        (World::in_session_1().under_rules_1(), LISTS_MAX_V1),
+        (World::in_session_1(), LISTS_MAX),
+    ] {
+        let now = world.now;
+        let list = |issuer: usize, number| {
+            let mut list = revoking(0, number, now, &[]);
+            list.issuer.id.0 = domain::Digest::of("test", &[&issuer.to_be_bytes()]);
+            set(&list)
+        };
+        for issuer in 0..limit {
+            world.done(&ann, list(issuer, 1));
+        }
+        let refused = world.rejected(&ann, list(limit, 1));
+        assert!(matches!(refused, Rejection::BadValues(_)), "{refused:?}");
+        world.done(&ann, list(0, 2));
+        assert_eq!(world.state.revocations().count(), limit);
     }
-    let another = revoking(u8::MAX, 1, world.now, &[]);
-    let refused = world.rejected(&ann, set(&another));
-    assert!(matches!(refused, Rejection::BadValues(_)), "{refused:?}");
-    let newer = revoking(0, 2, world.now, &[]);
-    world.done(&ann, set(&newer));
-    assert_eq!(world.state.revocations().count(), LISTS_MAX);
 }
 
 #[test]
 fn the_lists_of_a_branch_are_no_more_together_than_its_evidence_takes() {
     let (mut main, mut branch) = drill();
     let ann = operator("ann");
-    let first = 1 << 24;
-    let more_than_half = first..=first + u32::try_from(REVOKED_MAX / 2).unwrap();
+    let more_than_half = 0..u32::try_from(BRANCH_BYTES_MAX / 2 / 32).unwrap();
     let serials: Vec<Serial> = more_than_half
-        .map(|number: u32| Serial(number.to_be_bytes().to_vec()))
+        .map(|number: u32| Serial([&[1; 28][..], &number.to_be_bytes()].concat()))
         .collect();
     let large = |issuer, number, now| List {
         serials: serials.clone(),

@@ -16,6 +16,7 @@ use proto::auth::v1::verify_step_up_request::Factor;
 use super::initiation::{confirmed, opened, read_procedure};
 use super::token::shown;
 use super::{change_request, changed};
+use crate::card::CardVerdict;
 use crate::edge::Edge;
 use crate::factor;
 use crate::mail::Letter;
@@ -199,10 +200,15 @@ pub(super) async fn verify_step_up(
                 }
                 Kind::SetUp { .. } | Kind::Replacement { .. } => None,
             });
-            let shown = open
-                .as_ref()
-                .and_then(|open| factor::card_proof(edge, &state, signed, open, now));
-            StepUpProof::Card(shown)
+            CardVerdict::verify(
+                edge,
+                &state,
+                Some(person.account),
+                signed,
+                open.as_ref(),
+                now,
+            )
+            .into_proof(StepUpProof::Card, StepUpProof::RejectedCard)
         }
         None => {
             return Err(Refusal::malformed(

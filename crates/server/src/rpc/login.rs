@@ -19,6 +19,7 @@ use proto::auth::v1::verify_factor_request::Factor;
 
 use super::rehash::{self, Judged};
 use crate::allowance;
+use crate::card::CardVerdict;
 use crate::edge::{self, Edge};
 use crate::factor::{self, Claimed};
 use crate::identity::Caller;
@@ -292,8 +293,12 @@ fn prove(
                 expires_at: login.ends_at,
             };
             // Checked for nobody too, so that it takes as long (S23); a number is an account's.
-            let shown = factor::card_proof(edge, state, proof, &challenge, now);
-            Ok(Proof::Card(account.and(shown)))
+            let holder = account.and_then(|id| state.account(id));
+            let verdict = CardVerdict::verify(edge, state, holder, proof, Some(&challenge), now);
+            Ok(match account {
+                Some(_) => verdict.into_proof(Proof::Card, Proof::RejectedCard),
+                None => Proof::Card(None),
+            })
         }
         (Method::Otp, Some(Factor::Code(code))) => {
             Ok(Proof::Code(code_proof(edge, state, login, code, now)?))

@@ -119,7 +119,8 @@ pub fn routes(edge: &Edge, listener: Listener) -> Result<Routes, tonic_reflectio
             served.add(limited!(BackupServiceServer, edge));
             served.add(limited!(RegistrationServiceServer, edge));
             served.add(limited!(ScriptServiceServer, edge));
-            served.add(limited!(RevocationListServiceServer, edge));
+            let lists = limited!(RevocationListServiceServer, edge);
+            served.add(lists.max_decoding_message_size(revocation_list::REQUEST_BYTES_MAX));
             served.add(limited!(EmergencyServiceServer, edge));
             served.add(limited!(AuditServiceServer, edge));
             let reflection = tonic_reflection::server::Builder::configure()

@@ -1,10 +1,9 @@
-//! `RevocationListService`: the revocation lists of smartcards, one for each authority, believed
-//! only with the signature of a configured anchor, and kept as entries of the main line (S36), or
-//! of a branch too while one is open.
+//! `RevocationListService`: verifies the revocation lists of smartcards against the configured
+//! anchors, and stores them on the main line (S36), and on a branch too while one is open.
 
-use domain::policy::Policy;
+use credential::revocation::LIST_BYTES_MAX;
 use domain::revocation::List;
-use domain::{Carry, LineId, Rejection};
+use domain::{Carry, LineId, Rejection, State};
 use proto::operator::v1 as operator;
 use proto::operator::v1::revocation_list_service_server::RevocationListService;
 use tonic::{Request, Response, Status};
@@ -14,6 +13,9 @@ use crate::edge::{Edge, Validity};
 use crate::request::Ask;
 use crate::status::Refusal;
 use crate::wire;
+
+/// Largest request to this service: a list, and room for the other fields.
+pub(super) const REQUEST_BYTES_MAX: usize = LIST_BYTES_MAX + 1024;
 
 #[tonic::async_trait]
 impl RevocationListService for Edge {
@@ -39,15 +41,19 @@ impl RevocationListService for Edge {
     }
 }
 
-fn shown(edge: &Edge, list: &List, policy: &Policy) -> operator::RevocationList {
+fn shown(edge: &Edge, list: &List, state: &State) -> operator::RevocationList {
+    let partition = list.partition.as_ref();
     operator::RevocationList {
         number: list.number,
         this_update_time: Some(wire::time(list.this_update)),
         next_update_time: Some(wire::time(list.next_update)),
-        usable_until_time: Some(wire::time(list.usable_until(policy))),
+        usable_until_time: Some(wire::time(list.usable_until(state.policy()))),
         revoked_count: u32::try_from(list.serials.len()).unwrap_or(u32::MAX),
         issuer: list.issuer.to_string(),
         anchored: edge.parts().anchors.has(list.anchor),
+        number_text: list.number_text(),
+        partition: partition.map(|one| one.label.clone()).unwrap_or_default(),
+        superseded: list.is_superseded(state, edge.now(state)),
     }
 }
 
@@ -62,14 +68,18 @@ async fn get(
     let without = anchors.filter(|anchor| state.revocation_list(&anchor.id).is_none());
     Ok(operator::GetRevocationListResponse {
         required: policy.revocation_list_required,
-        revocation_lists: all.map(|list| shown(edge, list, policy)).collect(),
+        revocation_lists: all.map(|list| shown(edge, list, &state)).collect(),
         issuers_without: without.map(ToString::to_string).collect(),
+        anchor_warnings: edge.parts().anchors.warnings(),
     })
 }
 
-/// Reads the file, and checks who signed it.
-fn read(edge: &Edge, file: &[u8]) -> Result<List, Refusal> {
-    let read = credential::revocation::read(file, &edge.parts().anchors_pem);
+/// Reads the file and verifies its signature, on a blocking thread: a large list takes long.
+async fn read(edge: &Edge, file: &[u8]) -> Result<List, Refusal> {
+    let (file, anchors) = (file.to_vec(), edge.parts().anchors_pem.clone());
+    let read = tokio::task::spawn_blocking(move || credential::revocation::read(&file, &anchors))
+        .await
+        .map_err(|error| Refusal::Internal(error.to_string()))?;
     read.map_err(|wrong| Refusal::Problems {
         reason: "BAD_REVOCATION_LIST",
         problems: vec![("list".to_owned(), wrong.to_string())],
@@ -91,13 +101,13 @@ async fn set_on<B: prost::Message>(
     is_right: impl Fn(&LineId) -> Result<(), Rejection>,
 ) -> Result<(operator::RevocationList, Carry), Refusal> {
     let key = ask.key(said.request_id, edge.keyring())?;
-    let list = read(edge, said.list)?;
     let (line, state) = edge.fresh(ask).await?;
     is_right(&state.header().line).map_err(|rejection| Refusal::Rejected {
         rejection,
         clock: edge.now(&state),
     })?;
-    let answer = shown(edge, &list, state.policy());
+    let list = read(edge, said.list).await?;
+    let answer = shown(edge, &list, &state);
     let command = domain::Command::SetRevocationList(Box::new(list));
     edge.propose_or_judge(ask, &line, (Some(key), said.validity), command)
         .await?;

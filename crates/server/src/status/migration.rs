@@ -9,9 +9,14 @@ use domain::id::SessionId;
 use super::shape::Shape;
 
 pub(super) fn revocation_list_older(number: u64) -> Shape {
+    // `u64::MAX` stands for every longer number.
+    let held = match number {
+        u64::MAX => "a list with the same or a greater number".to_owned(),
+        _ => format!("list {number}"),
+    };
     Shape::precondition(
         "REVOCATION_LIST_OLDER",
-        format!("list {number} of the same authority is held: a newer one has a greater number"),
+        format!("{held} of the same authority is held: a newer one has a greater number"),
     )
     .about("revocation_list")
     .with("number", number)

@@ -10,7 +10,7 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
-/// What the edge writes to its log about factors.
+/// What the edge writes to its log about cards.
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Vec<String>>>);
 
@@ -24,7 +24,7 @@ impl Visit for Line {
 
 impl Subscriber for Log {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.target() == "server::factor"
+        metadata.target() == "server::card"
     }
     fn new_span(&self, _span: &Attributes<'_>) -> Id {
         Id::from_u64(1)
@@ -52,8 +52,11 @@ async fn the_card_of_a_user_id_that_nobody_has_is_checked_like_any_s23() {
     let info = refused.get_details_error_info().unwrap();
     assert_eq!(info.reason, "CREDENTIALS_REJECTED");
     let lines = log.0.lock().unwrap().join("\n");
-    assert!(lines.contains("a card proved nothing"), "{lines:?}");
+    assert!(lines.contains("card verification failed"), "{lines:?}");
     // The last of all that is checked.
-    assert!(lines.contains("the signature does not fit"), "{lines:?}");
+    assert!(
+        lines.contains("the signature over the challenge"),
+        "{lines:?}"
+    );
     world.stop().await;
 }

@@ -9,6 +9,7 @@
 
 mod breached;
 mod card;
+mod card_identity;
 mod looking;
 mod node;
 mod password;

@@ -18,6 +18,7 @@ use crate::args::Connection;
 use crate::client::{Operator, told};
 use crate::drill::words;
 use crate::exit::Failure;
+use crate::verb::revocation;
 
 const DAY_MS: u64 = 86_400_000;
 /// How long before its end a change request is told of.
@@ -98,10 +99,14 @@ async fn revocations(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure
     let set = "set a newer one: tidemark revocation set";
     let mut checks = Vec::new();
     // Of an authority that is believed no more, nothing is relied on anyway.
-    for list in answer.revocation_lists.iter().filter(|list| list.anchored) {
+    for list in answer
+        .revocation_lists
+        .iter()
+        .filter(|list| list.anchored && !list.superseded)
+    {
         let next_update = words::unix_ms(list.next_update_time.as_ref());
         let usable = words::unix_ms(list.usable_until_time.as_ref());
-        let (number, issuer) = (list.number, &list.issuer);
+        let (number, issuer) = (revocation::number(list), revocation::title(list));
         let due = format!("list {number} of {issuer}: the next is due at {next_update}");
         let check = if usable <= now {
             let found = format!("{due}, and its smartcards are refused");
@@ -113,6 +118,10 @@ async fn revocations(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure
             Check::ok(NAME, due)
         };
         checks.push(check);
+    }
+    for warning in answer.anchor_warnings {
+        let next = "correct the file that anchors.cards names in node.toml";
+        checks.push(Check::not(Level::Warning, NAME, warning, next));
     }
     for issuer in &answer.issuers_without {
         let found = format!("no list of {issuer} was set");

@@ -2,7 +2,9 @@
 
 use domain::factor::CardProof;
 use domain::revocation::{Certificate, Issuer, IssuerId, List, Serial};
-use domain::{CardNumber, Digest, UnixMs};
+use domain::{CardNumber, Command, Digest, UnixMs, cluster};
+
+use super::World;
 
 const WEEK_MS: u64 = 7 * 24 * 3_600_000;
 
@@ -23,6 +25,8 @@ pub fn revoking(issuer: u8, number: u64, now: UnixMs, serials: &[u8]) -> List {
         this_update: now,
         next_update: now.plus(WEEK_MS),
         serials: serials.iter().map(|serial| Serial(vec![*serial])).collect(),
+        long_number: None,
+        partition: None,
     }
 }
 
@@ -32,9 +36,26 @@ pub fn shown(card: &str, chain: &[(u8, u8)]) -> CardProof {
     let chain = chain.iter().map(|(issuer, serial)| Certificate {
         issuer: authority(*issuer).id,
         serial: Serial(vec![*serial]),
+        coverage: None,
     });
     CardProof {
         number: CardNumber::parse(card).unwrap(),
         chain: chain.collect(),
+    }
+}
+
+impl World {
+    /// The same history in a cluster that was founded by release 0.1.0.
+    pub fn under_rules_1(mut self) -> Self {
+        self.state = Self::empty().state;
+        self.rows.clear();
+        for (at, envelope) in &mut self.log {
+            if let Command::Cluster(cluster::Command::Found(founding)) = &mut envelope.command {
+                founding.rules_version = None;
+            }
+            let applied = domain::apply(&mut self.state, &self.line, *at, envelope);
+            self.rows.extend(applied.audit);
+        }
+        self
     }
 }

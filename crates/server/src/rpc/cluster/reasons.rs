@@ -369,11 +369,11 @@ fn of_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
 fn of_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
     let (anchors, policy) = (&edge.parts().anchors, state.policy());
     let believed = state.revocations().filter(|list| anchors.has(list.anchor));
-    for list in believed.filter(|list| list.next_update <= now) {
+    for list in believed.filter(|list| list.next_update <= now && !list.is_superseded(state, now)) {
         let text = format!(
             "the next revocation list of {} was due at {}: its smartcards are refused from {} on; \
              set a newer one with tidemark revocation set",
-            list.issuer,
+            list.title(),
             list.next_update,
             list.usable_until(policy)
         );

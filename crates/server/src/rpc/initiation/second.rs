@@ -14,6 +14,7 @@ use proto::auth::v1 as auth;
 use proto::auth::v1::begin_initiation_request::Proof;
 
 use super::{half_matches, to_sign};
+use crate::card::CardVerdict;
 use crate::edge::Edge;
 use crate::factor;
 use crate::request::Ask;
@@ -87,10 +88,9 @@ impl Holder<'_> {
                     .activation
                     .challenge(now)
                     .map(|challenge| to_sign(line, self.portal, account.id.to_string(), challenge));
-                let shown = open
-                    .as_ref()
-                    .and_then(|open| factor::card_proof(edge, state, signed, open, now));
-                Ok(SecondProof::CardSignature(shown))
+                let verdict =
+                    CardVerdict::verify(edge, state, Some(account), signed, open.as_ref(), now);
+                Ok(verdict.into_proof(SecondProof::CardSignature, SecondProof::RejectedCard))
             }
         }
     }
