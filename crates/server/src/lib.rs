@@ -6,6 +6,7 @@
 
 mod allowance;
 pub mod approvals;
+mod card;
 pub mod checkpoints;
 mod client_address;
 pub mod config;

@@ -180,6 +180,7 @@ impl Node {
             reads,
             fence_hook: config.fence_hook.clone(),
             deployment: Some(crate::deployment::from_config(&config)),
+            card_identity: config.card_identity,
             stopping: serving.stopping(),
         });
         let shown = Shown::default();

@@ -114,6 +114,7 @@ pub fn edge(given: Given) -> Result<Edge, Error> {
         table: table()?,
         fence_hook: None,
         deployment: None,
+        card_identity: credential::card::CardIdentity::default(),
         stopping: given.stopping,
     }))
 }

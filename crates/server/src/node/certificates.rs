@@ -27,6 +27,9 @@ impl CertificateFiles {
             path: path.clone(),
             source,
         })?;
+        for warning in card_anchors.warnings() {
+            tracing::warn!(file = %path.display(), "{warning}");
+        }
         let mut expiries = credentials.expiries();
         expiries.extend(listener::expiries("anchor/cards", &card_anchors_pem));
         Ok(Self {

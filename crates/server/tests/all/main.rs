@@ -10,6 +10,7 @@
 mod breached;
 mod card;
 mod clock_repair;
+mod card_identity;
 mod looking;
 mod node;
 mod password;
