@@ -1,20 +1,67 @@
-//! Participants and accounts from CSV files, as an import takes them. Every bad row is listed
-//! with its line; what the cluster knows better (ids that exist, participants that do not) is
-//! left to it.
+//! Reads and validates the participants and accounts of an import.
+//!
+//! Every bad row is listed with its line. Conflicts with the cluster's state, such as ids that
+//! exist already, are left to a node.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 
+use credential::password::Verifier;
+use credential::typed;
 use domain::{AccountId, CardNumber, ParticipantId};
 use proto::account::v1::AccountClass;
 use proto::admin::v1::{AccountRow, ParticipantRow};
-use serde::Deserialize;
 
 use crate::exit::Failure;
+use crate::spreadsheet::{Column, Layout, ReadError, Record, Source};
 
-/// Most rows that one import takes.
+#[cfg(test)]
+mod tests;
+
+/// Most rows in one log entry of an import.
 pub const ROWS_MAX: usize = domain::account::IMPORT_ROWS_MAX;
+/// Most problems that are listed.
+pub const PROBLEMS_MAX: usize = 10_000;
+
+const fn column(name: &'static str, aliases: &'static [&'static str], required: bool) -> Column {
+    Column {
+        name,
+        aliases,
+        required,
+        keywords: &[],
+    }
+}
+
+const PARTICIPANT: Column = column("participant", &["participantid"], true);
+const ID: Column = column("id", &["userid"], true);
+const CLASS: Column = Column {
+    keywords: &["user", "da"],
+    ..column("class", &[], true)
+};
+
+const PARTICIPANTS: Layout<2> = Layout {
+    name: "participants",
+    sheet_flag: "--participants-sheet",
+    columns: [PARTICIPANT, column("name", &["participantname"], true)],
+    excluded_by: &[ID, CLASS],
+};
+
+const ACCOUNTS: Layout<7> = Layout {
+    name: "accounts",
+    sheet_flag: "--sheet",
+    columns: [
+        PARTICIPANT,
+        ID,
+        CLASS,
+        column("name", &[], true),
+        column("email", &["emailaddress"], false),
+        column("card", &["cardnumber"], false),
+        column("card_password_phc", &["cardpasswordhash"], false),
+    ],
+    excluded_by: &[],
+};
 
 /// The rows of both files.
 #[derive(Debug, Clone, Default)]
@@ -25,33 +72,14 @@ pub struct Rows {
     pub accounts: Vec<AccountRow>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Participant {
-    participant: String,
-    name: String,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Account {
-    participant: String,
-    id: String,
-    class: String,
-    name: String,
-    email: String,
-    card: String,
-    card_password_phc: String,
-}
-
-/// What is wrong with a row.
+/// A fault in one row.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Problem {
     /// The file.
     pub path: PathBuf,
     /// The line, from 1.
     pub line: u32,
-    /// What is wrong, with its column.
+    /// The column and its fault.
     pub text: String,
 }
 
@@ -62,328 +90,236 @@ impl fmt::Display for Problem {
     }
 }
 
-/// What there is in both files.
+/// The contents of both files, with the valid rows apart from the problems.
 #[derive(Debug, Clone, Default)]
-pub struct Sifted {
-    /// The rows with which nothing is wrong, as far as the files tell. A participant whose own row
-    /// is wrong is among them by its id: its accounts are not wrong for that.
+pub struct ImportFiles {
+    /// The valid rows. A participant with a bad row is included by its id, so that its accounts
+    /// are not reported too.
     pub rows: Rows,
-    /// What is wrong with the others.
+    /// The faults of the other rows, at most [`PROBLEMS_MAX`].
     pub problems: Vec<Problem>,
+    /// Notes on rows, columns and sheets that were skipped.
+    pub notes: Vec<String>,
 }
 
-/// Reads both files.
+/// Reads both files, if all their rows are valid.
 ///
 /// # Errors
 /// Every bad row of both, with its line.
 pub fn read(accounts: &Path, participants: Option<&Path>) -> Result<Rows, Failure> {
-    let sifted = sift(accounts, participants)?;
-    match sifted.problems.as_slice() {
-        [] => Ok(sifted.rows),
+    let files = ImportFiles::read(Source::new(accounts), participants.map(Source::new))?;
+    match files.problems.as_slice() {
+        [] => Ok(files.rows),
         problems => Err(refused(problems)),
     }
 }
 
-/// Reads both files, and tells the good rows from the bad ones.
-///
-/// # Errors
-/// If a file cannot be read.
-pub fn sift(accounts: &Path, participants: Option<&Path>) -> Result<Sifted, Failure> {
-    let mut problems = Vec::new();
-    let participants = match participants {
-        Some(path) => firms(path, &mut problems)?,
-        None => Vec::new(),
-    };
-    let accounts = people(accounts, &mut problems)?;
-    Ok(Sifted {
-        rows: Rows {
-            participants,
-            accounts,
-        },
-        problems,
-    })
-}
-
-/// That rows are bad, each with what is wrong.
+/// The failure that lists bad rows.
 #[must_use]
 pub fn refused(problems: &[Problem]) -> Failure {
-    let told: Vec<String> = problems.iter().map(ToString::to_string).collect();
-    Failure::pre_check(format!("nothing was imported:\n  {}", told.join("\n  ")))
+    let listed = problems.iter().take(PROBLEMS_MAX);
+    let mut lines: Vec<String> = listed.map(ToString::to_string).collect();
+    if problems.len() >= PROBLEMS_MAX {
+        lines.push(format!("only the first {PROBLEMS_MAX} problems are listed"));
+    }
+    Failure::pre_check(format!("nothing was imported:\n  {}", lines.join("\n  ")))
         .next("correct the rows; the whole file can be imported again")
 }
 
-fn firms(path: &Path, problems: &mut Vec<Problem>) -> Result<Vec<ParticipantRow>, Failure> {
-    let read = parsed::<Participant>(path, problems)?;
-    let mut known = BTreeSet::new();
-    let mut rows = Vec::new();
-    for (line, row) in read.rows {
-        let text = match ParticipantId::parse(&row.participant) {
-            Ok(id) if known.insert(id.clone()) => {
-                rows.push(ParticipantRow {
-                    line,
-                    participant_id: row.participant,
-                    title: row.name,
-                });
-                continue;
-            }
-            Ok(id) => format!("{id} is there twice"),
-            Err(error) => error.to_string(),
-        };
-        problems.push(Problem {
-            path: path.to_owned(),
-            line,
-            text,
-        });
+impl ImportFiles {
+    /// Reads both files.
+    ///
+    /// # Errors
+    /// If a file as a whole cannot be read, is too large or is ambiguous.
+    pub fn read(accounts: Source<'_>, participants: Option<Source<'_>>) -> Result<Self, Failure> {
+        let mut files = Self::default();
+        if let Some(source) = participants {
+            files.read_participants(source)?;
+        }
+        files.read_accounts(accounts)?;
+        Ok(files)
     }
-    for (line, participant) in read.unread {
-        if let Ok(id) = ParticipantId::parse(&participant)
-            && known.insert(id)
-        {
-            rows.push(ParticipantRow {
-                line,
-                title: participant.clone(),
-                participant_id: participant,
-            });
+
+    fn report(&mut self, path: &Path, line: u32, text: String) {
+        if self.problems.len() < PROBLEMS_MAX {
+            let path = path.to_owned();
+            self.problems.push(Problem { path, line, text });
         }
     }
-    Ok(rows)
+
+    fn read_participants(&mut self, source: Source<'_>) -> Result<(), Failure> {
+        let mut ids = BTreeSet::<ParticipantId>::new();
+        let mut unreadable = Vec::new();
+        let notes = source.read(&PARTICIPANTS, &mut |record| {
+            let line = record.line;
+            let [id, name] = record.values.map(Option::unwrap_or_default);
+            if let Some(problem) = record.problem {
+                self.report(source.path, line, problem);
+                unreadable.extend(parse_id::<ParticipantId>(&id).map(|id| (line, id)));
+                return Ok(());
+            }
+            match parse_unique_id(&id, &mut ids) {
+                Ok(id) => self.rows.participants.push(ParticipantRow {
+                    line,
+                    participant_id: id.to_string(),
+                    title: typed::name(&name),
+                }),
+                Err(error) => self.report(source.path, line, format!("participant: {error}")),
+            }
+            Ok(())
+        })?;
+        self.notes.extend(notes);
+        let rows = self.rows.participants.iter();
+        self.notes.extend(encoding_note(
+            source,
+            rows.map(|row| (row.line, &row.title)),
+        ));
+        for (line, id) in unreadable {
+            if ids.insert(id.clone()) {
+                self.rows.participants.push(ParticipantRow {
+                    line,
+                    participant_id: id.to_string(),
+                    title: id.to_string(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn read_accounts(&mut self, source: Source<'_>) -> Result<(), Failure> {
+        let mut validator = AccountValidator::default();
+        let notes = source.read(&ACCOUNTS, &mut |record| {
+            check_card_columns(&record)?;
+            let line = record.line;
+            match validator.validate(record) {
+                Ok(row) => self.rows.accounts.push(row),
+                Err(problems) => {
+                    for text in problems {
+                        self.report(source.path, line, text);
+                    }
+                }
+            }
+            Ok(())
+        })?;
+        self.notes.extend(notes);
+        let rows = self.rows.accounts.iter();
+        self.notes.extend(encoding_note(
+            source,
+            rows.map(|row| (row.line, &row.title)),
+        ));
+        Ok(())
+    }
 }
 
-fn people(path: &Path, problems: &mut Vec<Problem>) -> Result<Vec<AccountRow>, Failure> {
-    let read = parsed::<Account>(path, problems)?;
-    let mut rows = Vec::new();
-    let mut ids = BTreeSet::new();
-    let mut cards = BTreeSet::new();
-    for (line, row) in read.rows {
-        let before = problems.len();
-        let mut wrong = |text: String| {
-            problems.push(Problem {
-                path: path.to_owned(),
-                line,
-                text,
-            });
+/// A wrong `--encoding` often decodes without an error, so the user is shown a name to check.
+fn encoding_note<'a>(
+    source: Source<'_>,
+    mut names: impl Iterator<Item = (u32, &'a String)>,
+) -> Option<String> {
+    source.encoding?;
+    let (line, name) = names.find(|(_, name)| !name.is_ascii())?;
+    let path = source.path.display();
+    Some(format!(
+        "{path}: the name on line {line} reads \"{name}\"; if that is wrong, change --encoding"
+    ))
+}
+
+/// Reports a missing half of the card's two columns once, and not for every row.
+fn check_card_columns(record: &Record<7>) -> Result<(), ReadError> {
+    let (found, missing) = match &record.values {
+        [.., Some(card), None] if !card.is_empty() => ("card", "card_password_phc"),
+        [.., None, Some(hash)] if !hash.is_empty() => ("card_password_phc", "card"),
+        _ => return Ok(()),
+    };
+    Err(ReadError::new(
+        format!("column {found} has a value, but the header has no column {missing}"),
+        "add the column, or remove both to import the accounts without cards",
+    )
+    .at(record.line))
+}
+
+/// Validates account rows, and remembers their ids and cards to find duplicates.
+#[derive(Default)]
+struct AccountValidator {
+    ids: BTreeSet<AccountId>,
+    cards: BTreeSet<CardNumber>,
+}
+
+impl AccountValidator {
+    fn validate(&mut self, record: Record<7>) -> Result<AccountRow, Vec<String>> {
+        if let Some(problem) = record.problem {
+            return Err(vec![problem]);
+        }
+        let [participant, id, class, name, email, card, hash] =
+            record.values.map(Option::unwrap_or_default);
+        let mut row = AccountRow {
+            line: record.line,
+            title: typed::name(&name),
+            email,
+            card_verifier: hash,
+            ..AccountRow::default()
         };
-        let class = class(&row.class);
-        if class.is_none() {
-            wrong(format!("class: \"{}\" is neither user nor da", row.class));
+        let mut problems = Vec::new();
+        match typed::identifier(&class).to_ascii_lowercase().as_str() {
+            "user" => row.set_account_class(AccountClass::User),
+            "da" => row.set_account_class(AccountClass::DelegatedAdmin),
+            _ => problems.push(format!("class: \"{class}\" is neither user nor da")),
         }
-        if let Err(error) = ParticipantId::parse(&row.participant) {
-            wrong(format!("participant: {error}"));
+        match parse_id::<ParticipantId>(&participant) {
+            Ok(participant) => row.participant_id = participant.to_string(),
+            Err(error) => problems.push(format!("participant: {error}")),
         }
-        match AccountId::parse(&row.id) {
-            Ok(id) if !ids.insert(id.clone()) => wrong(format!("id: {id} is there twice")),
-            Ok(_) => {}
-            Err(error) => wrong(format!("id: {error}")),
+        match parse_unique_id(&id, &mut self.ids) {
+            Ok(id) => row.user_id = id.to_string(),
+            Err(error) => problems.push(format!("id: {error}")),
         }
         if !row.email.is_empty() && !row.email.contains('@') {
-            wrong(format!("email: \"{}\" is no address", row.email));
+            problems.push(format!("email: \"{}\" is no address", row.email));
         }
-        if row.card.is_empty() != row.card_password_phc.is_empty() {
-            wrong("card and card_password_phc go together".to_owned());
+        if card.is_empty() != row.card_verifier.is_empty() {
+            problems.push("card and card_password_phc go together".to_owned());
         }
-        if !row.card.is_empty() {
-            match CardNumber::parse(&row.card) {
-                Ok(card) if !cards.insert(card.clone()) => {
-                    wrong(format!("card: {card} is there twice"));
-                }
-                Ok(_) => {}
-                Err(error) => wrong(format!("card: {error}")),
+        if !card.is_empty() {
+            match parse_unique_id(&card, &mut self.cards) {
+                Ok(card) => row.card_number = card.to_string(),
+                Err(error) => problems.push(format!("card: {error}")),
             }
         }
-        if !row.card_password_phc.is_empty()
-            && let Err(error) = credential::password::Verifier::parse(&row.card_password_phc)
+        if !row.card_verifier.is_empty()
+            && let Err(error) = Verifier::parse(&row.card_verifier)
         {
-            wrong(format!("card_password_phc: {error}"));
+            problems.push(format!("card_password_phc: {error}"));
         }
-        if problems.len() > before {
-            continue;
-        }
-        rows.push(AccountRow {
-            line,
-            user_id: row.id,
-            participant_id: row.participant,
-            account_class: class.unwrap_or_default().into(),
-            title: row.name,
-            email: row.email,
-            card_number: row.card,
-            card_verifier: row.card_password_phc,
-        });
-    }
-    Ok(rows)
-}
-
-fn class(text: &str) -> Option<AccountClass> {
-    match text.to_ascii_lowercase().as_str() {
-        "user" => Some(AccountClass::User),
-        "da" => Some(AccountClass::DelegatedAdmin),
-        _ => None,
-    }
-}
-
-/// The rows of a file, with their lines.
-struct Parsed<T> {
-    rows: Vec<(u32, T)>,
-    /// The participants of the rows that cannot be read, where that much can be told.
-    unread: Vec<(u32, String)>,
-}
-
-/// Reads the rows of a file; those that cannot be read are among the problems.
-fn parsed<T: for<'de> Deserialize<'de>>(
-    path: &Path,
-    problems: &mut Vec<Problem>,
-) -> Result<Parsed<T>, Failure> {
-    let mut reader = csv::ReaderBuilder::new()
-        .trim(csv::Trim::All)
-        .from_path(path)
-        .map_err(|error| Failure::pre_check(format!("cannot read {}: {error}", path.display())))?;
-    let headers = reader
-        .headers()
-        .map_err(|error| Failure::pre_check(format!("{}: {error}", path.display())))?
-        .clone();
-    let participant = headers.iter().position(|name| name == "participant");
-    let mut parsed = Parsed {
-        rows: Vec::new(),
-        unread: Vec::new(),
-    };
-    let mut record = csv::StringRecord::new();
-    loop {
-        let (line, error) = match reader.read_record(&mut record) {
-            Ok(false) => return Ok(parsed),
-            Ok(true) => {
-                let line = line_at(record.position());
-                match record.deserialize::<T>(Some(&headers)) {
-                    Ok(row) => {
-                        parsed.rows.push((line, row));
-                        continue;
-                    }
-                    Err(error) => (line, error),
-                }
-            }
-            Err(error) => (line_at(error.position()), error),
-        };
-        problems.push(Problem {
-            path: path.to_owned(),
-            line,
-            text: said(&error),
-        });
-        if matches!(error.kind(), csv::ErrorKind::Io(_)) {
-            return Ok(parsed);
-        }
-        if let Some(participant) = participant.and_then(|at| record.get(at)) {
-            parsed.unread.push((line, participant.to_owned()));
+        if problems.is_empty() {
+            Ok(row)
+        } else {
+            Err(problems)
         }
     }
 }
 
-fn line_at(position: Option<&csv::Position>) -> u32 {
-    let line = position.map_or(0, csv::Position::line);
-    u32::try_from(line).unwrap_or(u32::MAX)
+fn parse_id<T: FromStr<Err: fmt::Display>>(text: &str) -> Result<T, String> {
+    if is_scientific_notation(text) {
+        return Err(format!(
+            "\"{text}\" is a number that a spreadsheet has rounded; format the column as Text and enter it again"
+        ));
+    }
+    let parsed = text.parse().or_else(|_| typed::identifier(text).parse());
+    parsed.map_err(|error: T::Err| error.to_string())
 }
 
-/// What is wrong with a row, without the place, which is told already.
-fn said(error: &csv::Error) -> String {
-    if let csv::ErrorKind::Deserialize { err, .. } = error.kind() {
-        err.to_string()
-    } else if let csv::ErrorKind::UnequalLengths {
-        expected_len, len, ..
-    } = error.kind()
-    {
-        format!("{len} columns, not {expected_len}")
-    } else {
-        error.to_string()
+fn parse_unique_id<T>(text: &str, known: &mut BTreeSet<T>) -> Result<T, String>
+where
+    T: FromStr<Err: fmt::Display> + fmt::Display + Ord + Clone,
+{
+    let id: T = parse_id(text)?;
+    if !known.insert(id.clone()) {
+        return Err(format!("{id} is there twice"));
     }
+    Ok(id)
 }
 
-#[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
-mod tests {
-    use super::*;
-
-    fn read_text(text: &str) -> Result<Rows, Failure> {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("accounts.csv");
-        std::fs::write(&path, text).unwrap();
-        read(&path, None)
-    }
-
-    #[test]
-    fn the_demo_s_files_are_read_whole() {
-        let demo = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/demo");
-        let rows = read(
-            &demo.join("accounts.csv"),
-            Some(&demo.join("participants.csv")),
-        )
-        .unwrap();
-        assert_eq!(rows.participants.len(), 3);
-        assert_eq!(rows.accounts.len(), 11);
-        assert_eq!(rows.accounts[0].line, 2);
-        assert!(rows.accounts[0].card_verifier.starts_with("$argon2id$"));
-    }
-
-    #[test]
-    fn all_bad_rows_are_listed_with_their_lines() {
-        let refused = read_text(
-            "participant,id,class,name,email,card,card_password_phc\n\
-             C1,U1,user,A,a@example,,\n\
-             C1,U1,user,A,a@example,,\n\
-             C1,U2,boss,A,nowhere,,\n\
-             C1,U 3,user,A,,K1,\n\
-             C1,U4\n\
-             C1,U5,da,A,,K2,plain words\n\
-             C1,U6,da,A,,K2,plain words\n",
-        )
-        .unwrap_err();
-        for expected in [
-            "csv:3: id: U1 is there twice",
-            "csv:4: class: \"boss\"",
-            "csv:4: email: \"nowhere\"",
-            "csv:5: id: ",
-            "csv:5: card and card_password_phc go together",
-            "csv:6: 2 columns, not 7",
-            "csv:7: card_password_phc",
-            "csv:8: card: K2 is there twice",
-        ] {
-            assert!(refused.what.contains(expected), "{expected}: {refused}");
-        }
-    }
-
-    #[test]
-    fn good_rows_are_kept_beside_bad_ones_and_people_beside_their_firm_s_bad_row() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = |name: &str, text: &str| {
-            let path = folder.path().join(name);
-            std::fs::write(&path, text).unwrap();
-            path
-        };
-        let firms = file("p.csv", "participant,name\nC1,One\nC2,Two, Limited\n");
-        let people = file(
-            "a.csv",
-            "participant,id,class,name,email,card,card_password_phc\n\
-             C1,U1,boss,A,,,\n\
-             C2,U2,user,B,,,\n",
-        );
-        let sifted = sift(&people, Some(&firms)).unwrap();
-        let rows = sifted.rows;
-        let firms = rows.participants.iter().map(|row| &row.participant_id);
-        assert_eq!(firms.collect::<Vec<_>>(), ["C1", "C2"]);
-        let people = rows.accounts.iter().map(|row| &row.user_id);
-        assert_eq!(people.collect::<Vec<_>>(), ["U2"]);
-        let told = refused(&sifted.problems).what;
-        for expected in ["p.csv:3: 3 columns, not 2", "a.csv:2: class: \"boss\""] {
-            assert!(told.contains(expected), "{expected}: {told}");
-        }
-        assert_eq!(sifted.problems.len(), 2, "{told}");
-    }
-
-    #[test]
-    fn an_unknown_column_is_refused() {
-        let refused = read_text(
-            "participant,id,class,name,email,card,card_password_phc,admin\nC1,U1,user,A,,,,yes\n",
-        );
-        assert!(refused.unwrap_err().what.contains("admin"));
-    }
+/// Whether the text is like `1.23457E+15`, as spreadsheets save a long number.
+fn is_scientific_notation(text: &str) -> bool {
+    text.contains('+') && text.replace(',', ".").parse::<f64>().is_ok() && !text.starts_with('+')
 }

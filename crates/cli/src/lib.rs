@@ -13,6 +13,7 @@ pub mod founding;
 pub mod output;
 pub mod profile;
 pub mod refusal;
+pub mod spreadsheet;
 pub mod terms;
 pub mod verb;
 

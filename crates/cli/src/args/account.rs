@@ -9,7 +9,7 @@ use super::{Change, Connection};
 /// Acts on accounts.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Account {
-    /// Import participants and accounts from CSV files, once two operators said the same.
+    /// Import participants and accounts from CSV or Excel files, with two operators' approval.
     Import(Import),
     /// Show who is ready for 2FA, and which accounts cannot initiate.
     Readiness(Readiness),
@@ -27,11 +27,22 @@ pub enum Account {
 /// Flags of `account import`.
 #[derive(Debug, Clone, Args)]
 pub struct Import {
-    /// The accounts: participant,id,class,name,email,card,card_password_phc.
+    /// The accounts, as CSV or .xlsx of at most 512 MiB. Columns: participant,id,class,name and
+    /// optionally email,card,card_password_phc.
     pub accounts: PathBuf,
-    /// The participants: participant,name.
+    /// The participants, in the same formats. Columns: participant,name.
     #[arg(long, value_name = "FILE")]
     pub participants: Option<PathBuf>,
+    /// The encoding of text files that are not UTF-8 or UTF-16: big5, gb18030, windows-1252 and
+    /// others.
+    #[arg(long, value_name = "NAME", value_parser = crate::spreadsheet::parse_encoding)]
+    pub encoding: Option<&'static encoding_rs::Encoding>,
+    /// The sheet with the accounts, if several sheets of the workbook could be meant.
+    #[arg(long, value_name = "NAME")]
+    pub sheet: Option<String>,
+    /// The sheet with the participants, if several sheets of the workbook could be meant.
+    #[arg(long, value_name = "NAME", requires = "participants")]
+    pub participants_sheet: Option<String>,
     /// Leaves out the rows whose accounts are there already, just as the row says: the rest of an
     /// import that was cut off.
     #[arg(long)]

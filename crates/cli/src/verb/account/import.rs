@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use domain::account::import::Terms;
+use domain::account::import::{PARTS_MAX, Terms};
 use futures::{StreamExt as _, stream};
 use proto::admin::v1::{
     AccountRow, ApproveImportRequest, ApproveImportResponse, ImportAccountsRequest,
@@ -22,11 +22,12 @@ mod check;
 
 use check::Checked;
 
-use crate::accounts::{self, ROWS_MAX, Rows, Sifted};
+use crate::accounts::{self, ImportFiles, ROWS_MAX, Rows};
 use crate::args::account::Import;
 use crate::client::Operator;
 use crate::exit::{Exit, Failure};
 use crate::output::Output;
+use crate::spreadsheet::Source;
 use crate::verb::already;
 
 /// Parts that are under way at once: while one waits for the disks, the next is read.
@@ -38,9 +39,48 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
     already(&flags.change, whole(flags, output).await, output)
 }
 
+/// Reads both files and prints the notes on them.
+fn read_files(flags: &Import, output: Output) -> Result<ImportFiles, Failure> {
+    let accounts = Source {
+        path: &flags.accounts,
+        encoding: flags.encoding,
+        sheet: flags.sheet.as_deref(),
+    };
+    let participants = flags.participants.as_deref().map(|path| Source {
+        path,
+        encoding: flags.encoding,
+        sheet: flags.participants_sheet.as_deref(),
+    });
+    let mut files = ImportFiles::read(accounts, participants)?;
+    for note in &files.notes {
+        output.talk(note);
+    }
+    fit_into_one_import(&mut files.rows, PARTS_MAX)?;
+    Ok(files)
+}
+
+/// Each part repeats the participants that it names, so grouping accounts by participant saves
+/// parts. It changes the signed digest, so it is done only for files that do not fit otherwise.
+fn fit_into_one_import(rows: &mut Rows, parts_max: usize) -> Result<(), Failure> {
+    if parts(rows).len() <= parts_max {
+        return Ok(());
+    }
+    rows.accounts.sort_unstable_by(|one, other| {
+        (&one.participant_id, one.line).cmp(&(&other.participant_id, other.line))
+    });
+    if parts(rows).len() <= parts_max {
+        return Ok(());
+    }
+    let what = format!("too many rows: an import holds {parts_max} entries of {ROWS_MAX} rows");
+    Err(Failure::pre_check(what).next("split the files into several imports"))
+}
+
 async fn whole(flags: &Import, output: Output) -> Result<(), Failure> {
-    let Sifted { mut rows, problems } =
-        accounts::sift(&flags.accounts, flags.participants.as_deref())?;
+    let ImportFiles {
+        mut rows,
+        problems,
+        notes,
+    } = read_files(flags, output)?;
     // A repeated command finds its own rows there; they were checked the first time.
     let checks = flags.change.dry_run || flags.change.request_id.is_none();
     if !checks && !problems.is_empty() {
@@ -70,7 +110,7 @@ async fn whole(flags: &Import, output: Output) -> Result<(), Failure> {
         checked.problems.extend(problems);
         checked.problems.sort();
         if flags.change.dry_run || !checked.problems.is_empty() {
-            return importer.report(&checked);
+            return importer.report(&checked, &notes);
         }
         if !checked.imported.is_empty() {
             rows.accounts
@@ -86,7 +126,7 @@ async fn whole(flags: &Import, output: Output) -> Result<(), Failure> {
         rows.participants.len(),
         parts
             .iter()
-            .map(|part| (part.participants.as_slice(), part.accounts.as_slice())),
+            .map(|part| (part.participants.as_slice(), part.accounts)),
     );
     importer.import = terms.id().to_string();
     let approved = importer.approve(&terms).await?;
@@ -98,13 +138,14 @@ async fn whole(flags: &Import, output: Output) -> Result<(), Failure> {
 
 /// The rows of one entry: some accounts, and the participants that they name.
 #[derive(Debug, Clone, Default, PartialEq)]
-struct Part {
+struct Part<'a> {
     participants: Vec<ParticipantRow>,
-    accounts: Vec<AccountRow>,
+    /// Borrowed, because a copy of a million rows would double the memory.
+    accounts: &'a [AccountRow],
 }
 
 /// Parts that stand by themselves, each small enough for one entry.
-fn parts(rows: &Rows) -> Vec<Part> {
+fn parts(rows: &Rows) -> Vec<Part<'_>> {
     let firms: BTreeMap<&str, &ParticipantRow> = rows
         .participants
         .iter()
@@ -114,7 +155,7 @@ fn parts(rows: &Rows) -> Vec<Part> {
     let mut part = Part::default();
     let mut named: BTreeSet<&str> = BTreeSet::new();
     let mut ever_named: BTreeSet<&str> = BTreeSet::new();
-    for row in &rows.accounts {
+    for (index, row) in rows.accounts.iter().enumerate() {
         // With its participant, a row takes two places.
         if part.participants.len() + part.accounts.len() + 2 > ROWS_MAX {
             parts.push(std::mem::take(&mut part));
@@ -125,7 +166,8 @@ fn parts(rows: &Rows) -> Vec<Part> {
             ever_named.insert(&row.participant_id);
             part.participants.push((*firm).clone());
         }
-        part.accounts.push(row.clone());
+        let first = index - part.accounts.len();
+        part.accounts = rows.accounts.get(first..=index).unwrap_or_default();
     }
     for row in &rows.participants {
         if ever_named.contains(row.participant_id.as_str()) {
@@ -203,7 +245,7 @@ impl Importer<'_> {
 
     async fn send(
         &self,
-        part: &Part,
+        part: &Part<'_>,
         index: usize,
         id: Uuid,
         dry: bool,
@@ -211,7 +253,7 @@ impl Importer<'_> {
         let message = ImportAccountsRequest {
             request_id: id.to_string(),
             participants: part.participants.clone(),
-            accounts: part.accounts.clone(),
+            accounts: part.accounts.to_vec(),
             dry_run: dry,
             import_digest: self.import.clone(),
             part: u32::try_from(index).unwrap_or(u32::MAX),
@@ -233,7 +275,7 @@ impl Importer<'_> {
     }
 
     /// What the check found: of a dry run, or of an import that is not begun.
-    fn report(&self, checked: &Checked) -> Result<(), Failure> {
+    fn report(&self, checked: &Checked, notes: &[String]) -> Result<(), Failure> {
         if self.flags.change.dry_run {
             let problems: Vec<String> = checked.problems.iter().map(ToString::to_string).collect();
             let document = serde_json::json!({
@@ -242,6 +284,7 @@ impl Importer<'_> {
                 "accounts": checked.accounts,
                 "skipped": checked.imported.len(),
                 "problems": problems,
+                "notes": notes,
             });
             self.output.data(&document, || {
                 format!(
@@ -256,7 +299,7 @@ impl Importer<'_> {
         Err(accounts::refused(&checked.problems))
     }
 
-    async fn import(&self, parts: &[Part]) -> Result<(), Failure> {
+    async fn import(&self, parts: &[Part<'_>]) -> Result<(), Failure> {
         let all: usize = parts.iter().map(|part| part.accounts.len()).sum();
         if parts.len() > 1 {
             // Told first: whoever is cut off has nothing else to go on with.
@@ -408,7 +451,7 @@ mod tests {
                 .map(|row| row.participant_id.as_str())
                 .collect();
             assert_eq!(firms.len(), part.participants.len());
-            for row in &part.accounts {
+            for row in part.accounts {
                 assert!(firms.contains(row.participant_id.as_str()));
                 assert!(ids.insert(row.user_id.clone()));
             }
@@ -418,9 +461,23 @@ mod tests {
 
     #[test]
     fn participants_without_accounts_are_imported_too() {
-        let parts = parts(&rows(ROWS_MAX + 1, 0));
+        let rows = rows(ROWS_MAX + 1, 0);
+        let parts = parts(&rows);
         let counts: Vec<usize> = parts.iter().map(|part| part.participants.len()).collect();
         assert_eq!(counts, [ROWS_MAX, 1]);
+    }
+
+    #[test]
+    fn accounts_are_grouped_by_participant_only_if_they_do_not_fit_otherwise() {
+        let mixed = rows(400, 1_500);
+        let mut kept = mixed.clone();
+        fit_into_one_import(&mut kept, 7).unwrap();
+        assert_eq!(kept.accounts, mixed.accounts);
+        assert!(parts(&mixed).len() > 4);
+        let mut grouped = mixed.clone();
+        fit_into_one_import(&mut grouped, 4).unwrap();
+        assert_eq!(parts(&grouped).len(), 4);
+        assert!(fit_into_one_import(&mut grouped, 3).is_err());
     }
 
     #[test]

@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 use proto::admin::v1::RowProblem;
 
 use super::{IN_FLIGHT, Importer, Part};
-use crate::accounts::{Problem, ROWS_MAX, Rows};
+use crate::accounts::{PROBLEMS_MAX, Problem, ROWS_MAX, Rows};
 use crate::exit::Failure;
 
 /// What the check found.
@@ -22,13 +22,13 @@ pub(super) struct Checked {
 
 impl Importer<'_> {
     /// Everything that a node finds wrong, of all parts.
-    pub(super) async fn check(&self, rows: &Rows, parts: &[Part]) -> Result<Checked, Failure> {
+    pub(super) async fn check(&self, rows: &Rows, parts: &[Part<'_>]) -> Result<Checked, Failure> {
         let mut checked = Checked::default();
         let mut firms = Vec::new();
         for chunk in rows.participants.chunks(ROWS_MAX) {
             let part = Part {
                 participants: chunk.to_vec(),
-                accounts: Vec::new(),
+                accounts: &[],
             };
             let answer = self.send(&part, 0, self.id, true).await?;
             checked.participants = checked
@@ -52,7 +52,7 @@ impl Importer<'_> {
             for found in of_accounts(part, answer.problems, &firms) {
                 if found.imported && self.flags.skip_imported {
                     checked.imported.insert(found.line);
-                } else {
+                } else if checked.problems.len() < PROBLEMS_MAX {
                     let problem = problem(&self.flags.accounts, &found);
                     checked.problems.push(problem);
                 }
@@ -68,7 +68,11 @@ impl Importer<'_> {
 
 /// What is wrong with the accounts of a part: its participants, which go with each part that names
 /// them, were told of before.
-fn of_accounts(part: &Part, mut found: Vec<RowProblem>, firms: &[RowProblem]) -> Vec<RowProblem> {
+fn of_accounts(
+    part: &Part<'_>,
+    mut found: Vec<RowProblem>,
+    firms: &[RowProblem],
+) -> Vec<RowProblem> {
     let lines: BTreeSet<u32> = part.participants.iter().map(|row| row.line).collect();
     for told in firms.iter().filter(|told| lines.contains(&told.line)) {
         // Once: an account on the same line of its own file may lack the same.
@@ -116,7 +120,7 @@ mod tests {
                 line: 2,
                 ..ParticipantRow::default()
             }],
-            accounts: Vec::new(),
+            accounts: &[],
         };
         let firms = [lacks.clone()];
         assert!(of_accounts(&part, vec![lacks.clone()], &firms).is_empty());
