@@ -9,6 +9,7 @@ use zeroize::Zeroizing;
 use crate::Entropy;
 use crate::entropy::below;
 use crate::secret::Malformed;
+use crate::typed::code_symbols;
 
 /// Digits of an e-mailed code, unless told otherwise.
 pub const CODE_DIGITS: usize = 8;
@@ -21,8 +22,8 @@ pub const HALF_SYMBOLS: usize = 10;
 /// Symbols between two hyphens, as people read them out.
 pub const GROUP_SYMBOLS: usize = 5;
 
-/// Most bytes read of a code on the wire; spaces and hyphens are ignored.
-const WIRE_BYTES_MAX: usize = 64;
+/// Most bytes read of a code on the wire; a full-width symbol or space takes three.
+const WIRE_BYTES_MAX: usize = 256;
 
 /// Crockford's base 32: no I, L, O or U, so that a half survives the telephone.
 const CROCKFORD: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
@@ -37,7 +38,7 @@ impl Code {
         Self(drawn(b"0123456789", CODE_DIGITS, entropy))
     }
 
-    /// Reads what the person typed; spaces and hyphens between digits do not count.
+    /// Reads what the person typed; white space and hyphens do not count, and full-width digits do.
     ///
     /// # Errors
     /// [`Malformed`] if it is not [`CODE_DIGITS_MIN`] to [`CODE_DIGITS_MAX`] digits.
@@ -175,7 +176,7 @@ fn typed(wire: &str) -> Result<Zeroizing<String>, Malformed> {
         });
     }
     let mut text = Zeroizing::new(String::with_capacity(wire.len()));
-    text.extend(wire.chars().filter(|c| !matches!(c, ' ' | '-')));
+    text.extend(code_symbols(wire));
     if text.is_empty() {
         return Err(Malformed::Empty);
     }
@@ -233,9 +234,24 @@ mod tests {
         assert_eq!(refused("12345678901"), Malformed::TooLong { max: 10 });
         assert_eq!(refused("12a456"), Malformed::Alphabet);
         assert_eq!(refused("+123456"), Malformed::Alphabet);
-        assert_eq!(refused("１２３４５６"), Malformed::TooLong { max: 10 });
         assert_eq!(refused(" - "), Malformed::Empty);
-        assert_eq!(refused(&" ".repeat(65)), Malformed::TooLong { max: 64 });
+        assert_eq!(refused(&" ".repeat(257)), Malformed::TooLong { max: 256 });
+    }
+
+    #[test]
+    fn codes_are_normalised_as_input_methods_and_the_clipboard_deliver_them() {
+        for typed in [
+            "123456\r\n",
+            "\t123\u{a0}456",
+            "１２３\u{3000}４５６",
+            "123\u{202f}456",
+            "\u{200e}123\u{2013}456\u{200b}",
+            "١٢٣٤٥٦",
+        ] {
+            assert_eq!(Code::parse(typed).unwrap().text(), "123456", "{typed:?}");
+        }
+        let half = Half::parse("７ｋ３ＱＤ－Ｏｍ２ｘａ\n").unwrap();
+        assert_eq!(*half.text(), "7K3QD-0M2XA");
     }
 
     #[test]

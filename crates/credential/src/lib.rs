@@ -16,6 +16,7 @@ pub mod checkpoint;
 pub mod code;
 pub mod entropy;
 pub mod export;
+pub mod foreign;
 pub mod key_file;
 pub mod keyring;
 pub mod password;
@@ -27,6 +28,7 @@ pub mod seal;
 pub mod secret;
 pub mod software_card;
 pub mod totp;
+pub mod typed;
 
 mod statement;
 

@@ -9,7 +9,8 @@ use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::Entropy;
-use crate::phc::{self, HASH_BYTES, Params, Parts, SALT_BYTES};
+use crate::foreign::{ForeignHash, HashError};
+use crate::phc::{HASH_BYTES, Params, Parts, SALT_BYTES};
 use crate::secret::Password;
 
 /// A fault while hashing. A wrong password is no fault but [`Verdict::Wrong`].
@@ -31,24 +32,35 @@ pub enum Error {
 pub enum Verdict {
     /// It does.
     Right,
+    /// It does, but only as typed: another system hashed it without normalising it.
+    RightAsTyped,
     /// It does not.
     Wrong,
 }
 
-/// A PHC string: what is kept of a password, sealed. Not printable, not storable in clear.
+/// A password hash with its parameters. It cannot be printed, and is stored only encrypted.
 pub struct Verifier {
     text: Zeroizing<String>,
-    parts: Parts,
+    hash: ParsedHash,
+}
+
+enum ParsedHash {
+    Native(Parts),
+    Foreign(ForeignHash),
 }
 
 impl Verifier {
-    /// Reads a PHC string: unsealed, or from an import.
+    /// Parses a hash that was decrypted or is being imported.
     ///
     /// # Errors
-    /// [`phc::Malformed`] if it is none, or asks for more work than the limits in [`phc`].
-    pub fn parse(text: &str) -> Result<Self, phc::Malformed> {
+    /// [`HashError`] if its form is not supported, or it exceeds the limits in [`crate::foreign`].
+    pub fn parse(text: &str) -> Result<Self, HashError> {
+        let hash = match Parts::parse(text) {
+            Ok(parts) => ParsedHash::Native(parts),
+            Err(_) => ParsedHash::Foreign(ForeignHash::parse(text)?),
+        };
         Ok(Self {
-            parts: Parts::parse(text)?,
+            hash,
             text: Zeroizing::new(text.to_owned()),
         })
     }
@@ -57,8 +69,8 @@ impl Verifier {
     ///
     /// # Errors
     /// As [`Verifier::parse`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, phc::Malformed> {
-        Self::parse(std::str::from_utf8(bytes).map_err(|_| phc::Malformed::Form)?)
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, HashError> {
+        Self::parse(std::str::from_utf8(bytes).map_err(|_| HashError::UnknownScheme)?)
     }
 
     /// A verifier that no password fits, of the same cost as any other: what the login of an
@@ -80,23 +92,47 @@ impl Verifier {
         self.text.as_bytes()
     }
 
-    /// What a guess costs.
+    /// Whether the hash is in a form that release 0.1.0 cannot verify.
     #[must_use]
-    pub fn params(&self) -> Params {
-        self.parts.params
+    pub fn is_foreign(&self) -> bool {
+        matches!(self.hash, ParsedHash::Foreign(_))
     }
 
-    /// Whether the next login with the right password should replace it (S21): less memory or
-    /// passes, or less salt or hash than we give.
+    /// The Argon2 work of one guess: memory times passes, in KiB.
+    #[must_use]
+    pub fn work_kib(&self) -> u64 {
+        match &self.hash {
+            ParsedHash::Native(parts) => parts.params.work_kib(),
+            ParsedHash::Foreign(hash) => hash.argon2_work_kib(),
+        }
+    }
+
+    /// Whether the next login with the right password should replace it (S21): it is foreign, or
+    /// has less memory, passes, salt or hash than a new one.
     #[must_use]
     pub fn needs_rehash(&self, wanted: &Params) -> bool {
-        self.parts.params.weaker_than(wanted)
-            || self.parts.salt.len() < SALT_BYTES
-            || self.parts.hash.len() < HASH_BYTES
+        match &self.hash {
+            ParsedHash::Native(parts) => {
+                parts.params.weaker_than(wanted)
+                    || parts.salt.len() < SALT_BYTES
+                    || parts.hash.len() < HASH_BYTES
+            }
+            ParsedHash::Foreign(_) => true,
+        }
+    }
+
+    fn matches(&self, password: &[u8], memory: &mut Memory) -> Result<bool, Error> {
+        match &self.hash {
+            ParsedHash::Native(parts) => {
+                Ok(derive(password, parts, memory)?.ct_eq(&parts.hash).into())
+            }
+            ParsedHash::Foreign(hash) => hash.matches(password, memory),
+        }
     }
 }
 
 /// The blocks that Argon2 works in: one for each hashing thread, used again for every password.
+#[derive(Default)]
 pub struct Memory {
     blocks: Vec<Block>,
     worked_kib: u64,
@@ -108,11 +144,8 @@ impl Memory {
     /// # Errors
     /// [`Error::OutOfMemory`].
     pub fn new(params: Params) -> Result<Self, Error> {
-        let mut memory = Self {
-            blocks: Vec::new(),
-            worked_kib: 0,
-        };
-        memory.reserve(params)?;
+        let mut memory = Self::default();
+        memory.reserve(params.memory_kib())?;
         Ok(memory)
     }
 
@@ -122,12 +155,27 @@ impl Memory {
         self.worked_kib
     }
 
-    fn reserve(&mut self, params: Params) -> Result<&mut [Block], Error> {
-        let out_of_memory = Error::OutOfMemory {
-            memory_kib: params.memory_kib(),
-        };
+    /// Runs Argon2 in this memory.
+    pub(crate) fn run(
+        &mut self,
+        argon2: &Argon2<'_>,
+        password: &[u8],
+        salt: &[u8],
+        output: &mut [u8],
+    ) -> Result<(), Error> {
+        let params = argon2.params();
+        let work = u64::from(params.m_cost()) * u64::from(params.t_cost());
+        self.worked_kib = self.worked_kib.saturating_add(work);
+        let blocks = self.reserve(params.m_cost())?;
+        argon2
+            .hash_password_into_with_memory(password, salt, output, blocks)
+            .map_err(Error::Argon2)
+    }
+
+    fn reserve(&mut self, memory_kib: u32) -> Result<&mut [Block], Error> {
+        let out_of_memory = Error::OutOfMemory { memory_kib };
         // One block is one KiB.
-        let wanted = usize::try_from(params.memory_kib()).map_err(|_| out_of_memory.clone())?;
+        let wanted = usize::try_from(memory_kib).map_err(|_| out_of_memory.clone())?;
         let missing = wanted.saturating_sub(self.blocks.len());
         self.blocks
             .try_reserve_exact(missing)
@@ -156,14 +204,17 @@ pub fn hash(
         salt,
         hash: Zeroizing::new(vec![0; HASH_BYTES]),
     };
-    parts.hash = derive(password, &parts, memory)?;
+    parts.hash = derive(password.text().as_bytes(), &parts, memory)?;
     Ok(Verifier {
         text: parts.text(),
-        parts,
+        hash: ParsedHash::Native(parts),
     })
 }
 
-/// Whether the password fits. The comparison takes the same time wherever the hashes differ.
+/// Whether the password fits, in its normalised form or as typed.
+///
+/// An imported Argon2id hash cannot be told from one of ours, so both forms are always tried. The
+/// time then depends on the input alone, not on the account or the verdict (S23).
 ///
 /// # Errors
 /// [`Error`] if the memory cannot be had; the password was not judged then.
@@ -172,12 +223,16 @@ pub fn verify(
     verifier: &Verifier,
     memory: &mut Memory,
 ) -> Result<Verdict, Error> {
-    let derived = derive(password, &verifier.parts, memory)?;
-    if derived.ct_eq(&verifier.parts.hash).into() {
-        Ok(Verdict::Right)
-    } else {
-        Ok(Verdict::Wrong)
+    let mut verdict = Verdict::Wrong;
+    for (form, if_matched) in password
+        .forms()
+        .zip([Verdict::Right, Verdict::RightAsTyped])
+    {
+        if verifier.matches(form, memory)? {
+            verdict = if_matched;
+        }
     }
+    Ok(verdict)
 }
 
 /// Does the work of a hash and gives nothing: what a check costs less than others, it makes up by
@@ -192,12 +247,14 @@ pub fn spend(password: &Password, params: Params, memory: &mut Memory) -> Result
         hash: Zeroizing::new(vec![0; HASH_BYTES]),
     };
     // Nobody reads it, and it must be worked out all the same.
-    std::hint::black_box(derive(password, &parts, memory)?);
+    for form in password.forms() {
+        std::hint::black_box(derive(form, &parts, memory)?);
+    }
     Ok(())
 }
 
 fn derive(
-    password: &Password,
+    password: &[u8],
     parts: &Parts,
     memory: &mut Memory,
 ) -> Result<Zeroizing<Vec<u8>>, Error> {
@@ -210,15 +267,8 @@ fn derive(
     )
     .map_err(Error::Argon2)?;
     let mut derived = Zeroizing::new(vec![0; hash.len()]);
-    memory.worked_kib = memory.worked_kib.saturating_add(params.work_kib());
-    Argon2::new(Algorithm::Argon2id, Version::V0x13, cost)
-        .hash_password_into_with_memory(
-            password.text().as_bytes(),
-            salt,
-            &mut derived,
-            memory.reserve(*params)?,
-        )
-        .map_err(Error::Argon2)?;
+    let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, cost);
+    memory.run(&argon2, password, salt, &mut derived)?;
     Ok(derived)
 }
 
@@ -275,9 +325,10 @@ mod tests {
                 .unwrap()
         };
         let (one, two) = (made(), made());
-        assert_eq!(one.parts.salt.len() * 8, 128);
-        assert_ne!(one.parts.salt, two.parts.salt);
-        assert_ne!(one.parts.hash, two.parts.hash);
+        let [one, two] = [one, two].map(|made| Parts::parse(&made.text).ok().unwrap());
+        assert_eq!(one.salt.len() * 8, 128);
+        assert_ne!(one.salt, two.salt);
+        assert_ne!(one.hash, two.hash);
     }
 
     #[test]
@@ -359,7 +410,7 @@ mod tests {
         let dummy = Verifier::dummy(cheap(), &SeededEntropy::new(1), &mut memory)
             .ok()
             .unwrap();
-        assert_eq!(dummy.params(), cheap());
+        assert_eq!(dummy.work_kib(), cheap().work_kib());
         assert!(!dummy.needs_rehash(&cheap()));
         let verdict = verify(&password("password"), &dummy, &mut memory);
         assert_eq!(verdict, Ok(Verdict::Wrong));

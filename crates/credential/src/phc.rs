@@ -1,8 +1,7 @@
 //! Verifiers as PHC strings: `$argon2id$v=19$m=19456,t=2,p=1$salt$hash` (S21).
 //!
-//! Strings may come from an import, so they are read strictly and with limits. None may cost more
-//! than our own do: the check of one that costs less is made up to that cost, so that all checks
-//! take the same time, that of nobody's password too (S23).
+//! This is the native form: Argon2id that costs no more than our own. A cheaper check is padded to
+//! that cost, so that all checks take the same time (S23). `foreign` parses every other form.
 
 use std::fmt::Write as _;
 
@@ -108,13 +107,13 @@ impl Params {
         self.memory_kib as u64 * self.passes as u64
     }
 
-    /// What a guess costs less than with `wanted`, as parameters of its own; none where it is
-    /// nothing, or less than Argon2 can work.
+    /// The parameters that pad a check of `done_kib` of work to this cost; none if the rest is
+    /// less than Argon2 can do.
     #[must_use]
-    pub fn missing_of(&self, wanted: &Self) -> Option<Self> {
-        let missing = wanted.work_kib().saturating_sub(self.work_kib());
-        let memory_kib = u32::try_from(missing / u64::from(wanted.passes)).ok()?;
-        Self::new(memory_kib, wanted.passes, 1).ok()
+    pub fn padding_after(&self, done_kib: u64) -> Option<Self> {
+        let missing = self.work_kib().saturating_sub(done_kib);
+        let memory_kib = u32::try_from(missing / u64::from(self.passes)).ok()?;
+        Self::new(memory_kib, self.passes, 1).ok()
     }
 
     /// Whether a guess costs less in memory or passes than with `wanted`.
@@ -270,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn no_verifier_costs_more_than_ours_and_the_rest_is_made_up_s23() {
+    fn native_verifier_costs_at_most_ours_and_is_padded_s23() {
         let with = |params: &str| format!("$argon2id$v=19${params}${SALT}${HASH}");
         // What libraries give by default, above our own.
         for costlier in ["m=19457,t=2,p=1", "m=65536,t=3,p=4", "m=47104,t=1,p=1"] {
@@ -289,7 +288,7 @@ mod tests {
             "m=8,t=1,p=1",
         ] {
             let own = Parts::parse(&with(cheaper)).ok().unwrap().params;
-            let missing = own.missing_of(&Params::STANDARD);
+            let missing = Params::STANDARD.padding_after(own.work_kib());
             let spent = own.work_kib() + missing.map_or(0, |missing| missing.work_kib());
             let short = Params::STANDARD.work_kib() - spent;
             assert!(short < 16, "{cheaper} is {short} KiB short");

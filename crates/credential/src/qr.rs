@@ -6,8 +6,8 @@
 use qrcode::{Color, EcLevel, QrCode};
 use zeroize::Zeroizing;
 
-/// Most bytes of what is drawn. [`crate::totp::uri`] is far shorter for the ids that there are.
-pub const CONTENT_BYTES_MAX: usize = 512;
+/// Most bytes of what is drawn. [`crate::totp::uri`] fits with the longest issuer and ids.
+pub const CONTENT_BYTES_MAX: usize = 640;
 /// Most bytes of a drawing.
 pub const SVG_BYTES_MAX: usize = 64 * 1024;
 /// The white margin that a camera needs, in modules (ISO/IEC 18004, 6.3.8).

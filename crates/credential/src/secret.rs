@@ -66,58 +66,78 @@ pub enum Malformed {
     Alphabet,
 }
 
-/// What a person typed as password: normalised (NFKC), never truncated (S16).
-pub struct Password(Zeroizing<String>);
+/// A password in its normalised form (NFKC), never truncated (S16).
+pub struct Password {
+    normal: Zeroizing<String>,
+    /// The form that was typed, if it differs. Other systems hash this one.
+    typed: Option<Zeroizing<String>>,
+}
 
 impl Password {
-    /// Takes a password from the wire.
+    /// Reads a new password from the wire.
     ///
     /// # Errors
-    /// [`Malformed`] if it is empty or has more than [`PASSWORD_LENGTH_MAX`] code points. That a
-    /// *new* password is long enough is `rules::check`'s business: an old one is only compared.
+    /// [`Malformed`] if it is empty or has more than [`PASSWORD_LENGTH_MAX`] code points.
+    /// `rules::check` enforces the minimum length.
     pub fn parse(wire: &str) -> Result<Self, Malformed> {
         let too_long = Malformed::TooLong {
             max: PASSWORD_LENGTH_MAX,
         };
+        if wire.len() > PASSWORD_WIRE_BYTES_MAX || wire.nfkc().count() > PASSWORD_LENGTH_MAX {
+            return Err(too_long);
+        }
+        Self::parse_existing(wire)
+    }
+
+    /// Reads a password that is to be verified. It may have been set under another system's rules.
+    ///
+    /// # Errors
+    /// [`Malformed`] if it is empty or has more than [`PASSWORD_WIRE_BYTES_MAX`] bytes.
+    pub fn parse_existing(wire: &str) -> Result<Self, Malformed> {
         if wire.is_empty() {
             return Err(Malformed::Empty);
         }
         if wire.len() > PASSWORD_WIRE_BYTES_MAX {
-            return Err(too_long);
+            return Err(Malformed::TooLong {
+                max: PASSWORD_WIRE_BYTES_MAX,
+            });
         }
         // Measured first: a string that grows leaves copies of the secret in freed memory.
-        let (mut length, mut bytes) = (0_usize, 0_usize);
-        for point in wire.nfkc() {
-            length = length.saturating_add(1);
-            bytes = bytes.saturating_add(point.len_utf8());
-            if length > PASSWORD_LENGTH_MAX {
-                return Err(too_long);
-            }
-        }
+        let bytes = wire.nfkc().map(char::len_utf8).sum();
         let mut normal = Zeroizing::new(String::with_capacity(bytes));
         normal.extend(wire.nfkc());
-        Ok(Self(normal))
+        let typed = (*normal != wire).then(|| Zeroizing::new(wire.to_owned()));
+        Ok(Self { normal, typed })
+    }
+
+    /// The forms that a stored hash may have been made from: normalised, then as typed.
+    pub(crate) fn forms(&self) -> impl Iterator<Item = &[u8]> {
+        let forms = std::iter::once(&self.normal).chain(&self.typed);
+        forms.map(|form| form.as_bytes())
     }
 
     /// The number of code points, after normalising (S16).
     #[must_use]
     pub fn length(&self) -> usize {
-        self.0.chars().count()
+        self.normal.chars().count()
     }
 
     /// Whether both are the same password, in constant time for one length.
     #[must_use]
     pub fn matches(&self, other: &Self) -> bool {
-        self.0.as_bytes().ct_eq(other.0.as_bytes()).into()
+        self.normal.as_bytes().ct_eq(other.normal.as_bytes()).into()
     }
 
     /// A password that nobody knows: 256 random bits.
     pub(crate) fn nobodys(entropy: &dyn Entropy) -> Self {
-        Self(Token::random(entropy).text())
+        Self {
+            normal: Token::random(entropy).text(),
+            typed: None,
+        }
     }
 
     pub(crate) fn text(&self) -> &str {
-        &self.0
+        &self.normal
     }
 }
 

@@ -17,7 +17,7 @@ use crate::secret::Seed;
 /// Steps before the current one that are accepted (S8). None after it are.
 pub const LOOKBACK_STEPS: u64 = 1;
 /// Most characters of an issuer or account name in a provisioning URI.
-pub const LABEL_CHARACTERS_MAX: usize = 64;
+pub const LABEL_CHARACTERS_MAX: usize = 128;
 
 /// The hash under the code. Authenticator apps reliably know SHA-1 alone, for which collisions
 /// do not matter here (RFC 4226, B.2).

@@ -13,6 +13,7 @@ use domain::id::PLACES;
 use domain::{CentreName, NodeId};
 use serde::Deserialize;
 
+use crate::authenticator::AuthenticatorIssuer;
 use crate::web::Pages;
 
 /// Most bytes of a configuration file.
@@ -88,6 +89,8 @@ pub struct Config {
     pub hashing: Hashing,
     /// The list of stolen passwords that no new one may be on (S18), if there is one.
     pub breached_passwords: Option<PathBuf>,
+    /// The service's name in authenticator apps.
+    pub authenticator_issuer: AuthenticatorIssuer,
     /// How mail leaves.
     pub mail: Mail,
 }
@@ -206,6 +209,8 @@ struct File {
     #[serde(default)]
     web_origins: Vec<String>,
     web_address_header: Option<String>,
+    #[serde(default)]
+    authenticator_issuer: AuthenticatorIssuer,
     breached_passwords: Option<PathBuf>,
     fence_hook: Option<PathBuf>,
     #[serde(default)]
@@ -322,6 +327,7 @@ impl Config {
                 cards: base.join(file.anchors.cards),
             },
             hashing: file.hashing,
+            authenticator_issuer: file.authenticator_issuer,
             breached_passwords: file.breached_passwords.map(|path| base.join(path)),
             fence_hook: file.fence_hook.map(|path| base.join(path)),
             others: file

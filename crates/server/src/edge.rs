@@ -23,6 +23,7 @@ use tokio::sync::{Mutex, watch};
 use tonic::{Response, Status};
 
 use crate::allowance::Allowances;
+use crate::authenticator::AuthenticatorIssuer;
 use crate::hashing::Pool;
 use crate::keys;
 use crate::mail::{About, Letter, Outbox};
@@ -53,6 +54,8 @@ pub struct Parts {
     pub breached: Option<Arc<Breached>>,
     /// What a new verifier costs.
     pub params: Params,
+    /// The service's name in authenticator apps.
+    pub authenticator_issuer: AuthenticatorIssuer,
     /// Where mail leaves.
     pub outbox: Outbox,
     /// The trust anchors of smartcards.

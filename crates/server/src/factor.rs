@@ -19,7 +19,7 @@ use domain::factor::{
 };
 use domain::id::{AccountId, ProcedureId};
 use domain::login::Subject;
-use domain::{Digest, Rejection, State, UnixMs, revocation};
+use domain::{Digest, LineId, Rejection, State, UnixMs, revocation};
 use proto::auth::v1 as auth;
 use tokio::sync::oneshot;
 use zeroize::Zeroizing;
@@ -28,8 +28,6 @@ use crate::edge::Edge;
 use crate::hashing::Lane;
 use crate::status::{Field, Refusal};
 
-/// The issuer that authenticator apps show.
-const ISSUER: &str = "tidemark";
 /// Longest user id that is looked at, in bytes; a longer one is nobody's.
 const USER_ID_BYTES_MAX: usize = 256;
 
@@ -37,7 +35,8 @@ const USER_ID_BYTES_MAX: usize = 256;
 pub struct Claimed {
     /// Who.
     pub subject: Subject,
-    /// The user id in capitals, as challenges name it.
+    /// The user id normalised and in capitals. Cards sign this form, and their signatures are
+    /// verified against the account's id, so the two must be equal.
     pub user_id: String,
     /// The account, if there is one.
     pub account: Option<Account>,
@@ -50,10 +49,12 @@ impl Claimed {
     /// `MALFORMED_USER_ID` for an empty or very long one; any other is somebody's or nobody's.
     pub fn look_up(edge: &Edge, state: &State, typed: &str) -> Result<Self, Refusal> {
         let typed = typed.trim();
-        if typed.is_empty() || typed.len() > USER_ID_BYTES_MAX {
+        let fits = |text: &str| (1..=USER_ID_BYTES_MAX).contains(&text.len());
+        let normalised = fits(typed).then(|| credential::typed::identifier(typed));
+        let Some(typed) = normalised.as_deref().filter(|text| fits(text)) else {
             let should_be = format!("1 to {USER_ID_BYTES_MAX} bytes");
             return Err(Refusal::malformed(Field::UserId, &should_be));
-        }
+        };
         let user_id = typed.to_uppercase();
         // Taken for everybody, so that it costs the same.
         let digest = unknown(edge, state, &user_id);
@@ -110,7 +111,7 @@ pub fn row(account: Option<&Account>) -> AccountId {
 /// # Errors
 /// `MALFORMED_…` when it is empty or longer than any.
 pub fn typed(text: &str, field: Field) -> Result<Password, Refusal> {
-    Password::parse(text).map_err(|wrong| Refusal::malformed(field, &should_be(wrong)))
+    Password::parse_existing(text).map_err(|wrong| Refusal::malformed(field, &should_be(wrong)))
 }
 
 fn should_be(wrong: Malformed) -> String {
@@ -193,7 +194,7 @@ async fn compare(
         .verify(lane, password, verifier, anew)
         .await?
     {
-        Typed::Right => Ok(Verdict::Right { version }),
+        Typed::Right | Typed::RightAsTyped => Ok(Verdict::Right { version }),
         Typed::Wrong => Ok(Verdict::Wrong),
     }
 }
@@ -249,6 +250,22 @@ async fn check_new(edge: &Edge, password: &Password, person: &Person<'_>) -> Res
         Ok(true) => Err(Refusal::Password(rules::Refusal::Breached)),
         Err(error) => Err(Refusal::Internal(error.to_string())),
     }
+}
+
+/// Refuses to store a foreign hash while a node that cannot verify it may still be running.
+///
+/// # Errors
+/// `UPGRADE_INCOMPLETE` until the rules version is raised.
+pub fn require_verifiable(edge: &Edge, state: &State, verifier: &Verifier) -> Result<(), Refusal> {
+    if !verifier.is_foreign() {
+        return Ok(());
+    }
+    state
+        .require_rules(domain::rules::V2)
+        .map_err(|rejection| Refusal::Rejected {
+            rejection,
+            clock: edge.now(state),
+        })
 }
 
 /// Seals a value for its row.
@@ -367,6 +384,7 @@ pub struct Enrolment {
 /// The keyring's.
 pub fn enrol(
     edge: &Edge,
+    line: &LineId,
     account: &AccountId,
     procedure: ProcedureId,
     kind: ChannelKind,
@@ -374,7 +392,10 @@ pub fn enrol(
     match kind {
         ChannelKind::Authenticator => {
             let secret = Seed::random(edge.entropy());
-            let uri = totp::uri(&secret, Parameters::default(), ISSUER, account.as_str())
+            let uri = edge
+                .parts()
+                .authenticator_issuer
+                .uri(&secret, account, line)
                 .map_err(|fault| Refusal::Internal(fault.to_string()))?;
             let drawn = qr::svg(&uri).map_err(|fault| Refusal::Internal(fault.to_string()))?;
             Ok(Enrolment {

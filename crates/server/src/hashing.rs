@@ -220,8 +220,13 @@ impl Worker {
                     anew,
                 } = *check;
                 let verdict = self.verify(&password, verifier.as_ref());
-                let due = verdict == Ok(Verdict::Right)
-                    && verifier.is_some_and(|verifier| verifier.needs_rehash(&self.params));
+                let due = match verdict {
+                    Ok(Verdict::Right) => {
+                        verifier.is_some_and(|verifier| verifier.needs_rehash(&self.params))
+                    }
+                    Ok(Verdict::RightAsTyped) => true,
+                    Ok(Verdict::Wrong) | Err(_) => false,
+                };
                 let _gone = answer.send(verdict.map_err(Error::from));
                 // Only now: how long the answer took must not tell that the password was right.
                 if let (true, Some(anew)) = (due, anew) {
@@ -245,7 +250,7 @@ impl Worker {
                 .map(|_| Verdict::Wrong);
         };
         let verdict = password::verify(password, verifier, &mut self.memory)?;
-        if let Some(missing) = verifier.params().missing_of(&self.params) {
+        if let Some(missing) = self.params.padding_after(verifier.work_kib()) {
             password::spend(password, missing, &mut self.memory)?;
         }
         Ok(verdict)
@@ -323,12 +328,24 @@ mod tests {
             memory,
             entropy,
         };
-        for verifier in [None, Some(kept(ours())), Some(kept(cheaper()))] {
-            for text in ["low tide at noon", "high tide at noon"] {
+        let salted_sha = Verifier::parse("{SSHA}nY3XciKCG/gkt6gc1cJg5fs8Uo8nxDgH").unwrap();
+        for verifier in [
+            None,
+            Some(kept(ours())),
+            Some(kept(cheaper())),
+            Some(salted_sha),
+        ] {
+            // A password that normalising changes is tried in both forms, for every account.
+            for (text, forms) in [
+                ("low tide at noon", 1),
+                ("high tide", 1),
+                ("ｌow tide at noon", 2),
+                ("ｈigh tide", 2),
+            ] {
                 let before = worker.memory.worked_kib();
                 worker.verify(&password(text), verifier.as_ref()).unwrap();
                 let worked = worker.memory.worked_kib() - before;
-                assert_eq!(worked, ours().work_kib());
+                assert_eq!(worked, forms * ours().work_kib());
             }
         }
     }
@@ -348,7 +365,7 @@ mod tests {
             let anew = anew.await.ok();
             assert_eq!(anew.is_some(), expected, "{text}");
             if let Some(anew) = anew {
-                assert_eq!(anew.params(), ours());
+                assert_eq!(anew.work_kib(), ours().work_kib());
                 let verdict = pool.verify(&lane, password(text), Some(anew), None).await;
                 assert_eq!(verdict, Ok(Verdict::Right));
             }

@@ -6,6 +6,7 @@
 
 mod allowance;
 pub mod approvals;
+pub mod authenticator;
 pub mod checkpoints;
 pub mod config;
 pub mod edge;

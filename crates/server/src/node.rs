@@ -288,6 +288,7 @@ impl Node {
             pool,
             breached,
             params: environment.params,
+            authenticator_issuer: config.authenticator_issuer.clone(),
             outbox,
             anchors,
             anchors_pem: anchors_pem.to_string(),

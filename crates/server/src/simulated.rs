@@ -106,6 +106,7 @@ pub fn edge(given: Given) -> Result<Edge, Error> {
         keyring: given.keyring,
         entropy: given.entropy,
         breached: None,
+        authenticator_issuer: crate::authenticator::AuthenticatorIssuer::default(),
         params,
         outbox: Outbox::taken_by(given.taken)?,
         anchors: no_cards,

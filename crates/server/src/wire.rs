@@ -1,5 +1,6 @@
 //! Domain values as messages, and back. Nothing here decides anything.
 
+use credential::typed::identifier;
 use domain::account::{Account, Class, SetUp, Stage, Status};
 use domain::change::Reason;
 use domain::digest::Digest;
@@ -380,9 +381,9 @@ pub fn read_account_name(text: &str) -> Result<Name, Refusal> {
         .find(|class| kind_of(*class) == kind)
         .ok_or_else(malformed)?;
     Ok(Name {
-        participant: ParticipantId::parse(participant).map_err(|_| malformed())?,
+        participant: ParticipantId::parse(&identifier(participant)).map_err(|_| malformed())?,
         class,
-        id: AccountId::parse(id).map_err(|_| malformed())?,
+        id: AccountId::parse(&identifier(id)).map_err(|_| malformed())?,
     })
 }
 
@@ -395,7 +396,9 @@ pub fn read_parent(text: &str) -> Result<Option<ParticipantId>, Refusal> {
         || Refusal::malformed(Field::Other("parent"), "participants/{p} or participants/-");
     match text.strip_prefix("participants/").ok_or_else(malformed)? {
         "-" => Ok(None),
-        id => ParticipantId::parse(id).map(Some).map_err(|_| malformed()),
+        id => ParticipantId::parse(&identifier(id))
+            .map(Some)
+            .map_err(|_| malformed()),
     }
 }
 

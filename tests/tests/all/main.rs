@@ -49,5 +49,6 @@ mod survivors;
 mod tidy;
 mod tokens;
 mod told_once;
+mod typed;
 mod unplanned;
 mod writes;

@@ -282,7 +282,11 @@ async fn list(
     let now = edge.now(&state);
     let scope = Scope::of(&ask, &state, now)?;
     let participant = scope.participant(&ask.body.parent, now)?;
-    let filter = ask.body.filter.clone().unwrap_or_default();
+    let mut filter = ask.body.filter.clone().unwrap_or_default();
+    // A malformed id stays as it is and matches nobody; emptied, it would match everybody.
+    if let Ok(id) = AccountId::parse(&credential::typed::identifier(&filter.user_id)) {
+        filter.user_id = id.to_string();
+    }
     let wanted = wanted(&filter)?;
     let found = match filter.status() {
         AccountStatus::Deleted => tombstones(&state, &scope, participant.as_ref(), after.as_ref()),

@@ -244,7 +244,7 @@ pub(super) async fn begin_replacement(
     let lane = ask.lane(address, account.id.as_str());
     let verdict = factor::judge(edge, &lane, current, Some(account), Method::Otp).await?;
     let procedure = ProcedureId(edge.derived("procedure id", &key));
-    let enrolment = factor::enrol(edge, &account.id, procedure, kind)?;
+    let enrolment = factor::enrol(edge, &line.reference().line, &account.id, procedure, kind)?;
     let command = Command::BeginReplacement {
         procedure,
         token: token.id,

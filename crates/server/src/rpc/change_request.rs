@@ -148,6 +148,9 @@ async fn create(
             why: "operators alone register cards".to_owned(),
         });
     }
+    if let Some(Ok(verifier)) = card(asked).map(|card| Verifier::parse(&card.verifier)) {
+        factor::require_verifiable(edge, &state, &verifier)?;
+    }
     let act = read_act(edge, asked, &name)?;
     let change_reason = match act.wants_change_reason() {
         true => wire::read_reason(body.change_reason, "change_reason")?,

@@ -321,6 +321,9 @@ async fn import(
         rows.account(row);
     }
     let (line, state) = edge.fresh(&ask).await?;
+    for (_, verifier) in rows.accounts.iter().filter_map(|row| row.card.as_ref()) {
+        factor::require_verifiable(edge, &state, verifier)?;
+    }
     if body.dry_run {
         rows.compare(&state);
         let new = |id: &ParticipantId| state.participant(id).is_none();

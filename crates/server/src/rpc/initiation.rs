@@ -153,7 +153,7 @@ pub(super) async fn begin(
         }
     };
     let procedure = ProcedureId(edge.derived("procedure id", &key));
-    let begun = setting(edge, account, &claimed.row(), procedure, kind)?;
+    let begun = setting(edge, &line, account, &claimed.row(), procedure, kind)?;
     let command = Command::Begin {
         procedure,
         subject: claimed.subject.clone(),
@@ -200,6 +200,7 @@ struct Begun {
 /// the channel that is there proves the person (S26).
 fn setting(
     edge: &Edge,
+    line: &consensus::Line,
     account: Option<&Account>,
     row: &AccountId,
     procedure: ProcedureId,
@@ -207,7 +208,7 @@ fn setting(
 ) -> Result<Begun, Refusal> {
     let set_up = account.and_then(Account::set_up).unwrap_or(SetUp::Both);
     let own = account.and_then(|account| account.otp.as_ref());
-    let enrolment = factor::enrol(edge, row, procedure, kind)?;
+    let enrolment = factor::enrol(edge, &line.reference().line, row, procedure, kind)?;
     match (set_up, own.map(|otp| otp.channel.kind())) {
         (SetUp::Both | SetUp::Channel, _) | (SetUp::Password, None) => Ok(Begun {
             setting: Setting::Channel(enrolment.channel),

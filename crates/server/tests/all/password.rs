@@ -1,6 +1,6 @@
 //! Verifiers of an import: which are taken, and what becomes of them at the first login.
 
-use crate::world::{Shape, World, at, request_at, until, verifier, world};
+use crate::world::{Shape, World, at, prepared, request_at, until, verifier, world};
 use domain::account::Account;
 use domain::id::AccountId;
 use domain::portal::LandingOption;
@@ -17,6 +17,8 @@ const EAST: usize = 0;
 /// "password", at a small part of our cost: from the reference implementation's own tests.
 const CHEAP: &str =
     "$argon2id$v=19$m=256,t=2,p=1$c29tZXNhbHQ$nf65EOgLrQMR/uIPnA4rEsF5h7TKyQwu9U1bMCHGi/4";
+/// "abc", as an LDAP directory stores it.
+const SALTED_SHA: &str = "{SSHA}nY3XciKCG/gkt6gc1cJg5fs8Uo8nxDgH";
 
 fn now(world: &World) -> String {
     request_at(world.nodes[EAST].lines().time())
@@ -109,19 +111,80 @@ async fn a_password_kept_at_less_than_our_cost_is_kept_anew_once_it_was_right_s2
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_verifier_that_costs_more_than_ours_or_is_of_another_kind_is_refused_s23() {
+async fn hash_above_the_cost_limit_or_of_an_unknown_kind_is_refused() {
     let world = world(Shape::TwoCentres).await;
-    let tail = "c29tZXNhbHQ$nf65EOgLrQMR/uIPnA4rEsF5h7TKyQwu9U1bMCHGi/4";
-    let costlier = format!("$argon2id$v=19$m=65536,t=3,p=4${tail}");
-    let other = format!("$argon2i$v=19$m=256,t=2,p=1${tail}");
-    let refused = import(&world, &[CHEAP, &costlier, &other])
+    let costly = CHEAP.replace("m=256", "m=1048576");
+    let refused = import(&world, &[CHEAP, &costly, "$1$salt$hash"])
         .await
         .unwrap_err();
     let problems = refused.get_details_bad_request().unwrap().field_violations;
     let fields: Vec<&str> = problems.iter().map(|of| of.field.as_str()).collect();
     assert_eq!(fields, ["line 2 card_verifier", "line 3 card_verifier"]);
-    assert!(problems[0].description.contains("out of bounds"));
-    assert!(problems[1].description.contains("argon2id"));
+    assert!(problems[0].description.contains("above the limit"));
+    assert!(problems[1].description.contains("bcrypt"));
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn foreign_hashes_log_in_as_typed_before_and_after_the_rehash_s21() {
+    let long = "long ".repeat(80);
+    let cases = [
+        (SALTED_SHA, "abc"),
+        ("{SSHA}da5Mf1EIrk3H2GhfFlSSBx6r1ddLCaF0", long.as_str()),
+        (
+            "$2b$10$xSDIVyl2UIBLPNzDqJoIHeUnx4fREdQ8GHbNTrM06vzYT6kqUiOIy",
+            "correct harbour staple",
+        ),
+        // Made without normalisation, and with our own parameters.
+        (
+            "$argon2id$v=19$m=19456,t=2,p=1$7Nsy+TgMye2AjyZBudNwzw$13e0TQHy1tRxrkmIIxWGuDJaXE6sv3eALRb9os4pknU",
+            "測試密碼，１２３４",
+        ),
+    ];
+    let world = world(Shape::TwoCentres).await;
+    import(&world, &cases.map(|(hash, _)| hash)).await.unwrap();
+    session_1(&world).await;
+    for (number, (hash, password)) in (1..).zip(cases) {
+        let (user, card) = (format!("U{number}"), world.card(&format!("CARD-{number}")));
+        let stored = || account(&world, &user).card.unwrap().password.verifier;
+        let imported = stored();
+        let (_, wrong) = world.log_in_with(&user, "wrong", &card).await;
+        assert!(wrong.is_err(), "{hash}");
+        assert_eq!(stored(), imported, "{hash}");
+        world.log_in_with(&user, password, &card).await.1.unwrap();
+        until("the hash is replaced", async || {
+            (stored() != imported).then_some(())
+        })
+        .await;
+        world.log_in_with(&user, password, &card).await.1.unwrap();
+    }
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn foreign_hash_is_refused_until_the_rules_are_raised() {
+    let mut world = prepared(Shape::TwoCentres);
+    let path = world.folder().join("founding.json");
+    let mut founding: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    founding
+        .as_object_mut()
+        .unwrap()
+        .remove("rules_version")
+        .unwrap();
+    std::fs::write(&path, founding.to_string()).unwrap();
+    // The other node never starts, so its version stays unknown and the rules stay at 1.
+    let node = world.start(EAST).await.unwrap();
+    world.nodes.push(node);
+    world.founded().await;
+    let refused = import(&world, &[SALTED_SHA]).await.unwrap_err();
+    let reason = refused.get_details_error_info().unwrap().reason;
+    assert_eq!(reason, "UPGRADE_INCOMPLETE");
+    assert_eq!(
+        world.nodes[EAST].lines().main().state().accounts().count(),
+        0
+    );
+    import(&world, &[CHEAP]).await.unwrap();
     world.stop().await;
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use credential::typed::identifier;
 use domain::audit::{Kind, Row};
 use domain::id::{AccountId, ParticipantId, SessionId};
 use domain::{State, UnixMs};
@@ -56,8 +57,12 @@ impl Filter {
         let participant = asked.participant.strip_prefix("participants/");
         let participant = participant.unwrap_or(&asked.participant);
         Ok(Self {
-            account: optional(&asked.account, "filter.account", AccountId::parse)?,
-            participant: optional(participant, "filter.participant", ParticipantId::parse)?,
+            account: optional(&asked.account, "filter.account", |id| {
+                AccountId::parse(&identifier(id))
+            })?,
+            participant: optional(participant, "filter.participant", |id| {
+                ParticipantId::parse(&identifier(id))
+            })?,
             kinds: asked
                 .kinds
                 .iter()

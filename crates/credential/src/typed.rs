@@ -1,0 +1,108 @@
+//! Normalises ids, codes and names as keyboards, input methods and the clipboard deliver them.
+//!
+//! Passwords are not handled here: every character of a password counts (`secret::Password`).
+
+use unicode_normalization::UnicodeNormalization;
+use unicode_normalization::char::is_combining_mark;
+
+/// The zero of each run of decimal digits that phone keyboards produce and NFKC leaves alone:
+/// Arabic-Indic, Persian, Devanagari, Bengali, Thai and Myanmar.
+const DIGIT_ZEROS: [u32; 6] = [0x660, 0x6f0, 0x966, 0x9e6, 0xe50, 0x1040];
+
+/// A user id, participant id or keyword in plain characters, without surrounding white space.
+/// Letter case and inner spaces are kept, and the result still has to be validated.
+#[must_use]
+pub fn identifier(text: &str) -> String {
+    if text.is_ascii() {
+        return text.trim().to_owned();
+    }
+    plain_characters(text).collect::<String>().trim().to_owned()
+}
+
+/// A name with ordinary spaces and composed accents, so that equal-looking names are equal.
+#[must_use]
+pub fn name(text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_owned();
+    }
+    let text = text.replace('\u{a0}', " ");
+    // NFC also replaces CJK compatibility ideographs, which are deliberate in personal names.
+    let is_decomposed = |c| is_combining_mark(c) || matches!(c, '\u{1100}'..='\u{11ff}');
+    if text.contains(is_decomposed) {
+        return text.nfc().collect();
+    }
+    text
+}
+
+/// Removes white space and invisible characters from both ends.
+#[must_use]
+pub fn trim(text: &str) -> &str {
+    text.trim_matches(|c: char| c.is_whitespace() || is_invisible(c))
+}
+
+/// The symbols of a code, without the white space and hyphens that group them.
+pub(crate) fn code_symbols(text: &str) -> impl Iterator<Item = char> {
+    plain_characters(text).filter(|c| !c.is_whitespace() && *c != '-')
+}
+
+fn plain_characters(text: &str) -> impl Iterator<Item = char> {
+    text.nfkc().filter(|c| !is_invisible(*c)).map(|c| match c {
+        // Typographic dashes, the minus sign, and the hyphen key of Japanese input methods.
+        '\u{2010}'..='\u{2015}' | '\u{2212}' | '\u{30fc}' => '-',
+        // The full stop key of Chinese input methods.
+        '\u{3002}' => '.',
+        other => ascii_digit(other).unwrap_or(other),
+    })
+}
+
+fn ascii_digit(c: char) -> Option<char> {
+    DIGIT_ZEROS
+        .iter()
+        .find_map(|zero| char::from_digit(u32::from(c).checked_sub(*zero)?, 10))
+}
+
+/// Format characters that come along when text is copied from mail, chats and web pages.
+fn is_invisible(c: char) -> bool {
+    matches!(
+        c,
+        '\u{ad}'
+            | '\u{61c}'
+            | '\u{200b}'..='\u{200f}'
+            | '\u{202a}'..='\u{202e}'
+            | '\u{2060}'..='\u{2069}'
+            | '\u{feff}'
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn identifier_reads_input_method_and_clipboard_forms() {
+        for typed in [
+            " C1-U.2\r\n",
+            "Ｃ１－Ｕ．２",
+            "C1\u{2011}U。2",
+            "\u{feff}C1-U.2\u{a0}",
+            "\u{3000}\u{202a}C1-\u{200b}U.2\u{202c} ",
+            "C١-U.۲",
+        ] {
+            assert_eq!(identifier(typed), "C1-U.2", "{typed:?}");
+        }
+    }
+
+    #[test]
+    fn identifier_does_not_merge_different_ids() {
+        assert_eq!(identifier("U 1"), "U 1");
+        assert_eq!(identifier("Ü1"), "Ü1");
+        // Cyrillic Es looks like C.
+        assert_eq!(identifier("\u{421}1"), "\u{421}1");
+    }
+
+    #[test]
+    fn name_composes_accents_and_keeps_chinese_as_written() {
+        assert_eq!(name("Zoe\u{308}\u{a0}Li"), "Zoë Li");
+        assert_eq!(name("陳（\u{f9dc}）"), "陳（\u{f9dc}）");
+    }
+}
