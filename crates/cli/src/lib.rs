@@ -15,6 +15,7 @@ mod interrupt;
 pub mod output;
 pub mod profile;
 pub mod refusal;
+pub mod spreadsheet;
 pub mod terms;
 pub mod verb;
 

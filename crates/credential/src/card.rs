@@ -50,7 +50,7 @@ pub struct Challenge {
     pub portal: Portal,
     /// The landing option's id, or the act that a step-up is for.
     pub option: String,
-    /// The user id, as typed.
+    /// The user id, normalised.
     pub user_id: String,
     /// Random, and good for one login.
     pub nonce: [u8; NONCE_BYTES],

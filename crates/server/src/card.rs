@@ -63,7 +63,7 @@ fn prove(
 ) -> Result<CardProof, CardRejection> {
     let proved = card::verify_as(
         edge.parts().card_identity,
-        &edge.parts().anchors,
+        &edge.parts().anchors.get(),
         &signed.certificate_chain_der,
         challenge,
         &signed.signature,

@@ -7,6 +7,7 @@
 mod allowance;
 pub mod approvals;
 mod card;
+pub mod authenticator;
 pub mod checkpoints;
 mod client_address;
 pub mod config;

@@ -173,6 +173,7 @@ impl Node {
             pool,
             breached,
             params: environment.params,
+            authenticator_issuer: config.authenticator_issuer.clone(),
             outbox,
             anchors: Reloadable::new(files.card_anchors),
             anchors_pem: Reloadable::new(files.card_anchors_pem),

@@ -51,5 +51,6 @@ mod survivors;
 mod tidy;
 mod tokens;
 mod told_once;
+mod typed;
 mod unplanned;
 mod writes;

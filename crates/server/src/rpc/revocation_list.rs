@@ -71,7 +71,7 @@ async fn get(
         required: policy.revocation_list_required,
         revocation_lists: all.map(|list| shown(edge, list, &state)).collect(),
         issuers_without: without.map(ToString::to_string).collect(),
-        anchor_warnings: edge.parts().anchors.warnings(),
+        anchor_warnings: edge.parts().anchors.get().warnings(),
     })
 }
 
