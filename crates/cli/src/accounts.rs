@@ -175,9 +175,7 @@ fn people(path: &Path, problems: &mut Vec<Problem>) -> Result<Vec<AccountRow>, F
             Ok(_) => {}
             Err(error) => wrong(format!("id: {error}")),
         }
-        if !row.email.is_empty() && !row.email.contains('@') {
-            wrong(format!("email: \"{}\" is no address", row.email));
-        }
+        server::mail::address::validate_cell(&row.email).unwrap_or_else(&mut wrong);
         if row.card.is_empty() != row.card_password_phc.is_empty() {
             wrong("card and card_password_phc go together".to_owned());
         }

@@ -181,6 +181,12 @@ pub struct Smtp {
     pub user: Option<String>,
     /// The file with the password for that, so that this file holds no secret.
     pub password_file: Option<PathBuf>,
+    /// The name sent in `EHLO`, instead of the machine's.
+    pub ehlo_name: Option<String>,
+    /// The time limit of each SMTP step.
+    pub timeout_seconds: Option<u64>,
+    /// The size of the connection pool.
+    pub connections: Option<usize>,
 }
 
 /// How the connection to a mail server is secured. There is no way without TLS: mail holds codes.

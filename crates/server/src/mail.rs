@@ -1,104 +1,86 @@
-//! Mail: one-time codes, activation codes, and notices of what changed (LOGIN.md, "Mail").
+//! Outgoing mail: one-time codes, activation codes and notices of changes (docs/mail.md).
 //!
-//! Codes are sent once, after their commit; notices stand in the line's state until `post` has
-//! mailed them. Every mail is in English and Traditional Chinese (R12) and holds no link (S29);
-//! mail of a branch says that it is of a drill. Deliberately absent: whether something may be sent;
-//! that is the line's answer.
+//! A code is sent after its commit and retried in memory for a few seconds. A notice stays in its
+//! line's state until [`post`] has sent it. Every message is in English and Traditional Chinese
+//! (R12) and holds no link (S29). Mail from a branch is marked as drill mail.
 
 use std::fmt;
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use credential::code::{Code, Half};
 use domain::policy::Support;
-use domain::{Carry, LogId, State, UnixMs};
-use lettre::message::header::{ContentTransferEncoding, ContentType, HeaderName, HeaderValue};
-use lettre::message::{Body, Mailbox};
-use lettre::transport::smtp::AsyncSmtpTransport;
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
-use lettre::{AsyncTransport, Message, Tokio1Executor};
-use tokio::io::AsyncWriteExt as _;
+use domain::{Carry, Digest, LineRef, LogId, State, UnixMs, encoding};
+use lettre::message::Mailbox;
 use tokio::sync::Semaphore;
-use uuid::Uuid;
+use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use crate::config::{Smtp, SmtpSecurity, Way};
+use crate::config::Way;
 
+pub mod address;
+mod failure;
+mod folder;
+mod message;
 mod notice;
 pub mod post;
+mod smtp;
+mod stats;
 
+pub use failure::{DeliveryError, DeliveryStep, FailureCause};
+use folder::MailFolder;
+use message::OutgoingMessage;
 pub use notice::Notice;
+use smtp::SmtpRelay;
+pub use stats::DeliveryStats;
 
-/// Most codes on their way at once to people who proved something, and as many others; further ones
-/// are dropped with a warning. Anybody can ask for activation codes: they take no room from who is
-/// logging in or setting up.
-pub const UNDER_WAY_MAX: usize = 256;
+/// The most login and confirmation codes that wait for delivery. Activation codes, which anybody
+/// can request, have a separate limit of the same size. Further codes are dropped and counted.
+pub const PENDING_CODES_MAX: usize = 1_024;
 
-/// How long after its cause a code is written and sent, so that the time of an answer does not tell
-/// whether one was (S23).
-const AFTER_ANSWER: Duration = Duration::from_millis(20);
+/// A code is sent this long after its request, so that the response time does not reveal whether
+/// there was one (S23).
+const AFTER_RESPONSE: Duration = Duration::from_millis(20);
 
-/// How long a mail server may take over one step.
-const SMTP_STEP_MAX: Duration = Duration::from_secs(20);
+/// The waits between the attempts to send a code.
+const CODE_RETRY_DELAYS_MS: [u64; 7] = [250, 500, 1_000, 2_000, 4_000, 4_000, 4_000];
+/// A code is not retried after this time, however few attempts were made.
+const CODE_RETRY_WINDOW: Duration = Duration::from_secs(40);
 
-/// Mail in a folder holds codes: nobody but its owner reads it.
-const FOLDER_MODE: u32 = 0o700;
-const FILE_MODE: u32 = 0o600;
-
-/// Why no mail can be sent, or one was not.
+/// Why the mail configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The sender of the configuration is no address.
-    #[error("mail.from {0:?} is not an address")]
+    /// The sender is not an address.
+    #[error("mail.from {0:?} is not an address: write it as \"Name <name@firm.example>\"")]
     From(String),
-    /// A person's address cannot be used.
-    #[error("the address cannot be used")]
-    To,
-    /// The message could not be put together.
-    #[error("the message could not be made: {0}")]
-    Message(#[from] lettre::error::Error),
-    /// The folder cannot be written.
-    #[error("{folder}: {source}")]
-    Folder {
-        /// Which folder.
-        folder: PathBuf,
+    /// A value in `[mail.smtp]` is invalid.
+    #[error("mail.smtp.{0}")]
+    Setting(&'static str),
+    /// A file or folder cannot be used.
+    #[error("{setting}: cannot use {path}: {source}")]
+    File {
+        /// The setting that names it.
+        setting: &'static str,
+        /// Its path.
+        path: PathBuf,
         /// Why.
         source: std::io::Error,
     },
-    /// The mail server cannot be called as the configuration says.
-    #[error("the mail server {host}: {source}")]
-    Server {
-        /// Its host.
-        host: String,
-        /// Why.
-        source: lettre::transport::smtp::Error,
-    },
-    /// The mail server refused, or could not be reached. Its own words are left out: they quote
-    /// the recipient.
-    #[error("{0}")]
-    Smtp(String),
-    /// The mail server took the connection and refused this mail for good. Its own words are left
-    /// out here too.
-    #[error("{0}")]
-    Refused(String),
-    /// Too many are on their way.
-    #[error("more than {UNDER_WAY_MAX} mails like it are on their way")]
-    TooMany,
+    /// The TLS library cannot be initialised.
+    #[error("cannot set up TLS for mail: {0}")]
+    Tls(#[from] rustls::Error),
 }
 
-/// What went wrong with the mail server, and the code of its answer if it gave one.
-fn smtp_words(error: &lettre::transport::smtp::Error) -> String {
-    match error.status() {
-        Some(code) => format!("the mail server answered {code}"),
-        None if error.is_timeout() => "the mail server did not answer in time".to_owned(),
-        None if error.is_tls() => "no TLS with the mail server".to_owned(),
-        None if error.is_response() => "the mail server's answer cannot be read".to_owned(),
-        None if error.is_client() => "the mail server cannot take the mail".to_owned(),
-        None => "the mail server cannot be reached".to_owned(),
-    }
+/// Classes of mail that have separate limits, so that one cannot crowd out another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Priority {
+    /// Login and confirmation codes. The recipient has passed a check and is waiting.
+    Login,
+    /// Activation codes.
+    Activation,
+    /// Notices.
+    Notice,
 }
 
 /// Whether a mail is about something that stays.
@@ -116,6 +98,8 @@ pub struct About {
     /// The entry that it follows from: the reference that people are shown, by which a support desk
     /// finds it in the audit.
     pub entry: LogId,
+    /// The line that holds the entry; `None` before the cluster is initialised.
+    pub line: Option<LineRef>,
     /// Whether that stays.
     pub mark: Mark,
     /// Whom to ask.
@@ -128,6 +112,7 @@ impl About {
     pub fn of(state: &State, entry: LogId) -> Self {
         Self {
             entry,
+            line: state.reference(),
             mark: match state.header().line.carry() {
                 Carry::CarriedForward => Mark::Real,
                 Carry::DiscardedAtRollover => Mark::Drill,
@@ -150,6 +135,17 @@ pub enum Letter {
 }
 
 impl Letter {
+    /// Every value of [`Letter::kind`].
+    const KINDS: [&'static str; 4] = ["login-code", "channel-code", "activation-code", "notice"];
+
+    fn priority(&self) -> Priority {
+        match self {
+            Self::LoginCode(..) | Self::ConfirmationCode(..) => Priority::Login,
+            Self::ActivationCode(..) => Priority::Activation,
+            Self::Notice(..) => Priority::Notice,
+        }
+    }
+
     /// A stable name, in a header of the mail.
     fn kind(&self) -> &'static str {
         match self {
@@ -204,45 +200,41 @@ impl Letter {
         })
     }
 
-    /// One id for one act: a mail that is sent again is known for the same.
-    fn message_id(&self, about: LogId) -> String {
+    /// The same for every attempt, so that the recipient's server can drop duplicates.
+    fn message_id(&self, about: &About) -> String {
         match self {
             Self::Notice(notice) => notice.message_id().to_owned(),
             Self::LoginCode(..) | Self::ConfirmationCode(..) | Self::ActivationCode(..) => {
-                format!("<{}.{about}@tidemark>", self.kind())
+                let line = about.line.as_ref().map_or_else(|| "0".to_owned(), line_tag);
+                format!("<{}.{}.{line}@tidemark>", self.kind(), about.entry)
             }
         }
     }
 }
 
-/// Answers that are about this mail and not about who sends it (RFC 5321 §4.2.3, RFC 3463): some of
-/// them for now alone, of a mailbox that is full or greylists.
-const ABOUT_THE_MAIL: [u16; 8] = [450, 452, 550, 551, 552, 553, 554, 556];
-
-fn smtp_error(error: &lettre::transport::smtp::Error) -> Error {
-    let code = error.status().map(u16::from);
-    let words = smtp_words(error);
-    match code {
-        Some(code) if ABOUT_THE_MAIL.contains(&code) => Error::Refused(words),
-        Some(_) | None => Error::Smtp(words),
-    }
+/// Identifies cluster, epoch and line in a Message-ID, since each line numbers its own entries.
+/// The derivation must not change: nodes of two releases may send the same notice.
+fn line_tag(line: &LineRef) -> String {
+    let mut tag = Digest::of("notice line", &[&encoding::encode(line)]).to_string();
+    tag.truncate(16);
+    tag
 }
 
-#[derive(Clone)]
-enum Sender {
-    Folder(Arc<Path>),
-    Smtp(Arc<AsyncSmtpTransport<Tokio1Executor>>),
+enum Transport {
+    Folder(MailFolder),
+    Smtp(Box<SmtpRelay>),
     #[cfg(feature = "simulation")]
     Taken(crate::simulated::Taken),
 }
 
-/// Where mail leaves the node. Clones share it.
+/// Sends this node's mail. Clones share connections, limits and counters.
 #[derive(Clone)]
 pub struct Outbox {
     from: Mailbox,
-    sender: Sender,
-    proofs: Arc<Semaphore>,
-    others: Arc<Semaphore>,
+    transport: Arc<Transport>,
+    stats: Arc<DeliveryStats>,
+    pending_logins: Arc<Semaphore>,
+    pending_others: Arc<Semaphore>,
 }
 
 impl fmt::Debug for Outbox {
@@ -254,202 +246,154 @@ impl fmt::Debug for Outbox {
 }
 
 impl Outbox {
-    /// An outbox as the configuration says. A folder is made if it is not there.
+    /// Validates the configuration and creates the folder, if mail goes to one.
     ///
     /// # Errors
-    /// [`Error`] when the sender is no address, or folder or password file cannot be used.
+    /// [`Error`], which names the setting at fault.
     pub fn open(config: &crate::config::Mail) -> Result<Self, Error> {
-        let from = config.from.parse();
-        let from = from.map_err(|_| Error::From(config.from.clone()))?;
-        let sender = match &config.way {
-            Way::Folder(folder) => {
-                let made = std::fs::DirBuilder::new()
-                    .recursive(true)
-                    .mode(FOLDER_MODE)
-                    .create(folder);
-                made.map_err(|source| Error::Folder {
-                    folder: folder.clone(),
-                    source,
-                })?;
-                Sender::Folder(folder.as_path().into())
-            }
-            Way::Smtp(smtp) => Sender::Smtp(Arc::new(transport(smtp)?)),
+        let transport = match &config.way {
+            Way::Folder(folder) => Transport::Folder(MailFolder::create(folder)?),
+            Way::Smtp(smtp) => Transport::Smtp(Box::new(SmtpRelay::from_config(smtp)?)),
         };
-        Ok(Self::with(from, sender))
+        Self::new(&config.from, transport)
     }
 
-    /// One whose mail is taken at once.
+    /// An outbox that hands every message to the simulation.
     ///
     /// # Errors
     /// Never: the sender is an address.
     #[cfg(feature = "simulation")]
     pub(crate) fn taken_by(taken: crate::simulated::Taken) -> Result<Self, Error> {
-        let from = "tidemark@simulated.example";
-        let mailbox = from.parse().map_err(|_| Error::From(from.to_owned()))?;
-        Ok(Self::with(mailbox, Sender::Taken(taken)))
+        Self::new("tidemark@simulated.example", Transport::Taken(taken))
     }
 
-    fn with(from: Mailbox, sender: Sender) -> Self {
-        Self {
+    fn new(from: &str, transport: Transport) -> Result<Self, Error> {
+        let invalid = || Error::From(from.to_owned());
+        let mut from: Mailbox = from.parse().map_err(|_| invalid())?;
+        from.email = address::wire_form(from.email.as_ref()).ok_or_else(invalid)?;
+        let to_folder = matches!(transport, Transport::Folder(_));
+        Ok(Self {
             from,
-            sender,
-            proofs: Arc::new(Semaphore::new(UNDER_WAY_MAX)),
-            others: Arc::new(Semaphore::new(UNDER_WAY_MAX)),
-        }
+            transport: Arc::new(transport),
+            stats: Arc::new(DeliveryStats::new(to_folder)),
+            pending_logins: Arc::new(Semaphore::new(PENDING_CODES_MAX)),
+            pending_others: Arc::new(Semaphore::new(PENDING_CODES_MAX)),
+        })
     }
 
-    /// Sends a letter behind the caller's back, so that the time of an answer does not tell
-    /// whether one was sent. A failure is logged, without the address.
+    /// Reads the mail server's trust anchors and password again.
+    ///
+    /// # Errors
+    /// [`Error`]; the previous ones then stay in use.
+    pub fn reload(&self) -> Result<(), Error> {
+        if let Transport::Smtp(relay) = &*self.transport {
+            relay.reload()?;
+        }
+        Ok(())
+    }
+
+    /// The results of deliveries so far.
+    #[must_use]
+    pub fn stats(&self) -> &DeliveryStats {
+        &self.stats
+    }
+
+    /// Sends a code in the background and retries transient failures. The log never names the
+    /// address.
     pub fn post(&self, to: &str, letter: Letter, about: About) {
-        let kind = letter.kind();
-        let (outbox, to) = (self.clone(), to.to_owned());
-        let room = match &letter {
-            Letter::LoginCode(..) | Letter::ConfirmationCode(..) => &self.proofs,
-            Letter::ActivationCode(..) | Letter::Notice(_) => &self.others,
+        let pending = match letter.priority() {
+            Priority::Login => &self.pending_logins,
+            Priority::Activation | Priority::Notice => &self.pending_others,
         };
-        let Ok(permit) = Arc::clone(room).try_acquire_owned() else {
-            tracing::warn!(kind, error = %Error::TooMany, "a mail was not sent");
+        let Ok(permit) = Arc::clone(pending).try_acquire_owned() else {
+            let error = DeliveryStep::Queue.failed(FailureCause::QueueFull);
+            self.stats
+                .record_failure(&letter.message_id(&about), &error);
+            self.abandon(&letter, &about, &error);
             return;
         };
+        let (outbox, to) = (self.clone(), to.to_owned());
         tokio::spawn(async move {
-            // Not beside the answer that it goes with: that would be the slower one.
-            tokio::time::sleep(AFTER_ANSWER).await;
-            if let Err(error) = outbox.send(&to, &letter, &about).await {
-                tracing::warn!(kind, %error, "a mail was not sent");
+            tokio::time::sleep(AFTER_RESPONSE).await;
+            if let Err(error) = outbox.send_with_retries(&to, &letter, &about).await {
+                outbox.abandon(&letter, &about, &error);
             }
             drop(permit);
         });
     }
 
-    /// Sends a letter, and waits until it is in the folder or with the mail server.
-    ///
-    /// # Errors
-    /// [`Error`]; the mail may be sent again then.
-    pub async fn send(&self, to: &str, letter: &Letter, about: &About) -> Result<(), Error> {
-        let message = self.message(to, letter, about)?;
-        self.deliver(message).await
+    fn abandon(&self, letter: &Letter, about: &About, error: &DeliveryError) {
+        let (kind, reference, next) = (letter.kind(), about.entry, error.advice());
+        self.stats.record_abandoned(kind);
+        tracing::warn!(kind, %reference, %error, next, "a mail was not sent");
     }
 
-    fn message(&self, to: &str, letter: &Letter, about: &About) -> Result<Message, Error> {
-        let (subject, text) = (letter.subject(), letter.text(about));
-        let (subject, text) = match about.mark {
-            Mark::Real => (subject.to_owned(), text),
-            Mark::Drill => (
-                format!("[DRILL / 演習] {subject}"),
-                Zeroizing::new(format!(
-                    "DRILL: what is changed in this session is forgotten afterwards.\n\
-                     演習：在本節作出的變更不會保留。\n\n{}",
-                    *text
-                )),
-            ),
-        };
-        // As it is, and not in base64: people and drills read the folder. Our lines are far
-        // shorter than the 998 bytes that a line may have (RFC 5322 §2.1.1).
-        let body = Body::dangerous_pre_encoded(
-            text.replace('\n', "\r\n").into_bytes(),
-            ContentTransferEncoding::EightBit,
-        );
-        let header = |name: &'static str, value: &str| {
-            HeaderValue::new(HeaderName::new_from_ascii_str(name), value.to_owned())
-        };
-        let mark = match about.mark {
-            Mark::Real => "no",
-            Mark::Drill => "yes",
-        };
-        let mut message = Message::builder()
-            .from(self.from.clone())
-            .to(to.parse().map_err(|_| Error::To)?)
-            .subject(subject)
-            .message_id(Some(letter.message_id(about.entry)))
-            .header(ContentType::TEXT_PLAIN)
-            .body(body)?;
-        let headers = message.headers_mut();
-        headers.insert_raw(header("X-Tidemark-Kind", letter.kind()));
-        headers.insert_raw(header("X-Tidemark-Drill", mark));
-        Ok(message)
-    }
-
-    async fn deliver(&self, message: Message) -> Result<(), Error> {
-        match &self.sender {
-            Sender::Smtp(server) => {
-                let sent = server.send(message).await;
-                sent.map_err(|error| smtp_error(&error))?;
-                Ok(())
-            }
-            Sender::Folder(folder) => {
-                let failed = |source| Error::Folder {
-                    folder: folder.to_path_buf(),
-                    source,
-                };
-                // Named by time, so that a listing is in the order of sending; renamed when
-                // whole, so that nobody reads half a mail.
-                let name = Uuid::now_v7();
-                let partial = folder.join(format!(".{name}"));
-                let bytes = Zeroizing::new(message.formatted());
-                private(&partial, &bytes).await.map_err(failed)?;
-                tokio::fs::rename(&partial, folder.join(format!("{name}.eml")))
-                    .await
-                    .map_err(failed)
-            }
-            #[cfg(feature = "simulation")]
-            Sender::Taken(taken) => {
-                taken(&String::from_utf8_lossy(&message.formatted()));
-                Ok(())
+    async fn send_with_retries(
+        &self,
+        to: &str,
+        letter: &Letter,
+        about: &About,
+    ) -> Result<(), DeliveryError> {
+        let queued_at = Instant::now();
+        let mut delays = CODE_RETRY_DELAYS_MS.map(Duration::from_millis).into_iter();
+        loop {
+            let Err(error) = self.attempt(to, letter, about, queued_at).await else {
+                return Ok(());
+            };
+            let in_window = |delay: &Duration| queued_at.elapsed() + *delay < CODE_RETRY_WINDOW;
+            match delays.next().filter(in_window) {
+                Some(delay) if error.is_transient() => {
+                    tracing::debug!(kind = letter.kind(), %error, "a mail will be retried");
+                    tokio::time::sleep(delay).await;
+                }
+                Some(_) | None => return Err(error),
             }
         }
     }
-}
 
-/// Writes a new file that nobody but its owner reads.
-async fn private(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let mut file = tokio::fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(FILE_MODE)
-        .open(path)
-        .await?;
-    file.write_all(bytes).await?;
-    file.flush().await
-}
-
-fn transport(smtp: &Smtp) -> Result<AsyncSmtpTransport<Tokio1Executor>, Error> {
-    let tls = tls(smtp)?;
-    let builder = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(&smtp.host)
-        .port(smtp.port)
-        .timeout(Some(SMTP_STEP_MAX))
-        .tls(match smtp.security {
-            SmtpSecurity::Starttls => Tls::Required(tls),
-            SmtpSecurity::Tls => Tls::Wrapper(tls),
-        });
-    let (Some(user), Some(file)) = (&smtp.user, &smtp.password_file) else {
-        return Ok(builder.build());
-    };
-    let password = read(file)?;
-    let credentials = Credentials::new(user.clone(), password.trim_end().to_owned());
-    Ok(builder.credentials(credentials).build())
-}
-
-fn tls(smtp: &Smtp) -> Result<TlsParameters, Error> {
-    let failed = |source| Error::Server {
-        host: smtp.host.clone(),
-        source,
-    };
-    let mut tls = TlsParameters::builder(smtp.host.clone());
-    if let Some(file) = &smtp.anchors {
-        let anchors = Certificate::from_pem(read(file)?.as_bytes()).map_err(failed)?;
-        tls = tls
-            .certificate_store(CertificateStore::None)
-            .add_root_certificate(anchors);
+    /// Makes one attempt, and waits until the folder or the mail server has the message.
+    ///
+    /// # Errors
+    /// [`DeliveryError`], which says whether another attempt may succeed.
+    pub async fn send(
+        &self,
+        to: &str,
+        letter: &Letter,
+        about: &About,
+    ) -> Result<(), DeliveryError> {
+        self.attempt(to, letter, about, Instant::now()).await
     }
-    tls.build().map_err(failed)
-}
 
-fn read(file: &Path) -> Result<Zeroizing<String>, Error> {
-    let text = std::fs::read_to_string(file).map_err(|source| Error::Folder {
-        folder: file.to_owned(),
-        source,
-    })?;
-    Ok(Zeroizing::new(text))
+    async fn attempt(
+        &self,
+        to: &str,
+        letter: &Letter,
+        about: &About,
+        queued_at: Instant,
+    ) -> Result<(), DeliveryError> {
+        let deliver = async {
+            let message = OutgoingMessage::new(&self.from, to, letter, about)?;
+            match &*self.transport {
+                Transport::Folder(folder) => folder.deliver(&message).await,
+                Transport::Smtp(relay) => {
+                    relay.deliver(&message, letter.priority(), queued_at).await
+                }
+                #[cfg(feature = "simulation")]
+                Transport::Taken(taken) => {
+                    let bytes = message.format(message::BodyEncoding::EightBit)?;
+                    taken(&String::from_utf8_lossy(&bytes));
+                    Ok(())
+                }
+            }
+        };
+        let result = deliver.await;
+        let message_id = letter.message_id(about);
+        match &result {
+            Ok(()) => self.stats.record_sent(letter.kind(), &message_id),
+            Err(error) => self.stats.record_failure(&message_id, error),
+        }
+        result
+    }
 }
 
 #[cfg(test)]

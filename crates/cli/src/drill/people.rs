@@ -176,9 +176,10 @@ impl Mailbox {
     /// The code of the next mail of this kind to this address.
     pub async fn code(&mut self, to: &str, kind: &str) -> Result<String, Failure> {
         let deadline = Instant::now() + MAIL_DEADLINE;
+        let sent_to = server::mail::address::wire_form(to).map(|address| address.to_string());
         loop {
             let found = self.fresh().into_iter().rev().find_map(|mail| {
-                (mail.to == to && mail.kind == kind)
+                (Some(mail.to) == sent_to && mail.kind == kind)
                     .then_some(mail.code)
                     .flatten()
             });

@@ -23,6 +23,7 @@ mod asked;
 mod certificates;
 mod cluster;
 mod grants;
+mod mail;
 mod nodes;
 
 /// How long one node may take to answer.
@@ -144,6 +145,7 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
     if let Some((node, status)) = current.or_else(|| answers().next()) {
         checks.extend(nodes::facts(&found, status));
         checks.extend(cluster::of_status(status));
+        mail::add_delivery_checks(&mut checks, answers().map(|(_, status)| status));
         checks.extend(asked::of(connection, node, status).await);
         checks.push(asked::audit(&found).await);
     }

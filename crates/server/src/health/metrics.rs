@@ -151,6 +151,7 @@ fn registry(edge: &Edge, answers: &Answers) -> Registry {
     lines(&mut figures, edge);
     peers(&mut figures, edge);
     machine(&mut figures, edge);
+    edge.parts().outbox.stats().register(&mut figures);
     gauge(
         &mut figures,
         "notices_waiting",

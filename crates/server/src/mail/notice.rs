@@ -8,7 +8,7 @@ use domain::factor::Method;
 use domain::id::SessionId;
 use domain::notice::{self, Kind};
 use domain::policy::Support;
-use domain::{Digest, LineRef, UnixMs, encoding};
+use domain::{LineRef, UnixMs};
 
 /// A notice as it is mailed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,9 +116,7 @@ pub(super) fn without_links(support: Support) -> Support {
 
 /// Derived from cluster, line and notice: whoever sends it again sends the same.
 fn message_id(notice: &notice::Notice, line: &LineRef) -> String {
-    let line = Digest::of("notice line", &[&encoding::encode(line)]).to_string();
-    let line = line.get(..16).unwrap_or_default();
-    format!("<notice.{}.{line}@tidemark>", notice.id)
+    format!("<notice.{}.{}@tidemark>", notice.id, super::line_tag(line))
 }
 
 fn said(kind: &Kind) -> Both {

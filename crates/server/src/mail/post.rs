@@ -1,350 +1,244 @@
-//! Mailing the notices that stand in the lines' states.
+//! Sends the notices that wait in each line's outbox.
 //!
-//! The node that leads a line mails its notices and says on the line which have left; a notice goes
-//! only then. So each is mailed at least once, whatever crashes, always with the same Message-ID.
-//! While the mail server cannot be had, tries come ever more seldom, and everything waits in the
-//! state. Deliberately absent: any way for mail to hold up what people do.
+//! The leader of a line sends its notices and then commits which ones were sent. A notice leaves
+//! the state only then, so it is delivered at least once, always with the same Message-ID. Each
+//! delivery is a task of its own, and the loop never waits for a particular one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use consensus::{Line, Proposal};
-use domain::notice::{self, Kind, NoticeId};
-use domain::{Actor, Command, LineId, LineRef, State, outcome};
-use futures::StreamExt as _;
+use domain::notice;
+use domain::{Actor, Command, LineId, State, outcome};
+use tokio::task::{self, JoinError, JoinSet};
 use tokio::time::Instant;
 
-use super::{About, Error, Letter, Notice};
+use super::{About, DeliveryError, DeliveryStep, Letter, Notice};
 use crate::edge::Edge;
 
-/// Most notices that are mailed between two entries that say so.
-const BATCH: usize = 64;
-/// Most notices on their way at once.
-const AT_ONCE: usize = 4;
-/// How often the lines are looked at when nothing moved.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long an address that the mail server refuses is tried (RFC 5321 §4.5.4.1), by the line's
-/// clock.
+mod schedule;
+
+pub use schedule::Pace;
+use schedule::{LineProgress, RelayHealth};
+
+/// The most deliveries of one line in progress at once.
+const IN_FLIGHT_MAX: usize = 64;
+/// How often the lines are checked when nothing happens.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long results are collected, so that one log entry covers many notices.
+const COLLECT_FOR: Duration = Duration::from_millis(100);
+/// How long a failing notice is retried (RFC 5321 §4.5.4.1), by the line's clock.
 pub const REFUSED_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
-/// The same on a branch that has closed: it is not kept for days for an address that takes no mail.
+/// The same for a refused notice on a closed branch, which should not stay for days because of it.
 pub const REFUSED_AFTER_CLOSE_MS_MAX: u64 = 10 * 60_000;
 
-/// How soon a mail that failed is tried again: the wait doubles with each failure.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Pace {
-    /// The first wait.
-    pub first: Duration,
-    /// The longest.
-    pub most: Duration,
-}
-
-impl Default for Pace {
-    fn default() -> Self {
-        Self {
-            first: Duration::from_secs(1),
-            most: Duration::from_secs(300),
-        }
-    }
-}
-
-impl Pace {
-    fn wait(self, failures: u32) -> Duration {
-        let doubled = 2_u32.checked_pow(failures.saturating_sub(1));
-        let wait = doubled.and_then(|factor| self.first.checked_mul(factor));
-        wait.map_or(self.most, |wait| wait.min(self.most))
-    }
-}
-
-/// Failures in a row, and when the next try comes.
-#[derive(Debug, Clone, Copy, Default)]
-struct Backoff {
-    failures: u32,
-    not_before: Option<Instant>,
-}
-
-impl Backoff {
-    fn fail(&mut self, pace: Pace) {
-        self.failures = self.failures.saturating_add(1);
-        self.not_before = Some(Instant::now() + pace.wait(self.failures));
-    }
-
-    fn waits(&self) -> bool {
-        self.not_before.is_some_and(|until| Instant::now() < until)
-    }
-}
-
-/// What this node remembers of a line that it leads.
-#[derive(Debug, Default)]
-struct Round {
-    /// Mailed, and perhaps not yet said on the line.
-    sent: BTreeSet<NoticeId>,
-    /// Not tried any more.
-    given_up: BTreeSet<NoticeId>,
-    /// Refused one by one.
-    refused: BTreeMap<NoticeId, Backoff>,
-}
-
-/// Mails notices for as long as the node runs.
+/// Sends notices until the node stops.
 pub(crate) async fn run(edge: Edge, pace: Pace) {
     let mut stopping = edge.parts().stopping.clone();
-    let mut post = Post {
+    let mut sender = NoticeSender {
         edge,
         pace,
-        server: Backoff::default(),
-        rounds: BTreeMap::new(),
+        relay: RelayHealth::default(),
+        lines: BTreeMap::new(),
+        tasks: JoinSet::new(),
+        attempts: BTreeMap::new(),
     };
-    while !*stopping.borrow() {
-        let more = tokio::select! {
-            more = post.round() => more,
-            // What is half-way is mailed again, by whoever leads then.
-            _ = stopping.wait_for(|stop| *stop) => return,
-        };
-        if !more {
-            tokio::select! {
-                () = post.changed() => {}
-                _ = stopping.wait_for(|stop| *stop) => return,
-            }
+    let send = async {
+        loop {
+            sender.poll_lines().await;
+            sender.wait().await;
         }
+    };
+    // Unfinished deliveries are aborted. The next leader repeats them.
+    tokio::select! {
+        () = send => {}
+        _ = stopping.wait_for(|stop| *stop) => {}
     }
 }
 
-/// The notices to mail next, the oldest first; reminders only when nothing else waits: what people
-/// are told of changes of their accounts does not queue behind a hundred thousand of them.
-fn due<'a>(waiting: &'a notice::Outbox, round: &Round, most: usize) -> Vec<&'a notice::Notice> {
-    let (mut due, mut reminders) = (Vec::new(), Vec::new());
-    for one in waiting.iter().filter(|one| round.is_due(&one.id)) {
-        if due.len() >= most {
-            break;
-        }
-        if !matches!(one.kind, Kind::Reminder) {
-            due.push(one);
-        } else if reminders.len() < most {
-            reminders.push(one);
-        }
-    }
-    due.extend(reminders);
-    due.truncate(most);
-    due
+type DeliveryResult = Result<(), DeliveryError>;
+
+/// A delivery in progress.
+struct NoticeAttempt {
+    line: String,
+    notice: notice::Notice,
+    began: Instant,
+    age_ms: u64,
+    line_closed: bool,
 }
 
-struct Post {
-    edge: Edge,
-    pace: Pace,
-    server: Backoff,
-    rounds: BTreeMap<String, Round>,
-}
-
-impl Post {
-    /// Resolves when there may be something to mail.
-    async fn changed(&self) {
-        let wait = self.server.not_before.map_or(LOOK_EVERY, |until| {
-            until
-                .saturating_duration_since(Instant::now())
-                .min(LOOK_EVERY)
-        });
-        let (main, branch) = (self.edge.node().main(), self.edge.node().branch());
-        let mut on_main = main.applied();
-        on_main.mark_unchanged();
-        let on_branch = async {
-            match branch.map(|branch| branch.applied()) {
-                Some(mut applied) => {
-                    applied.mark_unchanged();
-                    let _stopped = applied.changed().await;
-                }
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            _ = on_main.changed() => {}
-            () = on_branch => {}
-            () = tokio::time::sleep(wait) => {}
-        }
-    }
-
-    /// Mails a batch of each line that this node leads. Says whether there is more at once.
-    async fn round(&mut self) -> bool {
-        let node = self.edge.node().clone();
-        let lines: Vec<Line> = std::iter::once(node.main()).chain(node.branch()).collect();
-        let names: BTreeSet<String> = lines.iter().map(name).collect();
-        self.rounds.retain(|name, _| names.contains(name));
-        let mut more = false;
-        for line in lines {
-            let state = line.state();
-            // A branch before its first entry still shows the main line's.
-            let begun = state.header().line == line.reference().line;
-            if begun && line.is_leader() && !state.outbox().is_empty() {
-                // A mail tells of a change: it waits for its protection as an answer does.
-                if line.reference().line == LineId::Main && line.read_index().await.is_err() {
-                    continue;
-                }
-                let mut round = self.rounds.remove(&name(&line)).unwrap_or_default();
-                more |= self.mail(&line, &state, &mut round).await;
-                self.rounds.insert(name(&line), round);
-            }
-        }
-        more
-    }
-
-    async fn mail(&mut self, line: &Line, state: &State, round: &mut Round) -> bool {
-        let waiting = state.outbox();
-        round.sent.retain(|id| waiting.holds(id));
-        round.given_up.retain(|id| waiting.holds(id));
-        round.refused.retain(|id, _| waiting.holds(id));
-        let most = if self.server.waits() { 0 } else { BATCH };
-        let due = due(waiting, round, most);
-        let all = due.len() == BATCH;
-        let went = self.send(&line.reference(), state, due, round).await;
-        let said = self.say(line, state, round).await;
-        if let LineId::Branch { session, .. } = &state.header().line
-            && state.header().ended
-            && waiting.iter().all(|one| round.is_done(&one.id))
-        {
-            self.edge.node().note_mailed(session);
-        }
-        all && went && said
-    }
-
-    /// Sends what is due; false if the mail server cannot be had.
-    async fn send(
-        &mut self,
-        line: &LineRef,
-        state: &State,
-        due: Vec<&notice::Notice>,
-        round: &mut Round,
-    ) -> bool {
-        if due.is_empty() {
-            return true;
-        }
-        let about = |one: &notice::Notice| About::of(state, one.id.entry);
-        // The clock of a branch stands still after its close.
-        let now = self.edge.now(state);
-        let refused_for_ms_max = match state.header().ended {
+impl NoticeAttempt {
+    /// Whether to give the notice up after a failure that concerns it alone.
+    fn is_final(&self, error: &DeliveryError) -> bool {
+        let age_ms_max = match self.line_closed && error.is_refusal() {
             true => REFUSED_AFTER_CLOSE_MS_MAX,
             false => REFUSED_FOR_MS_MAX,
         };
-        let letters: Vec<_> = due
-            .into_iter()
-            .map(|one| {
-                (
-                    one.clone(),
-                    Letter::Notice(Notice::of(one, line)),
-                    about(one),
-                )
-            })
-            .collect();
-        let mut sending = futures::stream::iter(letters)
-            .map(|(one, letter, about)| {
-                let outbox = self.edge.parts().outbox.clone();
-                async move {
-                    let sent = outbox.send(&one.address, &letter, &about).await;
-                    (one, sent)
+        error.step == DeliveryStep::Compose || self.age_ms >= age_ms_max
+    }
+}
+
+struct NoticeSender {
+    edge: Edge,
+    pace: Pace,
+    relay: RelayHealth,
+    /// By [`line_key`].
+    lines: BTreeMap<String, LineProgress>,
+    tasks: JoinSet<DeliveryResult>,
+    attempts: BTreeMap<task::Id, NoticeAttempt>,
+}
+
+impl NoticeSender {
+    /// Collects results until there may be something to send or to commit.
+    async fn wait(&mut self) {
+        let mut deadline = Instant::now() + POLL_INTERVAL;
+        deadline = deadline.min(self.relay.paused_until().unwrap_or(deadline));
+        let node = self.edge.node();
+        let lines = std::iter::once(node.main()).chain(node.branch());
+        let mut changed = futures::future::select_all(lines.map(|line| {
+            let mut applied = line.applied();
+            applied.mark_unchanged();
+            Box::pin(async move {
+                if applied.changed().await.is_err() {
+                    // A stopped line must not turn the wait into a busy loop.
+                    std::future::pending::<()>().await;
                 }
             })
-            .buffer_unordered(AT_ONCE);
-        let mut down = None;
-        let mut reached = false;
-        while let Some((one, sent)) = sending.next().await {
-            match sent {
-                Ok(()) => {
-                    reached = true;
-                    round.sent.insert(one.id);
-                }
-                Err(error @ (Error::To | Error::Message(_))) => {
-                    tracing::warn!(notice = %one.id, account = %one.account, %error, "a notice cannot be mailed");
-                    round.given_up.insert(one.id);
-                }
-                Err(Error::Refused(error)) => {
-                    reached = true;
-                    tracing::warn!(notice = %one.id, account = %one.account, %error, "a notice was refused");
-                    if now.since(one.at) >= refused_for_ms_max {
-                        round.given_up.insert(one.id);
-                    } else {
-                        round.refused.entry(one.id).or_default().fail(self.pace);
-                    }
-                }
-                Err(
-                    error @ (Error::From(_)
-                    | Error::Folder { .. }
-                    | Error::Server { .. }
-                    | Error::Smtp(_)
-                    | Error::TooMany),
-                ) => {
-                    down = Some(error);
-                    // The rest would fail alike; it waits in the state.
-                    break;
-                }
+        }));
+        loop {
+            tokio::select! {
+                biased;
+                Some(joined) = self.tasks.join_next_with_id() => self.finish(joined),
+                _ = &mut changed => return,
+                () = tokio::time::sleep_until(deadline) => return,
             }
-        }
-        drop(sending);
-        match down {
-            Some(error) => {
-                self.server.fail(self.pace);
-                let (failures, waiting) = (self.server.failures, state.outbox().len());
-                tracing::warn!(line = %line.line, %error, failures, waiting, "notices wait for the mail server");
-                false
+            if self.tasks.is_empty() {
+                return;
             }
-            None if reached => {
-                self.server = Backoff::default();
-                true
-            }
-            None => true,
+            deadline = deadline.min(Instant::now() + COLLECT_FOR);
         }
     }
 
-    /// Says on the line what need not stand there any more.
-    async fn say(&self, line: &Line, state: &State, round: &mut Round) -> bool {
-        if round.sent.is_empty() && round.given_up.is_empty() {
-            return true;
+    /// Starts due deliveries and commits finished ones, on each line that this node leads.
+    async fn poll_lines(&mut self) {
+        let node = self.edge.node().clone();
+        let lines: Vec<Line> = std::iter::once(node.main()).chain(node.branch()).collect();
+        let keys: Vec<String> = lines.iter().map(line_key).collect();
+        self.lines.retain(|key, _| keys.contains(key));
+        for (line, key) in lines.iter().zip(keys) {
+            let state = line.state();
+            // Before its first entry, a branch still shows the main line's outbox.
+            let begun = state.header().line == line.reference().line;
+            if !begun || !line.is_leader() || state.outbox().is_empty() {
+                continue;
+            }
+            // A notice reports a change, so it waits for replication as a response does.
+            if line.reference().line == LineId::Main && line.read_index().await.is_err() {
+                continue;
+            }
+            let mut progress = self.lines.remove(&key).unwrap_or_default();
+            progress.retain_waiting(state.outbox());
+            self.start_due(line, &state, &mut progress);
+            self.commit(line, &state, &progress).await;
+            self.lines.insert(key, progress);
         }
-        // After its close a branch takes no entry: what was mailed is remembered here alone.
+    }
+
+    fn start_due(&mut self, line: &Line, state: &State, progress: &mut LineProgress) {
+        let room = self
+            .relay
+            .admit(IN_FLIGHT_MAX.saturating_sub(progress.in_flight()));
+        // The line's own clock stops when a branch closes.
+        let now = self.edge.now(state);
+        for notice in progress.take_due(state.outbox(), room) {
+            let letter = Letter::Notice(Notice::of(notice, &line.reference()));
+            let about = About::of(state, notice.id.entry);
+            let (outbox, to) = (self.edge.parts().outbox.clone(), notice.address.clone());
+            let send = async move { outbox.send(&to, &letter, &about).await };
+            let attempt = NoticeAttempt {
+                line: line_key(line),
+                notice: notice.clone(),
+                began: Instant::now(),
+                age_ms: now.since(notice.at),
+                line_closed: state.header().ended,
+            };
+            self.attempts.insert(self.tasks.spawn(send).id(), attempt);
+        }
+    }
+
+    fn finish(&mut self, joined: Result<(task::Id, DeliveryResult), JoinError>) {
+        let task = joined.as_ref().map_or_else(JoinError::id, |(id, _)| *id);
+        let Some(attempt) = self.attempts.remove(&task) else {
+            return;
+        };
+        let Some(progress) = self.lines.get_mut(&attempt.line) else {
+            return;
+        };
+        let (notice, account) = (attempt.notice.id, &attempt.notice.account);
+        match joined.map(|(_, result)| result) {
+            Ok(Ok(())) => {
+                self.relay.record_success();
+                progress.record_sent(notice);
+            }
+            Ok(Err(error)) if error.affects_all_mail() => {
+                if self.relay.record_failure(attempt.began, self.pace) {
+                    let next = error.advice();
+                    tracing::warn!(%error, next, "notices wait for the mail server");
+                }
+                progress.requeue(notice);
+            }
+            Ok(Err(error)) => {
+                if error.is_refusal() {
+                    self.relay.record_success();
+                }
+                if attempt.is_final(&error) {
+                    tracing::warn!(%notice, %account, %error, "a notice was given up");
+                    self.edge.parts().outbox.stats().record_abandoned("notice");
+                    progress.record_given_up(notice);
+                } else {
+                    tracing::warn!(%notice, %account, %error, "a notice will be retried");
+                    progress.defer(notice, self.pace);
+                }
+            }
+            Err(error) => {
+                tracing::error!(%notice, %account, %error, "a delivery task failed");
+                progress.defer(notice, self.pace);
+            }
+        }
+    }
+
+    /// Removes finished notices from the line's outbox. A failed proposal is repeated later.
+    async fn commit(&self, line: &Line, state: &State, progress: &LineProgress) {
         if state.header().ended {
-            return true;
+            // A closed branch takes no entries, so the result is only kept in memory.
+            if let LineId::Branch { session, .. } = &state.header().line
+                && progress.finished_all(state.outbox())
+            {
+                self.edge.node().note_mailed(session);
+            }
+            return;
         }
-        let take = |ids: &BTreeSet<NoticeId>| ids.iter().copied().take(BATCH).collect();
-        let (sent, given_up): (Vec<_>, Vec<_>) = (take(&round.sent), take(&round.given_up));
+        let (sent, given_up) = progress.finished(notice::SETTLED_MAX / 2);
+        if sent.is_empty() && given_up.is_empty() {
+            return;
+        }
         let proposed = line.propose(Proposal {
             actor: Actor::Node(self.edge.node().id()),
             request: None,
             command: Command::Notice(notice::Command::Sent { sent, given_up }),
         });
+        let line = line.reference().line;
         match proposed.await.map(|outcome| outcome.result) {
-            Ok(outcome::Result::Done(_) | outcome::Result::FailedAttempt(_)) => true,
+            Ok(outcome::Result::Done(_) | outcome::Result::FailedAttempt(_)) => {}
             Ok(outcome::Result::Rejected(rejection)) => {
-                tracing::debug!(line = %line.reference().line, ?rejection, "said in vain what was mailed");
-                false
+                tracing::debug!(%line, ?rejection, "the record of sent notices was rejected");
             }
-            Err(error) => {
-                tracing::debug!(line = %line.reference().line, %error, "will say again what was mailed");
-                false
-            }
+            Err(error) => tracing::debug!(%line, %error, "sent notices are not recorded yet"),
         }
     }
 }
 
-impl Round {
-    fn is_done(&self, id: &NoticeId) -> bool {
-        self.sent.contains(id) || self.given_up.contains(id)
-    }
-
-    fn is_due(&self, id: &NoticeId) -> bool {
-        !self.is_done(id) && !self.refused.get(id).is_some_and(Backoff::waits)
-    }
-}
-
-fn name(line: &Line) -> String {
+fn line_key(line: &Line) -> String {
     let reference = line.reference();
     format!("{} {}", reference.epoch, reference.line)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tries_come_ever_more_seldom_up_to_five_minutes() {
-        let pace = Pace::default();
-        let waits: Vec<u64> = (1..=12).map(|n| pace.wait(n).as_secs()).collect();
-        assert_eq!(waits, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 300]);
-        assert_eq!(pace.wait(u32::MAX), pace.most);
-    }
 }

@@ -1,7 +1,8 @@
 //! What leaves as mail, who reads it, and what is said when none leaves.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail loudly")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use domain::factor::Method;
 use domain::notice::{Kind, NoticeId};
@@ -67,6 +68,7 @@ fn about(mark: Mark, support: Support) -> About {
     };
     About {
         entry,
+        line: None,
         mark,
         support,
     }
@@ -260,111 +262,41 @@ async fn mail_in_the_folder_is_for_its_owner_alone() {
     assert_eq!(mode(&mail), 0o600);
 }
 
-/// What comes of a notice whose recipient a mail server refuses in these words.
-async fn refused_with(words: &'static str) -> Error {
-    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufStream};
-    let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = socket.local_addr().unwrap().port();
-    let server = tokio::spawn(async move {
-        let mut caller = BufStream::new(socket.accept().await.unwrap().0);
-        let mut answer = "220 mail.example\r\n";
-        loop {
-            // A caller that hangs up has heard what it came for.
-            if caller.write_all(answer.as_bytes()).await.is_err() || caller.flush().await.is_err() {
-                return;
-            }
-            let mut line = String::new();
-            if caller.read_line(&mut line).await.unwrap_or(0) == 0 {
-                return;
-            }
-            answer = match line.get(..4) {
-                Some("EHLO") => "250-mail.example\r\n250 8BITMIME\r\n",
-                Some("RCPT") => words,
-                Some(_) | None => "250 mail.example\r\n",
-            };
-        }
-    });
-    let folder = tempfile::tempdir().unwrap();
-    let smtp = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous("127.0.0.1");
-    let outbox = Outbox {
-        sender: Sender::Smtp(Arc::new(smtp.port(port).build())),
-        ..outbox(folder.path())
-    };
-    let letter = Letter::Notice(told(Kind::Suspended));
-    let error = outbox
-        .send(
-            "person@firm.example",
-            &letter,
-            &about(Mark::Real, Support::unsaid()),
-        )
-        .await
-        .unwrap_err();
-    server.abort();
-    error
-}
-
 #[tokio::test]
-async fn what_a_mail_server_says_of_the_recipient_is_not_repeated_and_holds_up_no_other_mail() {
-    for (code, words) in [
-        (550, "550 5.1.1 <person@firm.example> is not known here\r\n"),
-        (450, "450 4.2.2 <person@firm.example> is full\r\n"),
-    ] {
-        let error = refused_with(words).await;
-        assert!(matches!(error, Error::Refused(_)), "{error:?}");
-        assert_eq!(
-            error.to_string(),
-            format!("the mail server answered {code}")
-        );
-        assert!(!format!("{error:?}").contains("person"), "{error:?}");
-    }
-}
-
-#[tokio::test]
-async fn an_address_that_is_none_is_an_error() {
+async fn an_invalid_address_is_a_permanent_failure() {
     let folder = tempfile::tempdir().unwrap();
     let letter = Letter::Notice(told(Kind::Suspended));
     let sent = outbox(folder.path())
         .send("nobody", &letter, &about(Mark::Real, Support::unsaid()))
         .await;
-    assert!(matches!(sent, Err(Error::To)));
+    let error = sent.unwrap_err();
+    assert_eq!(error.cause, FailureCause::Address);
+    assert!(!error.is_transient() && !error.affects_all_mail());
 }
 
-#[tokio::test]
-async fn a_login_code_leaves_however_many_activation_codes_wait_for_a_slow_mail_server() {
-    let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = socket.local_addr().unwrap().port();
-    let (called, mut calls) = tokio::sync::mpsc::unbounded_channel();
-    // It takes every call, and says nothing.
-    let server = tokio::spawn(async move {
-        while let Ok((caller, _)) = socket.accept().await {
-            called.send(caller).unwrap();
-        }
+#[test]
+fn message_ids_of_codes_differ_between_clusters_epochs_and_lines() {
+    let branch = domain::LineId::Branch {
+        session: "S2-2023-06-10".parse().unwrap(),
+        genesis: domain::Digest::ZERO,
+    };
+    let main = || domain::LineId::Main;
+    let letter = Letter::LoginCode(Code::parse("12345678").ok().unwrap(), UnixMs(0));
+    let lines = [
+        (7, 1, main()),
+        (8, 1, main()),
+        (7, 2, main()),
+        (7, 1, branch),
+    ];
+    let ids = lines.map(|(cluster, epoch, line)| {
+        letter.message_id(&About {
+            line: Some(LineRef {
+                cluster: domain::ClusterId([cluster; 16]),
+                line,
+                epoch,
+            }),
+            ..about(Mark::Real, Support::unsaid())
+        })
     });
-    let folder = tempfile::tempdir().unwrap();
-    let smtp = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous("127.0.0.1");
-    let outbox = Outbox {
-        sender: Sender::Smtp(Arc::new(smtp.port(port).build())),
-        ..outbox(folder.path())
-    };
-    let post = |letter| {
-        let about = about(Mark::Real, Support::unsaid());
-        outbox.post("person@firm.example", letter, about);
-    };
-    let mut waiting = Vec::new();
-    for _ in 0..=UNDER_WAY_MAX {
-        let half = Half::parse("ABCDE-FGHJK").ok().unwrap();
-        post(Letter::ActivationCode(half, UnixMs(0)));
-    }
-    for _ in 0..UNDER_WAY_MAX {
-        waiting.push(calls.recv().await.unwrap());
-    }
-    for letter in [Letter::LoginCode, Letter::ConfirmationCode] {
-        let code = Code::parse("12345678").ok().unwrap();
-        post(letter(code, UnixMs(0)));
-        let call = tokio::time::timeout(Duration::from_secs(10), calls.recv());
-        waiting.push(call.await.unwrap().unwrap());
-    }
-    // The last activation code was one too many.
-    assert!(calls.try_recv().is_err());
-    server.abort();
+    assert_eq!(BTreeSet::from(ids).len(), 4);
 }

@@ -2,7 +2,7 @@
 
 use credential::associated::Associated;
 use credential::password::Verifier;
-use domain::account::{By, Class, EMAIL_BYTES_MAX, Imported, TITLE_BYTES_MAX};
+use domain::account::{By, Class, Imported, TITLE_BYTES_MAX};
 use domain::change::Reason;
 use domain::change_request::{Act, ChangeRequest, Command, Decision, verifier_digest};
 use domain::factor::{Method, Sealed};
@@ -242,11 +242,9 @@ pub(super) fn read_title(title: &str) -> Result<String, Refusal> {
 }
 
 fn read_email(address: &str) -> Result<String, Refusal> {
-    if address.len() > EMAIL_BYTES_MAX || address.parse::<lettre::Address>().is_err() {
-        return Err(Refusal::malformed(
-            Field::Other("email"),
-            "an e-mail address",
-        ));
+    if let Err(error) = crate::mail::address::validate(address) {
+        let expected = format!("an e-mail address that can receive mail: {error}");
+        return Err(Refusal::malformed(Field::Other("email"), &expected));
     }
     Ok(address.to_owned())
 }

@@ -5,9 +5,7 @@ use std::collections::BTreeSet;
 use credential::associated::Associated;
 use credential::password::Verifier;
 use domain::account::import::{Part, Terms};
-use domain::account::{
-    Account, Class, EMAIL_BYTES_MAX, IMPORT_ROWS_MAX, Imported, TITLE_BYTES_MAX,
-};
+use domain::account::{Account, Class, IMPORT_ROWS_MAX, Imported, TITLE_BYTES_MAX};
 use domain::factor::Method;
 use domain::id::{AccountId, CardNumber, ParticipantId};
 use domain::participant::Participant;
@@ -178,8 +176,9 @@ impl Rows {
         if address.is_empty() {
             return None;
         }
-        if address.len() > EMAIL_BYTES_MAX || address.parse::<lettre::Address>().is_err() {
-            self.wrong(row.line, "email", "is not an e-mail address");
+        if let Err(error) = crate::mail::address::validate(address) {
+            let text = format!("is not an e-mail address that can receive mail: {error}");
+            self.wrong(row.line, "email", text);
             return None;
         }
         Some(address.to_owned())

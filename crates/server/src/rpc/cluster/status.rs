@@ -74,6 +74,7 @@ pub(super) async fn status(
         digests_differ: !differing.is_empty(),
         protection: protection(edge, &state, now),
         mail: Some(waiting::mail(edge)),
+        mail_delivery: Some(edge.parts().outbox.stats().status()),
         pending_acts: waiting::pending_acts(edge, &state, now),
         held_count: waiting::held_count(&state),
         sealed_epoch: node.standing().releasable().map_or(0, |seal| seal.epoch),

@@ -1,0 +1,97 @@
+//! A letter as an Internet message: its headers and its transfer encoding.
+
+use lettre::address::Envelope;
+use lettre::message::header::{
+    ContentTransferEncoding, ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0,
+};
+use lettre::message::{Body, Mailbox};
+use lettre::{Address, Message};
+use zeroize::Zeroizing;
+
+use super::{About, DeliveryError, DeliveryStep, FailureCause, Letter, Mark, address};
+
+const DRILL_WARNING: &str = "DRILL: what is changed in this session is forgotten afterwards.\n\
+                             演習：在本節作出的變更不會保留。\n\n";
+
+/// How the body is encoded for transfer.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum BodyEncoding {
+    /// Plain UTF-8, for the folder and for servers that offer 8BITMIME.
+    EightBit,
+    /// Seven-bit text, for all other servers.
+    QuotedPrintable,
+}
+
+/// A message to one recipient. The encoding is chosen once the server's extensions are known.
+pub(super) struct OutgoingMessage<'a> {
+    pub(super) from: &'a Mailbox,
+    pub(super) to: Address,
+    letter: &'a Letter,
+    about: &'a About,
+}
+
+impl<'a> OutgoingMessage<'a> {
+    pub(super) fn new(
+        from: &'a Mailbox,
+        to: &str,
+        letter: &'a Letter,
+        about: &'a About,
+    ) -> Result<Self, DeliveryError> {
+        Ok(Self {
+            from,
+            to: address::wire_form(to).ok_or_else(invalid_address)?,
+            letter,
+            about,
+        })
+    }
+
+    /// The headers and the body, with CRLF line ends.
+    pub(super) fn format(
+        &self,
+        encoding: BodyEncoding,
+    ) -> Result<Zeroizing<Vec<u8>>, DeliveryError> {
+        let (prefix, warning, drill) = match self.about.mark {
+            Mark::Real => ("", "", "no"),
+            Mark::Drill => ("[DRILL / 演習] ", DRILL_WARNING, "yes"),
+        };
+        let text = Zeroizing::new(format!("{warning}{}", *self.letter.text(self.about)));
+        let text = text.replace('\n', "\r\n");
+        let builder = Message::builder()
+            .envelope(self.envelope()?)
+            .from(self.from.clone())
+            .to(self.to.clone().into())
+            .subject(format!("{prefix}{}", self.letter.subject()))
+            .message_id(Some(self.letter.message_id(self.about)))
+            .header(MIME_VERSION_1_0)
+            .header(ContentType::TEXT_PLAIN)
+            .raw_header(header("Auto-Submitted", "auto-generated"))
+            .raw_header(header("X-Tidemark-Kind", self.letter.kind()))
+            .raw_header(header("X-Tidemark-Drill", drill));
+        let message = match encoding {
+            // lettre refuses 8bit for lines over 76 bytes. Ours are below the real limit of 998.
+            BodyEncoding::EightBit => builder.body(Body::dangerous_pre_encoded(
+                text.into_bytes(),
+                ContentTransferEncoding::EightBit,
+            )),
+            BodyEncoding::QuotedPrintable => builder
+                .header(ContentTransferEncoding::QuotedPrintable)
+                .body(text),
+        };
+        let message = message.map_err(|_| invalid_address())?;
+        Ok(Zeroizing::new(message.formatted()))
+    }
+
+    /// Without this, lettre parses the `To` header again, which fails for quoted local parts.
+    fn envelope(&self) -> Result<Envelope, DeliveryError> {
+        Envelope::new(Some(self.from.email.clone()), vec![self.to.clone()])
+            .map_err(|_| invalid_address())
+    }
+}
+
+fn header(name: &'static str, value: &str) -> HeaderValue {
+    HeaderValue::new(HeaderName::new_from_ascii_str(name), value.to_owned())
+}
+
+fn invalid_address() -> DeliveryError {
+    DeliveryStep::Compose.failed(FailureCause::Address)
+}

@@ -1,0 +1,146 @@
+//! Delivery to an SMTP relay over a small pool of reused connections.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::message::OutgoingMessage;
+use super::{DeliveryError, DeliveryStep, Error, Priority};
+use crate::config::Smtp;
+
+mod channel;
+mod session;
+mod settings;
+mod slots;
+
+use session::SmtpSession;
+use settings::RelaySettings;
+use slots::ConnectionSlots;
+
+/// How long an unused connection stays open.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+/// How long a slot stays taken after the server throttled it. Without the pause, a connection
+/// above the server's limit would fail the whole queue while the other connections work.
+const THROTTLE_PAUSE: Duration = Duration::from_millis(250);
+
+/// The configured mail server.
+pub(super) struct SmtpRelay {
+    config: Smtp,
+    settings: Mutex<Arc<RelaySettings>>,
+    slots: ConnectionSlots,
+    idle: Arc<Mutex<IdleSessions>>,
+}
+
+#[derive(Default)]
+struct IdleSessions {
+    /// Each with the time at which it is closed, earliest first.
+    sessions: Vec<(Instant, SmtpSession)>,
+    /// Whether [`close_when_idle`] is running.
+    watched: bool,
+}
+
+impl SmtpRelay {
+    /// Validates the settings and reads their files. It does not connect yet.
+    pub(super) fn from_config(config: &Smtp) -> Result<Self, Error> {
+        let settings = RelaySettings::from_config(config)?;
+        Ok(Self {
+            config: config.clone(),
+            slots: ConnectionSlots::new(settings.connections),
+            settings: Mutex::new(Arc::new(settings)),
+            idle: Arc::default(),
+        })
+    }
+
+    /// Reads the anchors and the password again. On an error, the old ones stay in use.
+    pub(super) fn reload(&self) -> Result<(), Error> {
+        let settings = RelaySettings::from_config(&self.config)?;
+        *lock(&self.settings) = Arc::new(settings);
+        lock(&self.idle).sessions.clear();
+        Ok(())
+    }
+
+    /// Makes one delivery attempt. `queued_at` is when the message's first attempt began.
+    pub(super) async fn deliver(
+        &self,
+        message: &OutgoingMessage<'_>,
+        priority: Priority,
+        queued_at: Instant,
+    ) -> Result<(), DeliveryError> {
+        let _slot = self.slots.acquire(priority, queued_at).await?;
+        let result = self.transact(message).await;
+        if result.as_ref().is_err_and(DeliveryError::is_throttling) {
+            tokio::time::sleep(THROTTLE_PAUSE).await;
+        }
+        result
+    }
+
+    async fn transact(&self, message: &OutgoingMessage<'_>) -> Result<(), DeliveryError> {
+        let settings = Arc::clone(&lock(&self.settings));
+        let idle = lock(&self.idle).sessions.pop();
+        if let Some((_, mut session)) = idle
+            && session.reset().await
+        {
+            match self.send_on(session, message, &settings).await {
+                // Servers limit the messages per connection. A new connection is not affected.
+                Err(error) if error.step == DeliveryStep::MailFrom && error.is_transient() => {}
+                result => return result,
+            }
+        }
+        let session = Box::pin(SmtpSession::open(&settings)).await?;
+        self.send_on(session, message, &settings).await
+    }
+
+    /// Sends the message, then returns the session to the pool if it is still usable.
+    async fn send_on(
+        &self,
+        mut session: SmtpSession,
+        message: &OutgoingMessage<'_>,
+        settings: &RelaySettings,
+    ) -> Result<(), DeliveryError> {
+        let result = session.send(message).await;
+        if result.as_ref().err().is_none_or(DeliveryError::is_refusal)
+            && let Some(surplus) = self.keep(session, settings.connections)
+        {
+            surplus.quit().await;
+        }
+        result
+    }
+
+    /// Adds a session to the pool, or returns it if the pool is full.
+    fn keep(&self, session: SmtpSession, pool_size: usize) -> Option<SmtpSession> {
+        let mut idle = lock(&self.idle);
+        if idle.sessions.len() >= pool_size {
+            return Some(session);
+        }
+        idle.sessions.push((Instant::now() + IDLE_MAX, session));
+        if !std::mem::replace(&mut idle.watched, true) {
+            tokio::spawn(close_when_idle(Arc::downgrade(&self.idle)));
+        }
+        None
+    }
+}
+
+/// Closes connections that have been idle for too long, until the pool is empty or dropped.
+async fn close_when_idle(pool: Weak<Mutex<IdleSessions>>) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let Some(pool) = pool.upgrade() else { return };
+        let expired: Vec<_> = {
+            let (mut idle, now) = (lock(&pool), Instant::now());
+            if idle.sessions.is_empty() {
+                idle.watched = false;
+                return;
+            }
+            let expired = idle.sessions.extract_if(.., |(until, _)| *until <= now);
+            expired.collect()
+        };
+        for (_, session) in expired {
+            session.quit().await;
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,371 @@
+//! The SMTP client against a scripted relay, without a node.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use credential::authority::Authority;
+use credential::code::{Code, Half};
+use domain::{ClusterId, LogId, NodeId, State, UnixMs};
+use futures::future::join_all;
+use prometheus_client::registry::Registry;
+use server::config::SmtpSecurity::{self, Starttls, Tls};
+use server::config::{Mail, Smtp, Way};
+use server::mail::{
+    About, DeliveryError, DeliveryStep as Step, FailureCause, Letter, Outbox, PENDING_CODES_MAX,
+};
+
+use super::relay::{CONTENT, Fault, GREETING, HANDSHAKE, ScriptedRelay};
+use crate::world::{VALID, until};
+
+const IDA: &str = "ida@firm.example";
+
+/// Each event that the relay answers, with the step that a client is at.
+const STEPS: [(&str, Step); 8] = [
+    (GREETING, Step::Greeting),
+    ("EHLO", Step::Ehlo),
+    ("STARTTLS", Step::StartTls),
+    ("AUTH", Step::Auth),
+    ("MAIL", Step::MailFrom),
+    ("RCPT", Step::RcptTo),
+    ("DATA", Step::Data),
+    (CONTENT, Step::Content),
+];
+
+/// A relay, and settings that work with it.
+struct Fixture {
+    relay: Arc<ScriptedRelay>,
+    smtp: Smtp,
+    folder: tempfile::TempDir,
+}
+
+impl Fixture {
+    async fn start(security: SmtpSecurity) -> Self {
+        Self::with_certificate_for("localhost", security).await
+    }
+
+    async fn with_certificate_for(name: &str, security: SmtpSecurity) -> Self {
+        let authority = Authority::create("relay", VALID).unwrap();
+        let certificate = authority.issue_node(ClusterId([7; 16]), NodeId(9), &[name], &[], VALID);
+        let relay = ScriptedRelay::start(&certificate.unwrap(), security).await;
+        let folder = tempfile::tempdir().unwrap();
+        let file = |name: &str, text: &str| {
+            std::fs::write(folder.path().join(name), text).unwrap();
+            Some(folder.path().join(name))
+        };
+        let smtp = Smtp {
+            host: "localhost".to_owned(),
+            port: relay.port,
+            security,
+            anchors: file("anchors.pem", authority.certificate_pem()),
+            user: Some("user".to_owned()),
+            password_file: file("password", "secret\n"),
+            ehlo_name: None,
+            timeout_seconds: Some(30),
+            connections: None,
+        };
+        Self {
+            relay,
+            smtp,
+            folder,
+        }
+    }
+
+    fn outbox(&self) -> Outbox {
+        open(self.smtp.clone()).unwrap()
+    }
+
+    async fn failure(&self) -> DeliveryError {
+        send(&self.outbox(), IDA).await.unwrap_err()
+    }
+
+    async fn wait_for_messages(&self, count: usize) {
+        let arrived = async || (self.relay.messages().len() >= count).then_some(());
+        until("the messages arrive", arrived).await;
+    }
+}
+
+fn open(smtp: Smtp) -> Result<Outbox, server::mail::Error> {
+    Outbox::open(&Mail {
+        from: "結算所 <no-reply@clearing.example>".to_owned(),
+        way: Way::Smtp(smtp),
+    })
+}
+
+fn login_code() -> Letter {
+    Letter::LoginCode(Code::parse("12345678").ok().unwrap(), UnixMs(0))
+}
+
+fn about() -> About {
+    About::of(&State::unfounded(), LogId::default())
+}
+
+async fn send(outbox: &Outbox, to: &str) -> Result<(), DeliveryError> {
+    outbox.send(to, &login_code(), &about()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silence_at_any_step_times_out() {
+    let steps = STEPS.into_iter().chain([(HANDSHAKE, Step::Tls)]);
+    let cases = steps.flat_map(|step| [(step, Starttls), (step, Tls)]);
+    let cases = cases.filter(|((_, step), security)| (*step, *security) != (Step::StartTls, Tls));
+    join_all(cases.map(async |((event, step), security)| {
+        let mut fixture = Fixture::start(security).await;
+        fixture.smtp.timeout_seconds = Some(1);
+        fixture.relay.fail(event, Fault::Silence);
+        let error = fixture.failure().await;
+        assert_eq!((error.step, error.cause), (step, FailureCause::Timeout));
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failure_is_classified_by_the_command_it_answers() {
+    let faults = [
+        (Fault::Reply("451 4.3.0 <ida@firm.example>\r\n"), true),
+        (Fault::Reply("421-ida@firm.example\r\n421 busy\r\n"), true),
+        (Fault::Reply("550 5.7.1 <ida@firm.example>\r\n"), false),
+        (Fault::Reply("ida@firm.example\r\n"), true),
+        (Fault::HangUp, true),
+        (Fault::EndlessLine, true),
+    ];
+    join_all(STEPS.map(async |(event, step)| {
+        let fixture = Fixture::start(Starttls).await;
+        for (fault, transient) in faults {
+            fixture.relay.fail(event, fault);
+            let error = fixture.failure().await;
+            let one_message = matches!(step, Step::RcptTo | Step::Data | Step::Content);
+            assert_eq!(error.step, step, "{fault:?}");
+            assert_ne!(error.cause, FailureCause::Timeout, "{fault:?}");
+            assert_eq!(error.is_transient(), transient, "{error}");
+            assert_eq!(error.affects_all_mail(), !one_message, "{error}");
+            assert!(!format!("{error} {error:?}").contains("ida@"), "{error}");
+        }
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_code_survives_one_transient_failure_at_any_step() {
+    join_all(STEPS.map(async |(event, _)| {
+        let fixture = Fixture::start(Starttls).await;
+        let throttled = Fault::Reply("432 4.3.2 too many connections\r\n");
+        fixture.relay.fail_once(event, throttled);
+        let outbox = fixture.outbox();
+        outbox.post(IDA, login_code(), about());
+        let sent = async || Some(outbox.stats().status()).filter(|status| status.sent_count == 1);
+        let status = until("the code is sent", sent).await;
+        assert_eq!((status.failed_attempt_count, status.failure), (1, None));
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_code_is_not_retried_and_shows_in_status_and_metrics() {
+    let fixture = Fixture::start(Tls).await;
+    fixture.relay.fail("RCPT", Fault::Reply("550 5.1.1 no\r\n"));
+    let outbox = fixture.outbox();
+    outbox.post(IDA, login_code(), about());
+    let given_up = async || Some(outbox.stats().status()).filter(|it| it.abandoned_count == 1);
+    let failure = until("it is given up", given_up).await.failure.unwrap();
+    let expected = "RCPT TO failed: the mail server replied 550 5.1.1";
+    assert_eq!(failure.description, expected);
+
+    let (mut registry, mut page) = (Registry::default(), String::new());
+    outbox.stats().register(&mut registry);
+    prometheus_client::encoding::text::encode(&mut page, &registry).unwrap();
+    for line in [
+        r#"mail_failures_total{step="rcpt_to",reason="5xx"} 1"#,
+        r#"mail_abandoned_total{kind="login-code"} 1"#,
+        r#"mail_sent_total{kind="login-code"} 0"#,
+    ] {
+        assert!(page.lines().any(|found| found == line), "{page}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_of_codes_reuses_a_few_connections() {
+    let fixture = Fixture::start(Starttls).await;
+    let outbox = fixture.outbox();
+    for _ in 0..100 {
+        outbox.post(IDA, login_code(), about());
+    }
+    fixture.wait_for_messages(100).await;
+    // Three, unless this machine stalls for long enough to open the extra ones.
+    assert!(fixture.relay.connections() < 25);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pooled_connection_that_went_bad_is_replaced_without_a_failure() {
+    let fixture = Fixture::start(Tls).await;
+    let outbox = fixture.outbox();
+    for _ in 0..2 {
+        send(&outbox, IDA).await.unwrap();
+    }
+    assert_eq!(fixture.relay.connections(), 1);
+    for (event, fault) in [
+        ("RSET", Fault::HangUp),
+        ("RSET", Fault::Silence),
+        ("MAIL", Fault::Reply("421 too many messages\r\n")),
+    ] {
+        fixture.relay.fail_once(event, fault);
+        send(&outbox, IDA).await.unwrap();
+    }
+    assert_eq!(fixture.relay.connections(), 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stuck_messages_do_not_hold_up_a_login_code() {
+    let fixture = Fixture::start(Tls).await;
+    fixture.relay.fail("RCPT TO:<stuck@", Fault::Silence);
+    let outbox = fixture.outbox();
+    for _ in 0..=PENDING_CODES_MAX {
+        let half = Half::parse("ABCDE-FGHJK").ok().unwrap();
+        let letter = Letter::ActivationCode(half, UnixMs(0));
+        outbox.post("stuck@firm.example", letter, about());
+    }
+    assert_eq!(outbox.stats().status().abandoned_count, 1);
+    for _ in 0..8 {
+        outbox.post("stuck@firm.example", login_code(), about());
+    }
+    let stuck = async || (fixture.relay.events("RCPT").len() >= 20).then_some(());
+    until("the pool is stuck", stuck).await;
+    let began = Instant::now();
+    send(&outbox, IDA).await.unwrap();
+    assert!(began.elapsed() < Duration::from_secs(10));
+    assert!(fixture.relay.connections() <= 3 + 2 * 16);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_relay_without_8bitmime_or_smtputf8_gets_ascii_only() {
+    let fixture = Fixture::start(Tls).await;
+    let extensions = Fault::Reply("250-relay\r\n250 AUTH PLAIN\r\n");
+    fixture.relay.fail("EHLO", extensions);
+    let outbox = fixture.outbox();
+    send(&outbox, "ida@bücher.example").await.unwrap();
+    let relay = &fixture.relay;
+    assert_eq!(
+        relay.events("MAIL"),
+        ["MAIL FROM:<no-reply@clearing.example>"]
+    );
+    assert_eq!(
+        relay.events("RCPT"),
+        ["RCPT TO:<ida@xn--bcher-kva.example>"]
+    );
+    let message = &relay.messages_to("ida@xn--bcher-kva.example")[0];
+    assert!(message.is_ascii(), "{message}");
+    for line in [
+        "MIME-Version: 1.0",
+        "Content-Transfer-Encoding: quoted-printable",
+        "Code: 12345678",
+    ] {
+        assert!(message.lines().any(|found| found == line), "{message}");
+    }
+    let error = send(&outbox, "陳@firm.example").await.unwrap_err();
+    assert!(error.to_string().contains("SMTPUTF8"), "{error}");
+    assert!(!error.affects_all_mail());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn addresses_stored_by_earlier_releases_are_delivered_where_the_relay_allows() {
+    let fixture = Fixture::start(Tls).await;
+    let extensions = "250-relay\r\n250-auth plain\r\n250-8bitmime\r\n250 SmtpUtf8\r\n";
+    fixture.relay.fail("EHLO", Fault::Reply(extensions));
+    for address in ["陳@firm.example", "\"i da\"@firm.example", "ida@firm"] {
+        send(&fixture.outbox(), address).await.unwrap();
+        assert!(fixture.relay.messages_to(address)[0].contains("你的一次性密碼"));
+    }
+    let mail = fixture.relay.events("MAIL");
+    assert!(mail[0].ends_with("> BODY=8BITMIME SMTPUTF8"), "{mail:?}");
+    assert!(mail[1].ends_with("> BODY=8BITMIME"), "{mail:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_client_sends_its_name_and_logs_in_with_plain_or_login() {
+    let mut fixture = Fixture::start(Tls).await;
+    fixture.smtp.ehlo_name = Some("n1.clearing.example".to_owned());
+    send(&fixture.outbox(), IDA).await.unwrap();
+    assert_eq!(fixture.relay.events("EHLO"), ["EHLO n1.clearing.example"]);
+    assert_eq!(
+        fixture.relay.events("AUTH"),
+        ["AUTH PLAIN AHVzZXIAc2VjcmV0"]
+    );
+
+    fixture.relay.script(|event| match event {
+        "EHLO n1.clearing.example" => Some(Fault::Reply("250-relay\r\n250 AUTH=LOGIN\r\n")),
+        "AUTH LOGIN" | "dXNlcg==" => Some(Fault::Reply("334 more\r\n")),
+        _ => None,
+    });
+    send(&fixture.outbox(), IDA).await.unwrap();
+    assert_eq!(fixture.relay.events("c2VjcmV0").len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tls_failure_is_reported_as_one_and_nothing_is_sent() {
+    let mut cases = Vec::new();
+    for security in [Starttls, Tls] {
+        let mut untrusted = Fixture::start(security).await;
+        untrusted.smtp.anchors = None;
+        cases.push((untrusted, "not from a trusted authority"));
+        let misnamed = Fixture::with_certificate_for("other.example", security).await;
+        cases.push((misnamed, "for another host name"));
+    }
+    let mut plain_port = Fixture::start(Starttls).await;
+    plain_port.smtp.security = Tls;
+    cases.push((plain_port, "does not speak TLS"));
+    let no_starttls = Fixture::start(Starttls).await;
+    no_starttls
+        .relay
+        .fail("EHLO", Fault::Reply("250 relay\r\n"));
+    cases.push((no_starttls, "does not offer TLS"));
+    for (fixture, cause) in cases {
+        let error = fixture.failure().await.to_string();
+        assert!(error.contains("TLS") && error.contains(cause), "{error}");
+        assert!(fixture.relay.events("AUTH").is_empty());
+        assert!(fixture.relay.events("MAIL").is_empty());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reload_takes_a_new_password_and_keeps_the_old_one_on_error() {
+    let fixture = Fixture::start(Tls).await;
+    let (outbox, password) = (fixture.outbox(), fixture.folder.path().join("password"));
+    std::fs::write(&password, "new").unwrap();
+    outbox.reload().unwrap();
+    std::fs::remove_file(&password).unwrap();
+    assert!(outbox.reload().is_err());
+    send(&outbox, IDA).await.unwrap();
+    assert_eq!(fixture.relay.events("AUTH"), ["AUTH PLAIN AHVzZXIAbmV3"]);
+}
+
+#[tokio::test]
+async fn unusable_settings_are_refused_by_name() {
+    let fixture = Fixture::start(Tls).await;
+    let refusal = |change: fn(&mut Smtp)| {
+        let mut smtp = fixture.smtp.clone();
+        change(&mut smtp);
+        open(smtp).unwrap_err().to_string()
+    };
+    for (error, expected) in [
+        (refusal(|it| it.host.push_str(":25")), "mail.smtp.host"),
+        (refusal(|it| it.connections = Some(0)), "connections"),
+        (
+            refusal(|it| it.timeout_seconds = Some(0)),
+            "timeout_seconds",
+        ),
+        (
+            refusal(|it| it.ehlo_name = Some("a\r\nb".into())),
+            "ehlo_name",
+        ),
+        (
+            refusal(|it| it.anchors.clone_from(&it.password_file)),
+            "no PEM certificate",
+        ),
+        (
+            refusal(|it| it.password_file = Some(PathBuf::from("/dev/zero"))),
+            "1 MiB",
+        ),
+    ] {
+        assert!(error.contains(expected), "{error}");
+    }
+}

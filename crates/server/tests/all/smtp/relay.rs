@@ -1,0 +1,188 @@
+//! A scripted SMTP server on loopback.
+
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use credential::authority::Issued;
+use rustls_pki_types::PrivateKeyDer;
+use rustls_pki_types::pem::PemObject as _;
+use server::config::SmtpSecurity;
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
+
+/// Events that are not commands. A script sees these and each command line.
+pub(super) const GREETING: &str = "<greeting>";
+pub(super) const HANDSHAKE: &str = "<handshake>";
+pub(super) const CONTENT: &str = "<content>";
+
+/// A deviation from normal behaviour.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Fault {
+    Reply(&'static str),
+    Silence,
+    HangUp,
+    EndlessLine,
+}
+
+type Script = Box<dyn FnMut(&str) -> Option<Fault> + Send>;
+
+pub(super) struct ScriptedRelay {
+    pub(super) port: u16,
+    script: Mutex<Script>,
+    connections: AtomicUsize,
+    events: Mutex<Vec<String>>,
+    messages: Mutex<Vec<String>>,
+}
+
+impl ScriptedRelay {
+    pub(super) async fn start(certificate: &Issued, security: SmtpSecurity) -> Arc<Self> {
+        let key = PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes()).unwrap();
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let config = rustls::ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate.certificate.clone()], key)
+            .unwrap();
+        let tls = TlsAcceptor::from(Arc::new(config));
+        let listener = TcpListener::bind("localhost:0").await.unwrap();
+        let relay = Arc::new(Self {
+            port: listener.local_addr().unwrap().port(),
+            script: Mutex::new(Box::new(|_| None)),
+            connections: AtomicUsize::default(),
+            events: Mutex::default(),
+            messages: Mutex::default(),
+        });
+        let shared = Arc::clone(&relay);
+        tokio::spawn(async move {
+            loop {
+                let (socket, _) = listener.accept().await.unwrap();
+                socket.set_nodelay(true).unwrap();
+                shared.connections.fetch_add(1, Ordering::Relaxed);
+                let (relay, tls) = (Arc::clone(&shared), tls.clone());
+                tokio::spawn(async move { relay.serve(socket, tls, security).await.ok() });
+            }
+        });
+        relay
+    }
+
+    pub(super) fn script(&self, script: impl FnMut(&str) -> Option<Fault> + Send + 'static) {
+        *self.script.lock().unwrap() = Box::new(script);
+    }
+
+    /// Applies the fault to every event that starts with `prefix`.
+    pub(super) fn fail(&self, prefix: &'static str, fault: Fault) {
+        self.script(move |event| event.starts_with(prefix).then_some(fault));
+    }
+
+    pub(super) fn fail_once(&self, prefix: &'static str, fault: Fault) {
+        let mut fault = Some(fault);
+        self.script(move |event| fault.take_if(|_| event.starts_with(prefix)));
+    }
+
+    pub(super) fn recover(&self) {
+        self.script(|_| None);
+    }
+
+    pub(super) fn connections(&self) -> usize {
+        self.connections.load(Ordering::Relaxed)
+    }
+
+    /// The events so far that start with `prefix`.
+    pub(super) fn events(&self, prefix: &str) -> Vec<String> {
+        let mut events = self.events.lock().unwrap().clone();
+        events.retain(|event| event.starts_with(prefix));
+        events
+    }
+
+    /// Every message that was transmitted in full, whatever the reply to it.
+    pub(super) fn messages(&self) -> Vec<String> {
+        self.messages.lock().unwrap().clone()
+    }
+
+    pub(super) fn messages_to(&self, address: &str) -> Vec<String> {
+        let mut messages = self.messages();
+        messages.retain(|message| message.contains(&format!("\r\nTo: {address}\r\n")));
+        messages
+    }
+
+    async fn serve(
+        &self,
+        mut socket: TcpStream,
+        tls: TlsAcceptor,
+        security: SmtpSecurity,
+    ) -> io::Result<()> {
+        if security == SmtpSecurity::Starttls {
+            self.reply(&mut socket, GREETING, "220 relay\r\n").await?;
+            self.converse(&mut socket).await?;
+        }
+        self.reply(&mut socket, HANDSHAKE, "").await?;
+        let mut stream = Box::new(tls.accept(socket).await?);
+        if security == SmtpSecurity::Tls {
+            self.reply(&mut stream, GREETING, "220 relay\r\n").await?;
+        }
+        self.converse(&mut stream).await
+    }
+
+    /// Serves commands, and returns `Ok` once STARTTLS is accepted.
+    async fn converse(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
+        let mut stream = BufReader::new(stream);
+        loop {
+            let command = read_through(&mut stream, "\r\n").await?;
+            let normal = match command.get(..4) {
+                Some("EHLO") => "250-relay\r\n250-STARTTLS\r\n250-AUTH PLAIN\r\n250 8BITMIME\r\n",
+                Some("STAR") => "220 go ahead\r\n",
+                Some("AUTH") => "235 welcome\r\n",
+                Some("DATA") => "354 go ahead\r\n",
+                // The text of a reply is optional.
+                Some(_) | None => "250\r\n",
+            };
+            let reply = self.reply(&mut stream, command.trim_end(), normal).await?;
+            if reply.starts_with("220") {
+                return Ok(());
+            }
+            if reply.starts_with("354") {
+                let message = read_through(&mut stream, "\r\n.\r\n").await?;
+                self.messages.lock().unwrap().push(message);
+                self.reply(&mut stream, CONTENT, "250 queued\r\n").await?;
+            }
+        }
+    }
+
+    async fn reply(
+        &self,
+        stream: &mut (impl AsyncWrite + Unpin),
+        event: &str,
+        normal: &'static str,
+    ) -> io::Result<&'static str> {
+        self.events.lock().unwrap().push(event.to_owned());
+        let fault = self.script.lock().unwrap()(event);
+        let reply = match fault {
+            None => normal,
+            Some(Fault::Reply(reply)) => reply,
+            Some(Fault::Silence) => std::future::pending().await,
+            Some(Fault::HangUp) => return Err(io::ErrorKind::ConnectionAborted.into()),
+            Some(Fault::EndlessLine) => loop {
+                stream.write_all(&[b'2'; 1024]).await?;
+            },
+        };
+        stream.write_all(reply.as_bytes()).await?;
+        stream.flush().await?;
+        Ok(reply)
+    }
+}
+
+async fn read_through(
+    stream: &mut BufReader<impl AsyncRead + Unpin>,
+    end: &str,
+) -> io::Result<String> {
+    let mut text = String::new();
+    while !text.ends_with(end) {
+        if stream.read_line(&mut text).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(text)
+}
