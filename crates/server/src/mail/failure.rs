@@ -184,6 +184,7 @@ impl DeliveryError {
     /// The action for an operator.
     pub(super) fn advice(&self) -> &'static str {
         use DeliveryStep as Step;
+        const CHECK_LOGIN: &str = "check mail.smtp.user and mail.smtp.password_file";
         match self.step {
             Step::Folder => "check the mail folder's permissions and free space",
             Step::Queue => "check the mail server's load, or raise mail.smtp.connections",
@@ -196,9 +197,8 @@ impl DeliveryError {
                 "check the mail server's log, and that mail.smtp.security matches mail.smtp.port"
             }
             Step::Ehlo => "check the mail server's log and mail.smtp.ehlo_name",
-            _ if self.step == Step::Auth || self.reply_code() == Some(530) => {
-                "check mail.smtp.user and mail.smtp.password_file"
-            }
+            Step::Auth => CHECK_LOGIN,
+            _ if self.reply_code() == Some(530) => CHECK_LOGIN,
             Step::MailFrom => "check the mail server's log, and that it accepts mail.from",
             Step::Compose | Step::RcptTo | Step::Data | Step::Content => {
                 "check the mail server's log; correct a wrong address with tidemark account set-email"
