@@ -273,9 +273,7 @@ impl AccountValidator {
             Ok(id) => row.user_id = id.to_string(),
             Err(error) => problems.push(format!("id: {error}")),
         }
-        if !row.email.is_empty() && !row.email.contains('@') {
-            problems.push(format!("email: \"{}\" is no address", row.email));
-        }
+        server::mail::address::validate_cell(&row.email).unwrap_or_else(|problem| problems.push(problem));
         if card.is_empty() != row.card_verifier.is_empty() {
             problems.push("card and card_password_phc go together".to_owned());
         }
