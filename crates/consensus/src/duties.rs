@@ -15,6 +15,7 @@ use crate::members;
 use crate::node::{FIRST_EPOCH, Node};
 use crate::promotion;
 use crate::propose::Proposal;
+use crate::rollback;
 use crate::switchover;
 use crate::versions;
 
@@ -25,6 +26,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 pub(crate) async fn follow_clock(node: Node, mut verdict: watch::Receiver<ClockVerdict>) {
     while verdict.changed().await.is_ok() {
         let ok = verdict.borrow_and_update().is_good();
+        // The first good verdict allows elections. The same poll shows a rollback, which must win.
+        let ok = ok && rollback::detect(&node).is_none();
         for line in std::iter::once(node.main()).chain(node.branch()) {
             // Repeated with every comparison: a leader that found nobody tries again.
             if !ok || !line.clock_was_ok() {

@@ -19,6 +19,7 @@ use tonic::{Code, Status};
 use crate::clockwatch::WORD_AGE_MAX;
 use crate::node::{Error, FIRST_EPOCH, Node, blocking};
 use crate::peers::{Dialer, Peer, Peers};
+use crate::rollback::{self, RolledBack};
 use crate::standing::{self, Standing};
 use crate::versions::Versions;
 use crate::{files, identity, place, store, wire};
@@ -73,15 +74,28 @@ pub(crate) async fn settle(
     others: Vec<Peer>,
 ) -> Result<(NodeId, Vec<Peer>), Error> {
     let data = data.to_owned();
-    let owner = {
+    let mut directory = founders(founding);
+    directory.extend(others);
+    let connect = || {
+        let asked = directory.clone().into_iter();
+        let asked = asked.filter(|peer| peer.node.place() != place);
+        Peers::new(founding.cluster, place, dialer.clone(), versions, asked)
+    };
+    let rolled_back = {
         let data = data.clone();
         blocking(move || {
             finish_wipe(&data)?;
-            Ok(identity::of(&data)?)
+            Ok(RolledBack::read(&data)?)
         })
         .await?
     };
-    let mut directory = founders(founding);
+    if let Some(rolled_back) = rolled_back {
+        wipe_if_replaced(&data, rolled_back, &connect()?).await?;
+    }
+    let owner = {
+        let data = data.clone();
+        blocking(move || Ok(identity::of(&data)?)).await?
+    };
     let former = {
         let data = data.clone();
         blocking(move || Ok(place::former_lives(&data)?)).await?
@@ -89,15 +103,12 @@ pub(crate) async fn settle(
     // Whose disk was given up has promised what it does not know any more: it begins as nobody
     // that it was, and not by itself.
     let is_first = former.is_empty() && first(founding) == Some(place);
-    directory.extend(others);
     if let Some(owner) = owner {
         // Another cluster's or machine's folder is refused when it is claimed.
         let same_place = owner.place() == place;
         return Ok((if same_place { owner } else { place }, directory));
     }
-    let asked = directory.clone().into_iter();
-    let asked = asked.filter(|peer| peer.node.place() != place);
-    let peers = Peers::new(founding.cluster, place, dialer.clone(), versions, asked)?;
+    let peers = connect()?;
     let mut pace = tokio::time::interval(ASK_EVERY);
     loop {
         pace.tick().await;
@@ -134,6 +145,20 @@ pub(crate) async fn settle(
             }
         }
     }
+}
+
+/// Wipes a folder that was found to be an older copy, once operators have replaced its node.
+async fn wipe_if_replaced(data: &Path, found: RolledBack, peers: &Peers) -> Result<(), Error> {
+    let answers = ask(peers, found.node.place()).await;
+    if !answers.iter().any(|answer| answer.node > Some(found.node)) {
+        return Err(found.into());
+    }
+    let data = data.to_owned();
+    blocking(move || {
+        identity::write_record(&data.join(WIPING), WIPING_CONTEXT, &found.node)?;
+        finish_wipe(&data)
+    })
+    .await
 }
 
 /// What is told of a node that has forgotten what it promised.
@@ -346,7 +371,7 @@ fn finish_wipe(data: &Path) -> Result<(), Error> {
     for folder in ["store", "snapshots", "genesis"] {
         place::remove_folder(&data.join(folder))?;
     }
-    for file in ["acknowledged", "standing", "identity"] {
+    for file in ["acknowledged", "standing", "identity", rollback::MARKER] {
         place::remove_file(&data.join(file))?;
     }
     place::sync_folder(data)?;

@@ -39,6 +39,7 @@ pub mod propose;
 mod protection;
 pub mod raft;
 mod read;
+pub mod rollback;
 mod seen;
 pub mod service;
 #[cfg(feature = "simulation")]

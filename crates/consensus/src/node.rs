@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use domain::cluster::Founding;
 use domain::planted::{self, Fault};
@@ -15,7 +15,8 @@ use domain::{ClusterId, Digest, LineId, LineRef, LogId, NodeId, SessionId, UnixM
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 
-use crate::audit::Trails;
+use self::storage::{open_disk, open_main};
+use crate::audit::{Trails, backfill};
 use crate::boundary;
 use crate::canary::Canaries;
 use crate::clock::{Clock, NodeClock};
@@ -24,16 +25,18 @@ use crate::facts;
 use crate::follow::{self, Copied};
 use crate::genesis::Verified;
 use crate::line::{self, Line};
-use crate::machine::{self, Machine};
+use crate::machine;
 use crate::mailed::Mailed;
 use crate::peers::{BadAddress, Dialer, Peer, Peers};
 use crate::promotion::{self, Judge, Promotion};
+use crate::rollback::{self, RollbackGuard, RolledBack};
 use crate::seen::Seen;
-use crate::store::Log;
 use crate::store::{self, Disk};
 use crate::unplanned::{self, Unplanned};
 use crate::versions::Versions;
-use crate::{base, duties, identity, image, join, place, standing};
+use crate::{base, duties, identity, image, join, standing};
+
+mod storage;
 
 /// The epoch that a cluster is founded with.
 pub const FIRST_EPOCH: u64 = 1;
@@ -87,6 +90,9 @@ pub enum Error {
     /// The data folder is another node's or cluster's.
     #[error(transparent)]
     Identity(#[from] identity::Error),
+    /// The data folder is an older copy.
+    #[error(transparent)]
+    RolledBack(#[from] RolledBack),
     /// The store is damaged, or in use.
     #[error(transparent)]
     Store(#[from] store::Error),
@@ -152,6 +158,7 @@ pub(crate) struct Inner {
     pub(crate) promotion: Promotion,
     pub(crate) unplanned: Unplanned,
     pub(crate) seen: Seen,
+    pub(crate) rollback: RollbackGuard,
     pub(crate) canaries: Canaries,
     versions: Versions,
     pub(crate) disk: Disk,
@@ -221,6 +228,7 @@ impl Node {
         let stands_still = standing.stops(reference.epoch);
         let unplanned = unplanned::read(&config.data)?;
         let seen = Seen::read(&config.data)?;
+        let rollback = RollbackGuard::open(&disk)?;
         let trails = Trails::new(&config.data);
         let clock = NodeClock::new(config.base_clock, founding.clock_offset_ms);
         let last_good = LastGood::none_yet(Arc::clone(clock.base()));
@@ -263,6 +271,7 @@ impl Node {
                 promotion: Promotion::new(standing, config.judge),
                 unplanned,
                 seen,
+                rollback,
                 canaries: Canaries::default(),
                 versions: config.versions,
                 disk,
@@ -287,6 +296,8 @@ impl Node {
         node.keep(tokio::spawn(boundary::keep(node.clone(), passed)));
         node.keep(tokio::spawn(follow::follow(node.clone())));
         node.keep(tokio::spawn(promotion::follow(node.clone())));
+        node.keep(tokio::spawn(rollback::watch(node.clone())));
+        node.keep(tokio::spawn(backfill::run(node.clone())));
         Ok(node)
     }
 
@@ -371,6 +382,12 @@ impl Node {
             // The sender lives as long as this handle does.
             let _closed = life.changed().await;
         }
+    }
+
+    /// Set once the data folder was found to be an older copy. The node must then be stopped.
+    #[must_use]
+    pub fn rolled_back(&self) -> Option<RolledBack> {
+        self.inner.rollback.found()
     }
 
     /// The node's data folder.
@@ -538,27 +555,6 @@ impl Node {
     }
 }
 
-/// Opens the log, the audit trail and the state machine of a main line.
-async fn open_main(
-    disk: &Disk,
-    trails: &Trails,
-    boundaries: &boundary::Sender,
-    reference: &LineRef,
-    base: State,
-) -> Result<(Log, Machine), Error> {
-    let (disk, trails, reference) = (disk.clone(), trails.clone(), reference.clone());
-    let line = Arc::new(OnceLock::new());
-    let hook = boundary::hook(boundaries.clone(), Arc::clone(&line));
-    blocking(move || {
-        let log = disk.log(&reference)?;
-        let trail = trails.of(&reference).map_err(machine::Error::from)?;
-        let machine = Machine::open(log.clone(), trail, base, hook)?;
-        line.get_or_init(|| machine.shared());
-        Ok((log, machine))
-    })
-    .await
-}
-
 /// Runs something that blocks, off the threads that must not.
 pub(crate) async fn blocking<T, F>(work: F) -> Result<T, Error>
 where
@@ -566,30 +562,4 @@ where
     F: FnOnce() -> Result<T, Error> + Send + 'static,
 {
     crate::blocking::run(work).await?
-}
-
-async fn open_disk(
-    data: PathBuf,
-    cluster: ClusterId,
-    node: NodeId,
-) -> Result<(Disk, LineRef), Error> {
-    blocking(move || {
-        place::create_folder(&data)?;
-        // Opening takes the folder's lock; nothing in it is believed before its owner is known.
-        let disk = Disk::open(&data)?;
-        identity::claim(&data, cluster, node)?;
-        let epoch = disk
-            .lines()?
-            .into_iter()
-            .filter(|line| line.line == LineId::Main && line.cluster == cluster)
-            .map(|line| line.epoch)
-            .max();
-        let reference = LineRef {
-            cluster,
-            line: LineId::Main,
-            epoch: epoch.unwrap_or(FIRST_EPOCH),
-        };
-        Ok((disk, reference))
-    })
-    .await
 }

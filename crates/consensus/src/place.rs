@@ -8,11 +8,14 @@
 //! genesis/<session>.genesis
 //! genesis/main.e<epoch>    what the main line of a later epoch begins with
 //! standing                 what was promised about epochs
+//! peer-progress            how far each other node's store has got
+//! rolled-back              there once this folder was found to be an older copy
 //! wiping                   there while all but the audit is being removed
 //! audit/<line>/            the audit trail of a line, with its signed checkpoints; never removed
 //! audit/reads/             what was read at this node, by whom; never removed
 //! audit/dropped.e<epoch>.<head>/  what an old primary answered and the main line does not have;
 //!                          entries.log is its log, as `log export` writes one
+//! audit/diverged.<line>.<head>/  a local copy of an earlier epoch that the history does not follow
 //! audit.<node>/            the audit trails of an earlier life of this node; never removed
 //! ```
 
@@ -94,10 +97,26 @@ pub fn beginning(data: &Path, line: &LineRef) -> PathBuf {
     data.join("genesis").join(line_name(line))
 }
 
+/// The folder that holds all audit trails.
+#[must_use]
+pub fn audit_root(data: &Path) -> PathBuf {
+    data.join("audit")
+}
+
 /// The folder of a line's audit trail.
 #[must_use]
 pub fn audit(data: &Path, line: &LineRef) -> PathBuf {
-    data.join("audit").join(line_name(line))
+    audit_root(data).join(line_name(line))
+}
+
+/// The session in a branch's [`line_name`]; none for any other name.
+#[must_use]
+pub fn branch_session(name: &str) -> Option<SessionId> {
+    let mut parts = name.strip_prefix("branch.")?.rsplitn(3, '.');
+    let (epoch, digest, session) = (parts.next()?, parts.next()?, parts.next()?);
+    epoch.strip_prefix('e')?.parse::<u64>().ok()?;
+    let is_digest = digest.len() == 16 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
+    SessionId::parse(session).ok().filter(|_| is_digest)
 }
 
 /// How the name of a trail of what was dropped begins. No line is called so.

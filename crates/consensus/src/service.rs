@@ -11,6 +11,7 @@ use domain::promotion::SealId;
 use domain::{Actor, LineId, NodeId, SessionId, encoding};
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use openraft::errors::Fatal;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use proto::peer::v1 as peer;
 use proto::peer::v1::peer_service_server::{PeerService, PeerServiceServer};
 use serde::de::DeserializeOwned;
@@ -27,12 +28,7 @@ use crate::peers::MESSAGE_BYTES_MAX;
 use crate::promotion::Answer;
 use crate::raft::TypeConfig;
 use crate::versions::Understands;
-use crate::{status, transfer, wire};
-
-/// Most audit rows in one message.
-const ROWS_EACH: usize = 256;
-/// Most audit rows in one answer.
-const ROWS_MAX: usize = 100_000;
+use crate::{audit, rollback, status, transfer, wire};
 
 /// The node that calls, by its place, as its certificate names it: whoever knows puts it among the request's
 /// extensions. Where nobody does, callers are believed.
@@ -147,6 +143,8 @@ impl PeerService for Service {
                 return Ok(stream::empty().boxed());
             };
             let line = service.line(first.line.clone())?;
+            let sender = decoded::<AppendEntriesRequest<TypeConfig>>(&first.request)?.vote;
+            rollback::admit(&service.node, &sender).await?;
             Ok::<_, Status>(append(&line, first, inbound))
         })
         .try_flatten();
@@ -159,7 +157,8 @@ impl PeerService for Service {
     ) -> Result<Response<peer::VoteResponse>, Status> {
         let request = request.into_inner();
         let line = self.line(request.line)?;
-        let vote = decoded(&request.request)?;
+        let vote: VoteRequest<TypeConfig> = decoded(&request.request)?;
+        rollback::admit(&self.node, &vote.vote).await?;
         let raft = &line.inner.raft;
         let answer = if request.pre_vote {
             line.unless_stopped(raft.pre_vote(vote)).await
@@ -185,6 +184,7 @@ impl PeerService for Service {
             ));
         };
         let line = self.line(header.line.clone())?;
+        rollback::admit(&self.node, &decoded(&header.vote)?).await?;
         let chunks =
             inbound
                 .take_until(line.clone().stopped())
@@ -298,26 +298,16 @@ impl PeerService for Service {
         &self,
         request: Request<peer::FetchAuditRequest>,
     ) -> Result<Response<Self::FetchAuditStream>, Status> {
-        let request = request.into_inner();
-        let line = wire::read_line_ref(request.line)?;
-        let rows_max = usize::try_from(request.rows_max)
-            .unwrap_or(ROWS_MAX)
-            .min(ROWS_MAX);
-        let rows = self
-            .node
-            .audit_rows(&line, request.from_sequence, rows_max)
-            .await
-            .map_err(|error| Status::failed_precondition(error.to_string()))?;
-        let parts: Vec<_> = rows
-            .chunks(ROWS_EACH)
-            .map(|rows| {
-                let rows = rows.iter().map(|row| encoding::encode(row).into());
-                Ok(peer::FetchAuditResponse {
-                    rows: rows.collect(),
-                })
-            })
-            .collect();
-        Ok(Response::new(Box::pin(stream::iter(parts))))
+        let parts = audit::transfer::serve(&self.node, request.into_inner()).await?;
+        Ok(Response::new(stream::iter(parts).map(Ok).boxed()))
+    }
+
+    async fn list_finished_trails(
+        &self,
+        request: Request<peer::ListFinishedTrailsRequest>,
+    ) -> Result<Response<peer::ListFinishedTrailsResponse>, Status> {
+        self.check_cluster(&request.into_inner().cluster)?;
+        Ok(Response::new(audit::transfer::list(&self.node).await?))
     }
 
     async fn get_node_status(

@@ -7,7 +7,7 @@ use crate::clockwatch::ClockVerdict;
 use crate::facts::VERSION;
 use crate::line::{Line, Role};
 use crate::node::Node;
-use crate::wire;
+use crate::{rollback, wire};
 
 /// The node's status now.
 pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
@@ -56,6 +56,8 @@ pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
             .collect(),
         canaries: node.canaries_told(),
         fenced: node.is_fenced(),
+        store_batches: rollback::durable_batches(node),
+        peer_progress: node.inner.rollback.peer_progress(node.peers()),
     }
 }
 
@@ -99,5 +101,6 @@ fn of_line(line: &Line) -> peer::LineStatus {
         learners: members.learners.iter().map(|node| node.0).collect(),
         last_log_index: line.last_log_index().unwrap_or(0),
         running: line.running().is_ok(),
+        acknowledged: rollback::acknowledged(line),
     }
 }

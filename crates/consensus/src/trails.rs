@@ -13,17 +13,12 @@ use domain::planted::{self, Fault};
 use domain::session::Evidence;
 use domain::{LineId, LineRef, NodeId, encoding, revocation};
 use proto::peer::v1 as peer;
-use tokio::time::Duration;
-use tonic::Status;
 
+use crate::audit::transfer::{FETCH_MAX, PAGE, TrailId, TrailSource};
 use crate::audit::{Backups, Trail};
-use crate::line::Line;
+use crate::line::{Line, PATIENCE};
 use crate::node::{Error, Node, blocking};
 use crate::{export, wire};
-
-/// Rows that are read or fetched at once.
-const PAGE: u32 = 4096;
-const FETCH_MAX: Duration = Duration::from_secs(30);
 
 impl Node {
     /// Audit rows of a line as a peer has them, from a sequence number on, at most `rows_max`.
@@ -39,32 +34,10 @@ impl Node {
         rows_max: u32,
         from: NodeId,
     ) -> Result<Vec<Row>, Error> {
-        let failed = |why: &str| Error::Branch(format!("audit rows from node {from}: {why}"));
-        let mut client = self
-            .peers()
-            .file_client(from)
-            .ok_or_else(|| failed("it is not in the directory"))?;
-        let request = peer::FetchAuditRequest {
-            line: Some(wire::line_ref(line)),
-            from_sequence,
-            rows_max,
-        };
-        let fetch = async {
-            let mut parts = client.fetch_audit(request).await?.into_inner();
-            let mut rows = Vec::new();
-            while let Some(part) = parts.message().await? {
-                for row in part.rows {
-                    let row = encoding::decode(&row)
-                        .map_err(|error| Status::data_loss(error.to_string()))?;
-                    rows.push(row);
-                }
-            }
-            Ok::<Vec<Row>, Status>(rows)
-        };
-        tokio::time::timeout(FETCH_MAX, fetch)
+        let trail = TrailId::Line(line.clone());
+        TrailSource::Peer(from)
+            .read(self, &trail, from_sequence, rows_max)
             .await
-            .map_err(|_| failed("it took too long"))?
-            .map_err(|status| failed(status.message()))
     }
 
     /// Copies the trail of a branch from a peer, from `audit_from` up to the head that its
@@ -80,37 +53,41 @@ impl Node {
         head: Head,
         from: NodeId,
     ) -> Result<(), Error> {
-        let trail = self.trail(line).await?;
-        let holes = trail.missing().into_iter().rev();
-        for gap in holes.filter(|gap| gap.end > audit_from) {
-            self.fill_gap(line, &trail, gap).await?;
+        let trail = TrailId::Line(line.clone());
+        TrailSource::Peer(from)
+            .copy(self, &trail, audit_from, head)
+            .await
+    }
+
+    /// A page of a closed branch's rows that starts at `from`. This node may not have copied them
+    /// yet, so it falls back to its peers.
+    ///
+    /// # Errors
+    /// `Branch` when no reachable node has that row.
+    #[crate::boxed]
+    pub async fn closed_branch_rows(&self, branch: &LineRef, from: u64) -> Result<Vec<Row>, Error> {
+        let unbroken = |rows: Vec<Row>| {
+            let numbered = rows.into_iter().zip(from..);
+            let rows = numbered.map_while(|(row, at)| (row.sequence == at).then_some(row));
+            Some(rows.collect::<Vec<Row>>()).filter(|rows| !rows.is_empty())
+        };
+        let local = self.audit_rows(branch, from, PAGE as usize).await;
+        if let Some(rows) = local.ok().and_then(unbroken) {
+            return Ok(rows);
         }
-        loop {
-            let at = trail.head().sequence.max(audit_from);
-            if at >= head.sequence {
-                self.sync_audit(line).await?;
-                return if trail.holds(audit_from, &head) {
-                    Ok(())
-                } else {
-                    Err(Error::Branch(
-                        "the trail here is of another chain".to_owned(),
-                    ))
-                };
+        let peers = self.peers().others().into_iter().map(|peer| peer.node);
+        for peer in peers.filter(|peer| self.hears(*peer)) {
+            let fetch = self.fetch_audit(branch, from, PAGE, peer);
+            if let Ok(Ok(rows)) = tokio::time::timeout(PATIENCE, fetch).await
+                && let Some(rows) = unbroken(rows)
+            {
+                return Ok(rows);
             }
-            let left = u32::try_from(head.sequence.saturating_sub(at)).unwrap_or(PAGE);
-            let rows = self.fetch_audit(line, at, left.min(PAGE), from).await?;
-            let Some(first) = rows.first() else {
-                return Err(Error::Branch(format!("node {from} lacks audit row {at}")));
-            };
-            if trail.head().sequence < at {
-                trail.skip_to(Head {
-                    sequence: first.sequence,
-                    hash: first.previous,
-                });
-            }
-            let trail = trail.clone();
-            blocking(move || trail.append_copied(&rows, &head).map_err(foreign)).await?;
         }
+        Err(Error::Branch(format!(
+            "no reachable node has audit record {from} of {}",
+            branch.line
+        )))
     }
 
     /// Whether the trail of a line is durable here, from `audit_from` up to this head.
@@ -377,6 +354,6 @@ fn own_rows(trail: &Trail) -> Result<Vec<Row>, Error> {
     Ok(rows)
 }
 
-fn foreign(error: crate::audit::Error) -> Error {
+pub(crate) fn foreign(error: crate::audit::Error) -> Error {
     Error::Branch(error.to_string())
 }

@@ -4,9 +4,12 @@
 //!
 //! A file begins with [`BEGINNING`]. Each record is a letter for its kind, the length of its
 //! content in four bytes, big endian, and the content in the stored encoding.
+//!
+//! A file that spans promotions begins with [`BEGINNING_WITH_EPOCHS`]. Its rows are still one chain.
+//! Each earlier epoch ends with a checkpoint, after which log ids start again.
 
-use domain::audit::{Head, Row};
-use domain::{LogId, UnixMs, encoding};
+use domain::audit::{Head, Kind, Row, Verdict};
+use domain::{LineId, LogId, UnixMs, encoding};
 
 mod acts;
 mod approvals;
@@ -17,6 +20,8 @@ use crate::checkpoint::{Checkpoint, Claim, PublicKey, Trail};
 
 /// What every file begins with; its last number is the version of the form.
 pub const BEGINNING: &[u8] = b"tidemark audit 1\n";
+/// The beginning of a file with several epochs of the main line. It is as long as [`BEGINNING`].
+pub const BEGINNING_WITH_EPOCHS: &[u8] = b"tidemark audit 2\n";
 /// Most bytes of a record's content.
 pub const RECORD_BYTES_MAX: usize = 1024 * 1024;
 
@@ -99,6 +104,7 @@ pub enum Record {
 pub struct Reader {
     pending: Vec<u8>,
     begun: bool,
+    spans_epochs: bool,
     records: u64,
     bytes: u64,
 }
@@ -113,7 +119,9 @@ impl Reader {
         let mut used = 0;
         if !self.begun {
             let known = self.pending.len().min(BEGINNING.len());
-            if self.pending.get(..known) != BEGINNING.get(..known) {
+            let begins = |with: &[u8]| self.pending.get(..known) == with.get(..known);
+            self.spans_epochs = !begins(BEGINNING);
+            if self.spans_epochs && !begins(BEGINNING_WITH_EPOCHS) {
                 return Err(Fault::NotAnExport);
             }
             if known < BEGINNING.len() {
@@ -193,6 +201,11 @@ pub struct Chain {
     keys: Vec<PublicKey>,
     trail: Option<Trail>,
     first: Option<u64>,
+    restored: bool,
+    /// The epochs that checkpoints have named, in order.
+    epochs: Vec<u64>,
+    /// Log ids have started again, so the next checkpoint must be of a later epoch.
+    log_restarted: bool,
     last: Option<Last>,
     rows: u64,
     checkpoints: u64,
@@ -205,6 +218,32 @@ struct Last {
     head: Head,
     log: LogId,
     at: UnixMs,
+    repairs_clock: bool,
+    /// Whether a checkpoint follows it.
+    signed: bool,
+}
+
+fn repairs_clock(row: &Row) -> bool {
+    row.kind == Kind::ClockRepaired && row.verdict == Verdict::Done
+}
+
+/// Whether the row is of a node's own trail. That follows a corrected clock without a record.
+fn is_read(row: &Row) -> bool {
+    let kinds = [
+        Kind::Read,
+        Kind::WatchBegun,
+        Kind::WatchEnded,
+        Kind::AttemptsUnheard,
+    ];
+    row.log == LogId::default() && kinds.contains(&row.kind)
+}
+
+/// The epoch, if the trail is a main line's.
+fn main_epoch(trail: &Trail) -> Option<u64> {
+    match trail {
+        Trail::Line(line) => (line.line == LineId::Main).then_some(line.epoch),
+        Trail::Reads { .. } => None,
+    }
 }
 
 /// What a whole trail was found to be.
@@ -214,8 +253,12 @@ pub struct Whole {
     pub trail: Option<Trail>,
     /// Its rows.
     pub rows: u64,
-    /// The sequence number of its first row: 0, but for a branch.
+    /// The sequence number of its first row.
     pub first: u64,
+    /// Whether the first row is the restore of a backup. Earlier rows are the old cluster's then.
+    pub restored: bool,
+    /// The epochs of the main line that it covers; empty for other trails.
+    pub epochs: Vec<u64>,
     /// Its end; none without rows.
     pub head: Option<Head>,
     /// Checkpoints whose signatures were checked; none if no key was given.
@@ -224,6 +267,14 @@ pub struct Whole {
     pub approvals: u64,
     /// When it was signed that the export ends there.
     pub ended_at: Option<UnixMs>,
+}
+
+impl Whole {
+    /// Whether it is a main line's trail that lacks the rows before `first`.
+    #[must_use]
+    pub fn starts_late(&self) -> bool {
+        self.first > 0 && !self.epochs.is_empty()
+    }
 }
 
 impl Chain {
@@ -265,19 +316,25 @@ impl Chain {
             Some(last) if !row.follows(&last.head) => {
                 return wrong("it does not follow on the one before it: the chain is broken");
             }
-            Some(last) if row.log < last.log => {
+            Some(last) if row.log < last.log && !(self.reader.spans_epochs && last.signed) => {
                 return wrong("it is of an earlier entry than the one before it");
             }
-            Some(last) if row.at < last.at => {
+            Some(last)
+                if row.at < last.at
+                    && !(last.repairs_clock || repairs_clock(row) || is_read(row)) =>
+            {
                 return wrong("its time is before that of the one before it");
             }
-            Some(_) => {}
+            Some(last) => self.log_restarted |= row.log < last.log,
             // A main line's trail begins with nothing before it.
             None if row.sequence == 0 && !row.follows(&Head::default()) => {
                 return wrong("it is the first and names one before it");
             }
             // A branch's own trail begins where it left the main line's.
-            None => self.first = Some(row.sequence),
+            None => {
+                self.first = Some(row.sequence);
+                self.restored = row.kind == Kind::Restored;
+            }
         }
         if let Err(why) = self.approvals.follow(row) {
             return wrong(why);
@@ -286,6 +343,8 @@ impl Chain {
             head: row.head(),
             log: row.log,
             at: row.at,
+            repairs_clock: repairs_clock(row),
+            signed: false,
         });
         self.rows += 1;
         Ok(())
@@ -312,12 +371,13 @@ impl Chain {
         if !self.approvals.are_of(seen.trail.cluster()) {
             return wrong("approvals before it are of another cluster");
         }
-        if self
-            .trail
-            .as_ref()
-            .is_some_and(|trail| *trail != seen.trail)
-        {
-            return wrong("it is of another trail");
+        match &self.trail {
+            Some(before) if self.is_later_epoch(before, &seen.trail) => self.log_restarted = false,
+            Some(before) if *before != seen.trail => return wrong("it is of another trail"),
+            Some(_) if self.log_restarted => {
+                return wrong("log ids start again before it, and no new epoch begins");
+            }
+            Some(_) | None => {}
         }
         match seen.claim {
             Claim::End => {}
@@ -326,9 +386,22 @@ impl Chain {
             }
             Claim::Export { .. } => return wrong("the trail was signed from another row on"),
         }
+        if self.trail.as_ref() != Some(&seen.trail) {
+            self.epochs.extend(main_epoch(&seen.trail));
+        }
+        if let Some(last) = &mut self.last {
+            last.signed = true;
+        }
         self.trail = Some(seen.trail.clone());
         self.checkpoints += 1;
         Ok(())
+    }
+
+    fn is_later_epoch(&self, before: &Trail, now: &Trail) -> bool {
+        let epochs = main_epoch(before).zip(main_epoch(now));
+        self.reader.spans_epochs
+            && before.cluster() == now.cluster()
+            && epochs.is_some_and(|(before, now)| before < now)
     }
 
     /// What was read, if it ends where it should.
@@ -352,6 +425,8 @@ impl Chain {
             trail: self.trail,
             rows: self.rows,
             first: self.first.unwrap_or_default(),
+            restored: self.restored,
+            epochs: self.epochs,
             head: self.last.map(|last| last.head),
             approvals: self.approvals.count(),
             checkpoints: (!self.keys.is_empty()).then_some(self.checkpoints),

@@ -162,6 +162,9 @@ pub enum Fault {
     /// comes back under that one when it is started again.
     #[error("this node is {0} from now on, and starts anew without what it had")]
     AnotherLife(NodeId),
+    /// The data folder is an older copy.
+    #[error(transparent)]
+    RolledBack(consensus::rollback::RolledBack),
     /// The cluster uses a key that the node does not hold: its key file is not that of the others.
     #[error(transparent)]
     Keys(credential::keyring::Error),
@@ -402,6 +405,9 @@ impl Node {
         let node = self.lines();
         if let Some(id) = node.another_life().now_or_never() {
             return Some(Fault::AnotherLife(id));
+        }
+        if let Some(found) = node.rolled_back() {
+            return Some(Fault::RolledBack(found));
         }
         if is_of_another(&node.main(), node.founding()) {
             return Some(Fault::Founding);

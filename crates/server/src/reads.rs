@@ -209,7 +209,9 @@ impl Reads {
         let head = self.0.trail.head();
         row.sequence = head.sequence;
         row.previous = head.hash;
-        row.at = now.max(*last);
+        // Calls may overtake each other a little. A larger step back is a corrected clock.
+        let was_ahead = last.since(now) > domain::clock_repair::TOLERANCE_MS;
+        row.at = if was_ahead { now } else { now.max(*last) };
         self.0.trail.append(std::slice::from_ref(&row))?;
         *last = row.at;
         Ok(())

@@ -140,6 +140,11 @@ pub enum Refusal {
         /// What is missing.
         why: String,
     },
+    /// This node cannot read the audit records that were requested.
+    AuditUnavailable {
+        /// The cause.
+        why: String,
+    },
     /// What is looked at before an act is not as it must be.
     CheckFailed {
         /// What was looked at.

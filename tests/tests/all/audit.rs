@@ -219,6 +219,7 @@ async fn an_administrator_reads_about_its_own_participant_alone_and_each_read_is
     assert_eq!(refused(reads), "NOT_ALLOWED");
     let message = ExportAuditRequest {
         line: "main".to_owned(),
+        all_epochs: true,
     };
     let exported = AuditServiceClient::new(front.channel.clone())
         .export_audit(request_as(message, &token.text))
@@ -345,6 +346,7 @@ async fn a_checkpoint_is_believed_by_the_clusters_public_key() {
 async fn damage(door: &Door, line: &str) -> Option<Status> {
     let message = ExportAuditRequest {
         line: line.to_owned(),
+        all_epochs: true,
     };
     let mut client = AuditServiceClient::new(door.channel.clone());
     let mut parts = match client.export_audit(request(message)).await {

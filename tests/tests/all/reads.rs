@@ -121,7 +121,8 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
         }
         "audit.v1.AuditService/ExportAudit" => {
             let line = "main".to_owned();
-            Noted(audit::ExportAuditRequest { line }.encode_to_vec())
+            let all_epochs = true;
+            Noted(audit::ExportAuditRequest { line, all_epochs }.encode_to_vec())
         }
         "operator.v1.ClusterService/ExportLog" => {
             let line = "main".to_owned();
@@ -143,7 +144,8 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
             };
             Noted(message.encode_to_vec())
         }
-        "auth.v1.AuthService/ListLandingOptions"
+        "audit.v1.AuditService/ListAuditTrails"
+        | "auth.v1.AuthService/ListLandingOptions"
         | "operator.v1.CalendarService/GetCalendar"
         | "operator.v1.CalendarService/LintCalendar"
         | "operator.v1.ClockService/GetClock"

@@ -86,6 +86,7 @@ fn without_moments(log: &[u8]) -> Vec<u8> {
 async fn exported(cluster: &Cluster) {
     for line in ["main", "reads"] {
         let message = ExportAuditRequest {
+            all_epochs: true,
             line: line.to_owned(),
         };
         let mut parts = call(cluster.operators(1), |channel| {

@@ -14,7 +14,7 @@ pub enum Audit {
     Verify(Verify),
     /// Write a trail to a file that anybody can check who has the public key.
     Export(Export),
-    /// List events, oldest first.
+    /// List events of all epochs, oldest first. Exits with 6 if the node lacks some.
     List(List),
     /// Tell events as they happen, until interrupted.
     Watch(Watch),

@@ -10,6 +10,7 @@ use domain::Digest;
 use proto::audit::v1::ExportAuditRequest;
 use serde::Serialize;
 
+use self::coverage::Coverage;
 use self::progress::Progress;
 use crate::args::audit::{Audit, Export, Verify};
 use crate::client::{Operator, told};
@@ -18,6 +19,7 @@ use crate::output::{Output, Table};
 use crate::profile::Profile;
 use crate::refusal::{self, Asked};
 
+mod coverage;
 pub(super) mod list;
 mod progress;
 mod watch;
@@ -44,6 +46,37 @@ struct Verified {
     rows: u64,
     head: String,
     fault: Option<String>,
+    first: u64,
+    epochs: Vec<u64>,
+    #[serde(flatten)]
+    coverage: Coverage,
+}
+
+impl Verified {
+    fn chain(&self) -> String {
+        let verdict = match self.coverage.is_partial() {
+            true => "PARTIAL",
+            false => "whole",
+        };
+        self.fault.clone().unwrap_or_else(|| verdict.to_owned())
+    }
+
+    /// Whether both have as many records and another head. A fenced node's last records may have
+    /// been dropped, so it is not compared.
+    fn contradicts(&self, other: &Self) -> bool {
+        self.first + self.rows == other.first + other.rows
+            && self.head != other.head
+            && !self.coverage.is_fenced()
+            && !other.coverage.is_fenced()
+    }
+}
+
+/// `, epochs 1 to 3` for a trail that spans promotions.
+fn epochs(whole: &Whole) -> String {
+    match whole.epochs.as_slice() {
+        [first, .., last] => format!(", epochs {first} to {last}"),
+        [] | [_] => String::new(),
+    }
 }
 
 /// Whether the trail ends with the row that it should end with.
@@ -95,11 +128,13 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
         flags.head.as_ref(),
     )?;
     let trail = whole.trail.as_ref().map_or("-", |trail| trail.name());
-    let document = serde_json::json!({
+    let coverage = Coverage::from_chain(&whole);
+    let mut document = serde_json::json!({
         "file": path, "line": trail, "rows": whole.rows, "first": whole.first,
         "head": head(&whole), "checkpoints": whole.checkpoints, "approvals": whole.approvals,
-        "ended_at": whole.ended_at.map(|at| at.to_string()),
+        "ended_at": whole.ended_at.map(|at| at.to_string()), "epochs": whole.epochs,
     });
+    coverage.add_to(&mut document);
     output.data(&document, || {
         let signed = match whole.checkpoints {
             Some(count) => format!("{count} signatures good"),
@@ -108,10 +143,12 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
         let approved = format!("{} operators' approvals good", whole.approvals);
         let ended = whole.ended_at.map(|at| at.to_string()).unwrap_or_default();
         format!(
-            "{trail}: {} rows from {}, whole and in order, head {}\n{signed}; {approved}; exported {ended}",
+            "{trail}: {} rows from {}{}, whole and in order, head {}\n{signed}; {approved}; exported {ended}{}",
             whole.rows,
             whole.first,
-            head(&whole)
+            epochs(&whole),
+            head(&whole),
+            coverage.notes().map(|note| format!("\n{note}")).collect::<String>()
         )
     })
 }
@@ -142,7 +179,7 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
                     row.node.to_string(),
                     row.rows.to_string(),
                     row.head.clone(),
-                    row.fault.clone().unwrap_or_else(|| "whole".to_owned()),
+                    row.chain(),
                 ]);
             }
             table.text()
@@ -151,10 +188,9 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     let broken = found.iter().filter(|row| row.fault.is_some()).count();
     // Trails are read one after another, so that a later one may be longer; of the same length
     // they must be the same.
-    let differ = found.iter().any(|row| {
-        let same = |other: &&Verified| other.rows == row.rows && other.head != row.head;
-        found.iter().any(|other| same(&other))
-    });
+    let differ = found
+        .iter()
+        .any(|row| found.iter().any(|other| row.contradicts(other)));
     if broken > 0 {
         return Err(
             Failure::mismatch(format!("the trail is broken at {broken} nodes"))
@@ -171,7 +207,11 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
         let head: Option<Digest> = row.head.parse().ok();
         check_head(head.as_ref(), flags.head.as_ref())?;
     }
-    Ok(())
+    let mut coverage = Coverage::default();
+    for row in found {
+        coverage.merge(row.coverage);
+    }
+    coverage.report(output)
 }
 
 async fn one(
@@ -187,32 +227,40 @@ async fn one(
         chain.take(part)
     })
     .await?;
-    let ended = taken.and_then(|()| chain.end());
+    let ended = taken.and_then(|coverage| Ok((coverage, chain.end()?)));
     Ok(match ended {
-        Ok(whole) => Verified {
+        Ok((coverage, whole)) => Verified {
             node: node.node(),
             rows: whole.rows,
             head: head(&whole),
             fault: None,
+            first: whole.first,
+            coverage: coverage.unwrap_or_else(|| Coverage::from_chain(&whole)),
+            epochs: whole.epochs,
         },
         Err(fault) => Verified {
             node: node.node(),
             rows: 0,
             head: String::new(),
             fault: Some(fault.to_string()),
+            first: 0,
+            epochs: Vec::new(),
+            coverage: Coverage::default(),
         },
     })
 }
 
-/// Hands each part of the trail on, until one is refused.
+/// Hands each part of the trail on, until one is refused. A 0.1.0 node reports no coverage.
 async fn read<E>(
     node: &Operator,
     line: &str,
     mut take: impl FnMut(&[u8]) -> Result<(), E>,
-) -> Result<Result<(), E>, Failure> {
+) -> Result<Result<Option<Coverage>, E>, Failure> {
     let message = ExportAuditRequest {
         line: line.to_owned(),
+        all_epochs: true,
     };
+    let mut coverage = None;
     let mut parts = told(node.audit().export_audit(node.request(message, None)).await)?;
     while let Some(part) = parts
         .message()
@@ -222,8 +270,9 @@ async fn read<E>(
         if let Err(refused) = take(&part.chunk) {
             return Ok(Err(refused));
         }
+        coverage = coverage.or(part.coverage.map(Coverage::from));
     }
-    Ok(Ok(()))
+    Ok(Ok(coverage))
 }
 
 async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
@@ -234,7 +283,7 @@ async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
     let mut file = std::fs::File::create(&flags.file).map_err(failed)?;
     let wrong = |fault: Fault| Failure::mismatch(fault.to_string());
     let mut progress = Progress::new("exported", output);
-    read(&node, &flags.line, |part| {
+    let coverage = read(&node, &flags.line, |part| {
         progress.took(part.len());
         file.write_all(part).map_err(failed)?;
         chain.take(part).map_err(wrong)
@@ -243,8 +292,13 @@ async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
     let whole = chain.end().map_err(wrong)?;
     file.sync_all().map_err(failed)?;
     let (rows, head) = (whole.rows, head(&whole));
-    let document = serde_json::json!({
+    let coverage = coverage.unwrap_or_else(|| Coverage::from_chain(&whole));
+    let mut document = serde_json::json!({
         "line": flags.line, "file": flags.file, "rows": rows, "head": head,
+        "first": whole.first, "epochs": whole.epochs,
     });
-    output.data(&document, || format!("{rows} rows, head {head}"))
+    coverage.add_to(&mut document);
+    let epochs = epochs(&whole);
+    output.data(&document, || format!("{rows} rows{epochs}, head {head}"))?;
+    coverage.report(output)
 }

@@ -20,6 +20,7 @@ use crate::output::{Output, Table};
 use crate::profile::Profile;
 
 mod asked;
+mod audit_trails;
 mod certificates;
 mod cluster;
 mod grants;
@@ -146,6 +147,7 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
         checks.extend(cluster::of_status(status));
         checks.extend(asked::of(connection, node, status).await);
         checks.push(asked::audit(&found).await);
+        checks.push(audit_trails::check(&found).await);
     }
     // The worst first; among equals the order stays, so that two runs can be compared by eye.
     checks.sort_by_key(|check| std::cmp::Reverse(check.level));

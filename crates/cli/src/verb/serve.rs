@@ -56,7 +56,9 @@ async fn serve(node: Node, output: Output) -> Result<Next, Failure> {
                 Ok(Next::Again)
             }
             // A node that does nothing must not look as if it ran: whoever watches it starts it anew.
-            Fault::Line { .. } | Fault::Founding | Fault::Keys(_) => Err(failure(&fault)),
+            Fault::Line { .. } | Fault::Founding | Fault::Keys(_) | Fault::RolledBack(_) => {
+                Err(failure(&fault))
+            }
         },
     };
     output.talk("stopping");
@@ -71,6 +73,7 @@ fn failure(fault: &Fault) -> Failure {
              its peers"
         }
         Fault::AnotherLife(_) => "start the node again",
+        Fault::RolledBack(_) => "follow docs/runbooks/nodes.md, \"A node runs on an older copy\"",
         Fault::Founding => "start the node with the founding file that tidemark init wrote",
         Fault::Keys(_) => "put the key file of another node in its place, and start again",
     };

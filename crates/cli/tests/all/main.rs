@@ -8,6 +8,7 @@
 )]
 
 mod annex;
+mod audit;
 mod backup;
 mod centres;
 mod cluster;
@@ -34,5 +35,6 @@ mod processes;
 mod promotion;
 mod protection;
 mod refusals;
+mod rollback;
 mod sizes;
 mod verbs;

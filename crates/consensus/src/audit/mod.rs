@@ -4,11 +4,15 @@
 //! the trail misses (a snapshot was installed past it) is known by the state's head, and is filled
 //! from peers, checked against that head. The same files hold another line's rows, copied.
 
+pub(crate) mod backfill;
+mod catalog;
 mod elsewhere;
+mod history;
 mod once;
 mod segment;
 #[cfg(test)]
 mod tests;
+pub(crate) mod transfer;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -19,6 +23,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use domain::audit::{Head, Row};
 use domain::{LineRef, UnixMs};
 
+pub use self::catalog::{SealedTrail, StoredTrail, TrailCatalog};
+pub use self::history::{EpochSpan, MainHistory};
 pub use self::once::Trails;
 
 use self::segment::{Found, Rows, Segment, Tail};
@@ -407,6 +413,50 @@ impl Trail {
     #[must_use]
     pub fn missing(&self) -> Vec<Range<u64>> {
         self.inner().gaps()
+    }
+
+    /// The unbroken runs of rows that are stored here, in order: the head before each run, and the
+    /// head after it.
+    #[must_use]
+    pub fn runs(&self) -> Vec<(Head, Head)> {
+        let mut runs: Vec<(Head, Head)> = Vec::new();
+        for segment in self.inner().segments.values() {
+            let start = Head {
+                sequence: segment.first,
+                hash: segment.previous,
+            };
+            match runs.last_mut() {
+                Some((_, end)) if *end == start => *end = segment.head,
+                Some(_) | None => runs.push((start, segment.head)),
+            }
+        }
+        runs
+    }
+
+    /// The head before the unbroken run of rows that leads to `head`. None if the row that ends in
+    /// `head` is not here, or another row has its number. Blocks.
+    ///
+    /// # Errors
+    /// As `rows`.
+    pub fn run_leading_to(&self, head: &Head) -> Result<Option<Head>, Error> {
+        let mut runs = self.runs().into_iter();
+        let run = runs
+            .find(|(start, end)| start.sequence < head.sequence && head.sequence <= end.sequence);
+        let Some((start, end)) = run else {
+            return Ok(None);
+        };
+        let found = if end.sequence == head.sequence {
+            Some(end)
+        } else {
+            let last = self.rows(head.sequence.saturating_sub(1)..head.sequence, 1)?;
+            last.first().map(Row::head)
+        };
+        Ok((found == Some(*head)).then_some(start))
+    }
+
+    /// Releases the file descriptor. The next append opens the file again.
+    pub(crate) fn close_file(&self) {
+        self.inner().open = None;
     }
 
     /// The rows of the range that are here, at most `rows_max`, in order. Blocks.

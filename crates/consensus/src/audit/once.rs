@@ -17,7 +17,8 @@ pub struct Trails(Arc<Held>);
 #[derive(Debug)]
 struct Held {
     data: PathBuf,
-    opened: Mutex<BTreeMap<String, Trail>>,
+    /// By folder. Each has its own lock, because opening a long trail must not delay the others.
+    opened: Mutex<BTreeMap<PathBuf, Arc<Mutex<Option<Trail>>>>>,
 }
 
 impl Trails {
@@ -43,13 +44,37 @@ impl Trails {
     /// # Errors
     /// As `Trail::open_in`.
     pub(crate) fn at(&self, folder: PathBuf, name: String) -> Result<Trail, Error> {
-        let mut opened = self.0.opened.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(trail) = opened.get(&name) {
+        let slot = self.slot(&folder);
+        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(trail) = &*slot {
             return Ok(trail.clone());
         }
-        let trail = Trail::open_in(folder, name.clone())?;
-        opened.insert(name, trail.clone());
-        Ok(trail)
+        Ok(slot.insert(Trail::open_in(folder, name)?).clone())
+    }
+
+    /// The trail of this name under `root`; none if it has no folder. Blocks when it is opened.
+    pub(crate) fn existing(&self, root: &Path, name: &str) -> Result<Option<Trail>, Error> {
+        let folder = root.join(name);
+        let exists = files::is_dir(&folder);
+        exists.then(|| self.at(folder, name.to_owned())).transpose()
+    }
+
+    /// Renames the folder of a line that no longer runs, so that the line's trail can be copied
+    /// afresh. Returns the new path. Blocks.
+    pub(crate) fn set_aside(&self, line: &LineRef) -> Result<PathBuf, Error> {
+        let head = self.of(line)?.head().hash;
+        let folder = place::audit(&self.0.data, line);
+        let aside = folder.with_file_name(format!("diverged.{}.{head}", place::line_name(line)));
+        let slot = self.slot(&folder);
+        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        *slot = None;
+        place::rename(&folder, &aside).map_err(|source| Error::file(&folder, source))?;
+        Ok(aside)
+    }
+
+    fn slot(&self, folder: &Path) -> Arc<Mutex<Option<Trail>>> {
+        let mut opened = self.0.opened.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(opened.entry(folder.to_owned()).or_default())
     }
 
     /// Whether a line has a trail here.

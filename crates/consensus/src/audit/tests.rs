@@ -21,7 +21,7 @@ use crate::raft::Proposed;
 use crate::sample;
 
 /// The first rows of a line.
-fn rows(count: usize) -> Vec<Row> {
+pub(super) fn rows(count: usize) -> Vec<Row> {
     let mut state = State::unfounded();
     let mut rows = Vec::new();
     for entry in sample::history(count as u64 + 2) {

@@ -62,6 +62,12 @@ impl Log {
         vote.is_some_and(|vote| vote.leader_id.node_id != me.0)
     }
 
+    /// The term and the node of the stored vote.
+    pub(crate) fn voted_for(&self) -> Option<(u64, u64)> {
+        let leader = self.line.index().vote?.leader_id;
+        Some((leader.term, leader.node_id))
+    }
+
     /// The last entry that is known to be committed.
     #[must_use]
     pub fn committed(&self) -> Option<LogId> {

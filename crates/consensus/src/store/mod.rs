@@ -164,6 +164,7 @@ struct Inner {
     queue: Arc<Queue>,
     room: Arc<Semaphore>,
     syncs: Arc<AtomicU64>,
+    batches_at_open: u64,
     writer: Option<writer::Running>,
     /// Locked for as long as the store is open.
     _lock: File,
@@ -237,6 +238,7 @@ impl Disk {
                 });
             }
         };
+        let batches_at_open = witness.count();
         let writer = Writer {
             rows: rows.clone(),
             sync,
@@ -254,6 +256,7 @@ impl Disk {
                 usize::try_from(QUEUE_BYTES_MAX).unwrap_or(usize::MAX),
             )),
             syncs,
+            batches_at_open,
             writer: Some(at(&path, writer.start())?),
             file: path,
             _lock: lock,
@@ -270,6 +273,16 @@ impl Disk {
     #[must_use]
     pub fn syncs(&self) -> u64 {
         self.0.syncs.load(Ordering::Relaxed)
+    }
+
+    /// How many write batches the store has taken since it was created. Each sync adds one.
+    pub(crate) fn batches(&self) -> u64 {
+        self.0.batches_at_open.saturating_add(self.syncs())
+    }
+
+    /// Whether the store held nothing when it was opened.
+    pub(crate) fn opened_empty(&self) -> bool {
+        self.0.batches_at_open == 0
     }
 
     /// The lines that have a log here.

@@ -75,6 +75,11 @@ impl Witness {
         })
     }
 
+    /// The number of the latest batch.
+    pub(super) fn count(&self) -> u64 {
+        self.count
+    }
+
     /// Puts the next number into the store, as the last of its batch.
     pub(super) fn number(&mut self, rows: &Tree) -> io::Result<()> {
         self.count += 1;

@@ -7,6 +7,7 @@
     reason = "a test may fail loudly"
 )]
 
+mod backfill;
 mod boundary;
 mod branch;
 mod cluster;
@@ -22,6 +23,7 @@ mod promotion;
 mod protection;
 mod release;
 mod restore;
+mod rollback;
 mod session;
 mod sizes;
 mod switchover;

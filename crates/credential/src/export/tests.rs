@@ -254,6 +254,7 @@ fn approvals_of_another_cluster_than_the_trails_are_found() {
 }
 
 mod acts;
+mod epochs;
 
 fn signed(by: &Keyring, trail: &LineId, rows: &[Row], claim: Claim) -> Vec<u8> {
     let seen = Seen {

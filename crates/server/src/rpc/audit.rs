@@ -1,11 +1,10 @@
 //! `AuditService`: the trails of all lines as they are on disk, branches' too, and this node's own
 //! trail of what was read here. Who reads is noted there, once a call.
 
-use std::path::PathBuf;
 use std::pin::Pin;
 
+use consensus::audit::TrailCatalog;
 use consensus::place;
-use credential::checkpoint;
 use domain::audit::{Row, Verdict};
 use domain::id::SessionId;
 use domain::{LineId, LineRef, Rejection, State};
@@ -21,6 +20,7 @@ use crate::request::Ask;
 use crate::status::{Field, Refusal};
 use crate::wire;
 
+mod coverage;
 mod export;
 mod filter;
 mod list;
@@ -28,7 +28,7 @@ mod matrix;
 mod watch;
 
 /// Rows that are read at once.
-pub(super) const ROWS_AT_ONCE: u32 = 4_096;
+const ROWS_AT_ONCE: u32 = 4_096;
 
 type Parts<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -65,6 +65,13 @@ impl AuditService for Edge {
         answered!(self, request, export::export)
     }
 
+    async fn list_audit_trails(
+        &self,
+        request: Request<wired::ListAuditTrailsRequest>,
+    ) -> Result<Response<wired::ListAuditTrailsResponse>, Status> {
+        answered!(self, request, coverage::list_trails)
+    }
+
     async fn get_completion_matrix(
         &self,
         request: Request<wired::GetCompletionMatrixRequest>,
@@ -76,8 +83,10 @@ impl AuditService for Edge {
 /// A trail that is read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Source {
-    /// A line's.
+    /// A line's. The main line's includes its earlier epochs.
     Line(LineRef),
+    /// Dropped records, or a branch whose plan has left the state, by the name of its folder.
+    Folder(String),
     /// What was read at this node.
     Reads,
 }
@@ -91,33 +100,41 @@ impl Source {
         }
     }
 
-    fn trail(&self, edge: &Edge) -> checkpoint::Trail {
-        match self {
-            Self::Line(line) => checkpoint::Trail::Line(line.clone()),
-            Self::Reads => edge.parts().reads.trail(),
-        }
-    }
-
-    fn folder(&self, edge: &Edge) -> PathBuf {
-        match self {
-            Self::Line(line) => place::audit(edge.node().data(), line),
-            Self::Reads => place::reads(edge.node().data()),
-        }
-    }
-
     /// Whether it is the main line's, which the other centre may lack the end of.
     fn is_main(&self) -> bool {
         match self {
             Self::Line(line) => line.line == LineId::Main,
-            Self::Reads => false,
+            Self::Folder(_) | Self::Reads => false,
         }
     }
 
+    /// At most `rows_max` stored rows from a sequence number on. Missing rows are skipped.
     async fn page(&self, edge: &Edge, from: u64, rows_max: u32) -> Result<Vec<Row>, Refusal> {
+        let catalog = TrailCatalog::new(edge.node());
         match self {
+            Self::Line(line) if self.is_main() && !is_in_current_epoch(edge, line, from) => {
+                let history = catalog.main_history().await.map_err(unavailable)?;
+                let rows = catalog.main_rows(&history, from, rows_max as usize).await;
+                rows.map_err(unavailable)
+            }
             Self::Line(line) => page(edge, line, from, rows_max).await,
+            Self::Folder(name) => {
+                let rows = catalog.stored_rows(name, from, rows_max as usize).await;
+                rows.map_err(unavailable)
+            }
             Self::Reads => edge.parts().reads.page(from, rows_max).await,
         }
+    }
+}
+
+fn is_in_current_epoch(edge: &Edge, line: &LineRef, sequence: u64) -> bool {
+    let main = edge.node().main();
+    main.reference() == *line && sequence >= main.began_with().sequence
+}
+
+fn unavailable(why: impl std::fmt::Display) -> Refusal {
+    Refusal::AuditUnavailable {
+        why: why.to_string(),
     }
 }
 
@@ -131,23 +148,16 @@ fn operators_only<B>(ask: &Ask<B>) -> Result<(), Refusal> {
     }
 }
 
-/// At most `rows_max` rows from a sequence number on, as this node has them.
+/// At most `rows_max` rows of one line and epoch from a sequence number on, as this node has them.
 ///
 /// # Errors
 /// `NO_EVIDENCE` when the trail is not here.
-pub(super) async fn page(
-    edge: &Edge,
-    line: &LineRef,
-    from: u64,
-    rows_max: u32,
-) -> Result<Vec<Row>, Refusal> {
+async fn page(edge: &Edge, line: &LineRef, from: u64, rows_max: u32) -> Result<Vec<Row>, Refusal> {
     let node = edge.node();
     let rows_max = usize::try_from(rows_max).unwrap_or(usize::MAX);
     node.audit_rows(line, from, rows_max)
         .await
-        .map_err(|error| Refusal::NoEvidence {
-            why: error.to_string(),
-        })
+        .map_err(unavailable)
 }
 
 /// The line by its name on the wire: `main`, or the session whose branch is meant.

@@ -200,6 +200,9 @@ pub(super) fn of(refusal: Refusal) -> Shape {
         )
         .with("session", session),
         Refusal::NoEvidence { why } => Shape::precondition("NO_EVIDENCE", why).about("session"),
+        Refusal::AuditUnavailable { why } => Shape::precondition("NO_EVIDENCE", why)
+            .about("session")
+            .with("next", "try again, or use another node with --node; tidemark doctor shows which nodes lack a trail"),
         Refusal::CheckFailed { check, text } => {
             Shape::precondition("CHECK_FAILED", format!("{text}; nothing was changed"))
                 .with("check", check)

@@ -2,6 +2,7 @@
 
 use proto::audit::v1::{AuditEvent, AuditFilter, ListAuditEventsRequest};
 
+use super::coverage::Coverage;
 use crate::args::audit::{Filter, List};
 use crate::client::{Operator, told};
 use crate::drill::words;
@@ -75,6 +76,8 @@ pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
     };
     let mut events = Vec::new();
     let mut page_token = String::new();
+    let mut coverage = Coverage::default();
+    let mut is_old_node = false;
     while events.len() < flags.limit {
         let left = flags.limit.saturating_sub(events.len()).min(PAGE);
         let message = ListAuditEventsRequest {
@@ -86,23 +89,31 @@ pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
         let request = node.request(message, None);
         let answer = told(node.audit().list_audit_events(request).await)?;
         events.extend(answer.events);
+        match answer.coverage {
+            Some(reported) => coverage.merge(reported.into()),
+            None => is_old_node = true,
+        }
         page_token = answer.next_page_token;
         if page_token.is_empty() {
             break;
         }
     }
+    if is_old_node && flags.line == "main" {
+        coverage = Coverage::probe(&node).await?;
+    }
     if !page_token.is_empty() {
-        output.talk("there are more: raise --limit, or narrow the filter");
+        coverage.truncate();
+        output.talk("partial: there are more: raise --limit, or narrow the filter");
     }
     let documents: Vec<_> = events.iter().map(document).collect();
-    output.data(
-        &serde_json::json!({ "line": flags.line, "events": documents }),
-        || {
-            let mut table = Table::new(&HEADINGS);
-            for event in &events {
-                table.row(cells(event));
-            }
-            table.text()
-        },
-    )
+    let mut document = serde_json::json!({ "line": flags.line, "events": documents });
+    coverage.add_to(&mut document);
+    output.data(&document, || {
+        let mut table = Table::new(&HEADINGS);
+        for event in &events {
+            table.row(cells(event));
+        }
+        table.text()
+    })?;
+    coverage.report(output)
 }

@@ -1,8 +1,9 @@
 //! `audit watch`: events as they happen, a line each, JSON too.
 
-use proto::audit::v1::WatchAuditEventsRequest;
 use proto::audit::v1::watch_audit_events_response::What;
+use proto::audit::v1::{AuditCoverage, WatchAuditEventsRequest};
 
+use super::coverage::Coverage;
 use super::list;
 use crate::args::audit::Watch;
 use crate::client::{Operator, SHOWN_AS_THERE, told};
@@ -24,6 +25,7 @@ pub(super) async fn run(flags: &Watch, output: Output) -> Result<(), Failure> {
     let mut left = flags.count.unwrap_or(usize::MAX);
     let mut position = String::new();
     let mut unconfirmed = false;
+    let mut coverage = Coverage::default();
     while left > 0 {
         let next = events
             .message()
@@ -49,11 +51,16 @@ pub(super) async fn run(flags: &Watch, output: Output) -> Result<(), Failure> {
             }
             Some(What::LineBegan(_)) => output.talk(&format!("{line} began")),
             Some(What::LineEnded(_)) => output.talk(&format!("{line} has ended")),
+            Some(What::Gap(gap)) => {
+                let found = Coverage::from(AuditCoverage { gaps: vec![gap] });
+                found.notes().for_each(|note| output.talk(&note));
+                coverage.merge(found);
+            }
             None => {}
         }
     }
     if !position.is_empty() {
         output.talk(&format!("go on with --position {position}"));
     }
-    Ok(())
+    coverage.verdict()
 }

@@ -91,6 +91,8 @@ fn document(session: &str, evidence: &Evidence) -> serde_json::Value {
         "gap_accepted": evidence.gap_accepted,
         "not_available": evidence.not_available,
         "forgotten": evidence.forgotten.iter().map(change).collect::<Vec<_>>(),
+        "forgotten_count": evidence.forgotten_count,
+        "partial": is_partial(evidence),
         "must_repeat": answered(evidence),
         "unplanned": evidence
             .session
@@ -145,9 +147,19 @@ fn text(session: &str, evidence: &Evidence) -> String {
     text
 }
 
+fn is_partial(evidence: &Evidence) -> bool {
+    (evidence.forgotten.len() as u64) < evidence.forgotten_count
+}
+
 /// What was forgotten, and what had to be repeated.
 fn done_there(evidence: &Evidence) -> String {
-    let mut text = format!("## Forgotten: {}\n\n", evidence.forgotten.len());
+    let mut text = format!("## Forgotten: {}\n\n", evidence.forgotten_count);
+    if is_partial(evidence) {
+        text.push_str(&format!(
+            "PARTIAL: {} are listed. No reachable node has all of the branch's audit records.\n\n",
+            evidence.forgotten.len()
+        ));
+    }
     let mut table = Table::new(&["KIND", "ACCOUNT", "AT", "BY"]);
     for row in evidence.forgotten.iter().map(change) {
         table.row([row.kind, row.account, row.at, row.by]);

@@ -2,15 +2,18 @@
 //! trail's end as of now. The form is `credential::export`'s.
 
 use std::collections::VecDeque;
+use std::path::PathBuf;
 
+use consensus::audit::TrailCatalog;
+use consensus::place;
 use credential::checkpoint::{Checkpoint, Claim, Seen, Trail};
 use credential::export as form;
 use domain::audit::{Head, Row};
-use domain::{LineId, UnixMs};
+use domain::{LineRef, UnixMs};
 use futures::{StreamExt, stream};
-use proto::audit::v1 as wired;
+use proto::audit::v1::{self as wired, AuditGap, AuditGapKind};
 
-use super::{Parts, ROWS_AT_ONCE, Source, operators_only};
+use super::{Parts, ROWS_AT_ONCE, Source, coverage, named, operators_only, page, unavailable};
 use crate::checkpoints;
 use crate::edge::Edge;
 use crate::reads::{Read, Watch};
@@ -47,20 +50,29 @@ fn now(edge: &Edge) -> UnixMs {
     edge.now(&edge.node().main().state())
 }
 
+fn signed_trail(edge: &Edge, name: &str) -> Result<Trail, Refusal> {
+    match name {
+        place::READS => Ok(edge.parts().reads.trail()),
+        name => named(edge, name).map(Trail::Line),
+    }
+}
+
+async fn durable_head(edge: &Edge, trail: &Trail) -> Result<Head, Refusal> {
+    match trail {
+        Trail::Line(line) => edge.node().durable_audit(line).await.map_err(unavailable),
+        Trail::Reads { .. } => Ok(edge.parts().reads.head()),
+    }
+}
+
 /// The end of a trail here, signed.
 pub(super) async fn checkpoint(
     edge: &Edge,
     ask: Ask<wired::GetCheckpointRequest>,
 ) -> Result<wired::GetCheckpointResponse, Refusal> {
     operators_only(&ask)?;
-    let source = Source::named(edge, &ask.body.line)?;
-    let missing = |why: String| Refusal::NoEvidence { why };
-    let head = match &source {
-        Source::Line(line) => edge.node().durable_audit(line).await,
-        Source::Reads => Ok(edge.parts().reads.head()),
-    }
-    .map_err(|error| missing(error.to_string()))?;
-    let signed = sign(edge, source.trail(edge), head, Claim::End)?;
+    let trail = signed_trail(edge, &ask.body.line)?;
+    let head = durable_head(edge, &trail).await?;
+    let signed = sign(edge, trail.clone(), head, Claim::End)?;
     let public_key = edge
         .keyring()
         .checkpoint_keys()
@@ -69,9 +81,9 @@ pub(super) async fn checkpoint(
     let read = Read::of(format!("line={}", ask.body.line), 1);
     edge.note_read(&ask, &edge.serving_line().state(), read)?;
     Ok(wired::GetCheckpointResponse {
-        line: match &source {
-            Source::Line(line) => Some(wire::line_reference(line)),
-            Source::Reads => None,
+        line: match &trail {
+            Trail::Line(line) => Some(wire::line_reference(line)),
+            Trail::Reads { .. } => None,
         },
         event_count: head.sequence,
         hash: head.hash.to_string(),
@@ -82,28 +94,139 @@ pub(super) async fn checkpoint(
     })
 }
 
-/// How far an export is.
-struct Export {
-    edge: Edge,
-    source: Source,
+/// The rows of one trail in an export. The main line has one section for each epoch.
+struct Section {
     trail: Trail,
-    /// Those that were signed of the trail, as far as they come after what was told.
+    folder: PathBuf,
+    /// The stored checkpoints that have yet to be written.
     signed: VecDeque<Checkpoint>,
-    first: Option<u64>,
-    head: Head,
-    /// How many records there were when it began, of the main line's as many as were confirmed:
-    /// what comes while it runs is the next one's. Where neither is known, all that comes is told.
-    last: u64,
-    stage: Stage,
-    /// Its end is noted when the export is dropped, told to its end or not.
-    watch: Watch,
+    /// One past the last row. Rows that arrive during the export are left out.
+    end: u64,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    Beginning,
-    Rows,
-    Done,
+impl Section {
+    /// Reads the checkpoints. This comes before the rows are read, so that all signed rows exist.
+    async fn open(edge: &Edge, trail: Trail, after: Head) -> Result<Self, Refusal> {
+        let folder = match &trail {
+            Trail::Line(line) => place::audit(edge.node().data(), line),
+            Trail::Reads { .. } => place::reads(edge.node().data()),
+        };
+        let signed = checkpoints::read(folder.clone()).await;
+        let mut signed = signed.map_err(|error| Refusal::DataLoss {
+            reason: "LOG_DAMAGED",
+            what: error.to_string(),
+        })?;
+        // A new epoch may be signed before its first row.
+        signed.retain(|signed| signed.seen.head != after);
+        Ok(Self {
+            trail,
+            folder,
+            signed: signed.into(),
+            end: u64::MAX,
+        })
+    }
+
+    async fn earlier_epoch(
+        edge: &Edge,
+        line: LineRef,
+        start: Head,
+        end: Head,
+    ) -> Result<Self, Refusal> {
+        let mut section = Self::open(edge, Trail::Line(line), start).await?;
+        section.end = end.sequence;
+        // This node may have signed rows that the promotion dropped.
+        let signed = &mut section.signed;
+        signed.retain(|signed| signed.seen.head.sequence <= end.sequence);
+        Ok(section)
+    }
+
+    async fn rows(&self, edge: &Edge, from: u64) -> Result<Vec<Row>, Refusal> {
+        let mut rows = match &self.trail {
+            Trail::Line(line) => page(edge, line, from, ROWS_AT_ONCE).await?,
+            Trail::Reads { .. } => edge.parts().reads.page(from, ROWS_AT_ONCE).await?,
+        };
+        rows.retain(|row| row.sequence < self.end);
+        Ok(rows)
+    }
+}
+
+/// The sections of an export, and the events that it lacks.
+struct ExportPlan {
+    sections: VecDeque<Section>,
+    /// The head that the first row must follow; none for a branch, which starts at its boundary.
+    start: Option<Head>,
+    gaps: Vec<AuditGap>,
+}
+
+impl ExportPlan {
+    async fn new(edge: &Edge, ask: &Ask<wired::ExportAuditRequest>) -> Result<Self, Refusal> {
+        let name = &ask.body.line;
+        let source = Source::named(edge, name)?;
+        if source.is_main() {
+            return Self::main_line(edge, ask).await;
+        }
+        let trail = signed_trail(edge, name)?;
+        let mut section = Section::open(edge, trail, Head::default()).await?;
+        section.end = durable_head(edge, &section.trail)
+            .await
+            .map_or(u64::MAX, |head| head.sequence);
+        // A trail that is not here is refused at once, not in the middle of a stream.
+        source.page(edge, 0, 1).await?;
+        let gaps = coverage::gaps(edge, &source, name).await?;
+        // The signature would present the trail as whole.
+        if let Some(gap) = gaps.iter().find(|gap| gap.end_sequence.is_some()) {
+            return Err(unavailable(&gap.description));
+        }
+        Ok(Self {
+            sections: VecDeque::from([section]),
+            start: (source == Source::Reads).then(Head::default),
+            gaps,
+        })
+    }
+
+    async fn main_line(edge: &Edge, ask: &Ask<wired::ExportAuditRequest>) -> Result<Self, Refusal> {
+        let history = TrailCatalog::new(edge.node()).main_history().await;
+        let mut history = history.map_err(unavailable)?;
+        if !ask.body.all_epochs {
+            history.earlier.clear();
+        }
+        let mut sections = VecDeque::new();
+        for span in &history.earlier {
+            let section = Section::earlier_epoch(edge, span.line.clone(), span.start, span.end);
+            sections.push_back(section.await?);
+        }
+        let trail = Trail::Line(history.current.clone());
+        let mut current = Section::open(edge, trail, history.current_start).await?;
+        // Fails if the epoch has a hole, which a hash chain cannot skip.
+        let durable = durable_head(edge, &current.trail).await?;
+        current.end = durable.sequence.min(edge.look(ask).await.records());
+        sections.push_back(current);
+        let mut gaps = coverage::main_gaps(edge, &history);
+        if !ask.body.all_epochs {
+            let is_missing = |gap: &&mut AuditGap| gap.kind() == AuditGapKind::Missing;
+            for gap in gaps.iter_mut().filter(is_missing) {
+                gap.description = "earlier epochs were not requested: set all_epochs".to_owned();
+            }
+        }
+        Ok(Self {
+            sections,
+            start: Some(history.start()),
+            gaps,
+        })
+    }
+}
+
+/// An export in progress.
+struct Export {
+    edge: Edge,
+    section: Section,
+    later_sections: VecDeque<Section>,
+    start: Option<Head>,
+    first: Option<u64>,
+    head: Head,
+    done: bool,
+    /// Its end is noted when the export is dropped, told to its end or not.
+    watch: Watch,
 }
 
 /// The whole trail as it is here, which ends with a signature over its end.
@@ -112,69 +235,55 @@ pub(super) async fn export(
     ask: Ask<wired::ExportAuditRequest>,
 ) -> Result<Parts<wired::ExportAuditResponse>, Refusal> {
     operators_only(&ask)?;
-    let source = Source::named(edge, &ask.body.line)?;
-    // Before the rows are read: whatever was signed by now must be among them.
-    let signed = checkpoints::read(source.folder(edge))
-        .await
-        .map_err(|error| Refusal::DataLoss {
-            reason: "LOG_DAMAGED",
-            what: error.to_string(),
-        })?;
-    // A trail that is not here is told at once, not in the middle of a stream.
-    source.page(edge, 0, 1).await?;
-    let last = match &source {
-        Source::Line(line) => edge.node().durable_audit(line).await.ok(),
-        Source::Reads => Some(edge.parts().reads.head()),
+    let mut plan = ExportPlan::new(edge, &ask).await?;
+    let opening = wired::ExportAuditResponse {
+        chunk: match plan.sections.len() {
+            1 => form::BEGINNING.to_vec(),
+            _ => form::BEGINNING_WITH_EPOCHS.to_vec(),
+        },
+        coverage: Some(wired::AuditCoverage { gaps: plan.gaps }),
     };
-    let records = match source.is_main() {
-        true => edge.look(&ask).await.records(),
-        false => u64::MAX,
-    };
+    let section = plan.sections.pop_front();
     let state = edge.serving_line().state();
-    let watch = edge.note_watch(&ask, &state, format!("line={}", ask.body.line))?;
     let export = Export {
-        trail: source.trail(edge),
-        source,
-        signed: signed.into(),
+        section: section.ok_or_else(|| Refusal::Internal("an empty export".to_owned()))?,
+        later_sections: plan.sections,
+        start: plan.start,
         first: None,
         head: Head::default(),
-        last: last.map_or(records, |head| head.sequence.min(records)),
-        stage: Stage::Beginning,
-        watch,
+        done: false,
+        watch: edge.note_watch(&ask, &state, format!("line={}", ask.body.line))?,
         edge: edge.clone(),
     };
     let parts = stream::unfold(export, |mut export| async move {
-        if export.stage == Stage::Done {
+        if export.done {
             return None;
         }
-        let told = match export.next().await {
-            Ok(parts) => parts
-                .into_iter()
-                .map(|chunk| Ok(wired::ExportAuditResponse { chunk }))
-                .collect(),
+        let message = |chunk| wired::ExportAuditResponse {
+            chunk,
+            coverage: None,
+        };
+        let messages = match export.next().await {
+            Ok(parts) => parts.into_iter().map(message).map(Ok).collect(),
             Err(refusal) => {
-                export.stage = Stage::Done;
+                export.done = true;
                 vec![Err(export.edge.status(refusal))]
             }
         };
-        Some((stream::iter(told), export))
+        Some((stream::iter(messages), export))
     });
-    Ok(parts.flatten().boxed())
+    Ok(stream::iter([Ok(opening)]).chain(parts.flatten()).boxed())
 }
 
 impl Export {
     async fn next(&mut self) -> Result<Vec<Vec<u8>>, Refusal> {
-        if self.stage == Stage::Beginning {
-            self.stage = Stage::Rows;
-            return Ok(vec![form::BEGINNING.to_vec()]);
-        }
-        let from = self.first.map_or(0, |_| self.head.sequence);
-        let mut rows = self.source.page(&self.edge, from, ROWS_AT_ONCE).await?;
-        let last = self.last;
-        rows.retain(|row| row.sequence < last);
+        let from = match self.first {
+            Some(_) => self.head.sequence,
+            None => self.start.map_or(0, |start| start.sequence),
+        };
+        let rows = self.section.rows(&self.edge, from).await?;
         if rows.is_empty() {
-            self.stage = Stage::Done;
-            return Ok(vec![self.end()?]);
+            return Ok(vec![self.end_section()?]);
         }
         rows.chunks(ROWS_A_PART)
             .map(|rows| self.part(rows))
@@ -186,8 +295,8 @@ impl Export {
             reason: "LOG_DAMAGED",
             what: format!(
                 "the audit trail {} in {}, after {} records: {what}",
-                self.trail.name(),
-                self.source.folder(&self.edge).display(),
+                self.section.trail.name(),
+                self.section.folder.display(),
                 self.head.sequence
             ),
         }
@@ -198,7 +307,7 @@ impl Export {
         let keyring = self.edge.keyring();
         let mut keys = keyring.checkpoint_keys();
         let key = keys.find(|(id, _)| *id == signed.key);
-        signed.seen.trail == self.trail && key.is_none_or(|(_, key)| signed.signed_by(&key))
+        signed.seen.trail == self.section.trail && key.is_none_or(|(_, key)| signed.signed_by(&key))
     }
 
     fn part(&mut self, rows: &[Row]) -> Result<Vec<u8>, Refusal> {
@@ -209,12 +318,15 @@ impl Export {
                     return Err(self.damaged("records are missing or of another chain"));
                 }
                 Some(_) => {}
-                None => self.begin(row)?,
+                None if self.start.is_some_and(|start| !row.follows(&start)) => {
+                    return Err(unavailable("the first records are missing at this node"));
+                }
+                None => self.first = Some(row.sequence),
             }
             self.head = row.head();
             part.extend_from_slice(&form::row(row));
             self.watch.count(1);
-            while let Some(signed) = self.signed.front() {
+            while let Some(signed) = self.section.signed.front() {
                 let seen = &signed.seen;
                 if seen.head.sequence > self.head.sequence {
                     break;
@@ -228,43 +340,30 @@ impl Export {
                     }
                     part.extend_from_slice(&form::checkpoint(signed));
                 }
-                self.signed.pop_front();
+                self.section.signed.pop_front();
             }
         }
         Ok(part)
     }
 
-    fn begin(&mut self, first: &Row) -> Result<(), Refusal> {
-        let whole = match &self.source {
-            Source::Line(line) => match &line.line {
-                LineId::Main => first.follows(&self.origin()),
-                LineId::Branch { .. } => true,
-            },
-            Source::Reads => first.follows(&Head::default()),
-        };
-        if !whole {
-            return Err(Refusal::NoEvidence {
-                why: "the first records are missing here: ask another node".to_owned(),
-            });
-        }
-        self.first = Some(first.sequence);
-        Ok(())
-    }
-
-    /// Where the main line's trail begins: the earlier records of a restored cluster are in the old
-    /// one's, and those of an earlier epoch in the trail of that.
-    fn origin(&self) -> Head {
-        self.edge.node().main().began_with()
-    }
-
-    fn end(&mut self) -> Result<Vec<u8>, Refusal> {
-        if !self.signed.is_empty() {
+    /// Signs the end of an earlier epoch, or the end of the export.
+    fn end_section(&mut self) -> Result<Vec<u8>, Refusal> {
+        if !self.section.signed.is_empty() {
             return Err(self.damaged("more records were signed than there are"));
         }
-        let claim = Claim::Export {
-            first: self.first.unwrap_or_default(),
+        let trail = self.section.trail.clone();
+        let claim = match self.later_sections.pop_front() {
+            Some(next) => {
+                self.section = next;
+                Claim::End
+            }
+            None => {
+                self.done = true;
+                let first = self.first.unwrap_or_default();
+                Claim::Export { first }
+            }
         };
-        let signed = sign(&self.edge, self.trail.clone(), self.head, claim)?;
+        let signed = sign(&self.edge, trail, self.head, claim)?;
         Ok(form::checkpoint(&signed))
     }
 }

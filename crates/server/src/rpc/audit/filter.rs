@@ -37,12 +37,12 @@ impl Filter {
         edge: &Edge,
         ask: &Ask<B>,
         state: &State,
-        source: Option<&Source>,
+        source: &Source,
         asked: Option<&wired::AuditFilter>,
     ) -> Result<Self, Refusal> {
         let own = match Scope::of(ask, state, edge.now(state))? {
             Scope::All => None,
-            Scope::UsersOf(_) if source == Some(&Source::Reads) => {
+            Scope::UsersOf(_) if *source == Source::Reads => {
                 return Err(not_allowed(edge, state));
             }
             Scope::UsersOf(participant) => Some(participant),
@@ -70,7 +70,8 @@ impl Filter {
         })
     }
 
-    /// Whether the row is wanted, and may be read.
+    /// Whether the row is wanted, and may be read. A row after the time range does not end a
+    /// search, because times step back at a clock repair.
     pub(super) fn fits(&self, row: &Row) -> bool {
         fn is<T: PartialEq>(wanted: Option<&T>, found: Option<&T>) -> bool {
             wanted.is_none() || wanted == found
@@ -81,12 +82,7 @@ impl Filter {
             && is(self.session.as_ref(), row.session.as_ref())
             && (self.kinds.is_empty() || self.kinds.contains(&row.kind))
             && self.from.is_none_or(|from| row.at >= from)
-            && !self.is_past(row)
-    }
-
-    /// Whether nothing that is wanted comes after the row: a trail's times never fall.
-    pub(super) fn is_past(&self, row: &Row) -> bool {
-        self.until.is_some_and(|until| row.at >= until)
+            && self.until.is_none_or(|until| row.at < until)
     }
 
     /// The account, if it is one account that is wanted.

@@ -1,11 +1,12 @@
 //! Events by the page.
 
+use consensus::audit::TrailCatalog;
 use consensus::place;
-use domain::audit::Row;
+use domain::SessionId;
 use proto::audit::v1 as wired;
 
 use super::filter::Filter;
-use super::{ROWS_AT_ONCE, Source, event, operators_only};
+use super::{ROWS_AT_ONCE, Source, coverage, event, operators_only, unavailable};
 use crate::edge::Edge;
 use crate::reads::Read;
 use crate::request::Ask;
@@ -30,28 +31,23 @@ pub(super) async fn list(
             Refusal::malformed(Field::Other("page_token"), "one that was answered before")
         })?,
     };
-    let source = if place::is_dropped(&body.line) {
-        operators_only(&ask)?;
-        None
-    } else {
-        Some(Source::named(edge, &body.line)?)
-    };
-    let records = match &source {
-        Some(source) if source.is_main() => edge.look(&ask).await.records(),
-        Some(_) | None => u64::MAX,
+    let source = source(edge, &ask).await?;
+    let records = match source.is_main() {
+        true => edge.look(&ask).await.records(),
+        false => u64::MAX,
     };
     let state = edge.serving_line().state();
-    let filter = Filter::read(edge, &ask, &state, source.as_ref(), body.filter.as_ref())?;
+    let filter = Filter::read(edge, &ask, &state, &source, body.filter.as_ref())?;
+    // Before the rows: a gap that is filled meanwhile may still have been skipped.
+    let mut gaps = coverage::gaps(edge, &source, &body.line).await?;
+    gaps.retain(|gap| gap.end_sequence.is_none_or(|end| end > from));
     let mut events = Vec::new();
     let mut next = None;
     'looking: for _ in 0..LOOKS_MAX {
-        let rows = match &source {
-            Some(source) => source.page(edge, from, ROWS_AT_ONCE).await?,
-            None => dropped(edge, &body.line, from).await?,
-        };
+        let rows = source.page(edge, from, ROWS_AT_ONCE).await?;
         next = None;
         for row in &rows {
-            if row.sequence >= records || filter.is_past(row) {
+            if row.sequence >= records {
                 break 'looking;
             }
             if filter.fits(row) {
@@ -74,14 +70,23 @@ pub(super) async fn list(
     Ok(wired::ListAuditEventsResponse {
         events,
         next_page_token: next.map(|at| at.to_string()).unwrap_or_default(),
+        coverage: Some(wired::AuditCoverage { gaps }),
     })
 }
 
-/// What was dropped of an old main line, as this node keeps it.
-async fn dropped(edge: &Edge, name: &str, from: u64) -> Result<Vec<Row>, Refusal> {
-    let rows_max = usize::try_from(ROWS_AT_ONCE).unwrap_or(usize::MAX);
-    let rows = edge.node().dropped_rows(name, from, rows_max).await;
-    rows.map_err(|error| Refusal::NoEvidence {
-        why: error.to_string(),
-    })
+/// The trail that the request names. Lists also reach trails that no line in the state refers to.
+async fn source(edge: &Edge, ask: &Ask<wired::ListAuditEventsRequest>) -> Result<Source, Refusal> {
+    let name = &ask.body.line;
+    if place::is_dropped(name) {
+        operators_only(ask)?;
+        return Ok(Source::Folder(name.clone()));
+    }
+    match (Source::named(edge, name), SessionId::parse(name)) {
+        (Err(refusal), Ok(session)) => {
+            let folder = TrailCatalog::new(edge.node()).branch_folder(&session).await;
+            let folder = folder.map_err(unavailable)?;
+            folder.map(Source::Folder).ok_or(refusal)
+        }
+        (source, _) => source,
+    }
 }

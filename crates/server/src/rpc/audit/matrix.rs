@@ -8,7 +8,7 @@ use domain::factor::Method;
 use domain::id::{AccountId, ParticipantId, SessionId};
 use proto::audit::v1 as wired;
 
-use super::{ROWS_AT_ONCE, branch, operators_only, page};
+use super::{ROWS_AT_ONCE, Source, branch, coverage, operators_only};
 use crate::edge::Edge;
 use crate::reads::Read;
 use crate::request::Ask;
@@ -25,25 +25,28 @@ pub(super) async fn matrix(
     operators_only(&ask)?;
     let look = edge.look(&ask).await;
     let (records, state) = (look.records(), look.state);
-    let mut lines = vec![edge.node().main().reference()];
-    lines.extend(
-        state
-            .plans()
-            .filter_map(|plan| branch(edge, &state, &plan.session.id)),
-    );
     let wanted = &ask.body.sessions;
+    let main = Source::Line(edge.node().main().reference());
+    let mut lines = vec![("main".to_owned(), main)];
+    let sessions = state.plans().map(|plan| &plan.session.id);
+    for session in sessions.filter(|id| wanted.is_empty() || wanted.contains(&id.to_string())) {
+        let line = branch(edge, &state, session);
+        lines.extend(line.map(|line| (session.to_string(), Source::Line(line))));
+    }
     let mut cells: BTreeMap<Cell, wired::Completion> = BTreeMap::new();
-    for (index, line) in lines.iter().enumerate() {
+    let mut gaps = Vec::new();
+    for (name, source) in &lines {
+        gaps.extend(coverage::gaps(edge, source, name).await?);
+        let of_main = source.is_main();
         let mut from = 0;
         loop {
-            let rows = match page(edge, line, from, ROWS_AT_ONCE).await {
-                // A branch's rows may be at other nodes alone.
-                Err(_) if index > 0 => break,
+            let rows = match source.page(edge, from, ROWS_AT_ONCE).await {
+                // A branch's rows may be at other nodes alone, which its gaps say.
+                Err(_) if !of_main => break,
                 found => found?,
             };
             let Some(last) = rows.last() else { break };
             from = last.sequence.saturating_add(1);
-            let of_main = index == 0;
             for row in rows.iter().filter(|row| !of_main || row.sequence < records) {
                 count(&mut cells, row, wanted);
             }
@@ -53,6 +56,7 @@ pub(super) async fn matrix(
     edge.note_read(&ask, &state, read)?;
     Ok(wired::GetCompletionMatrixResponse {
         completions: cells.into_values().collect(),
+        coverage: Some(wired::AuditCoverage { gaps }),
     })
 }
 

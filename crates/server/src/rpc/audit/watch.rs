@@ -5,15 +5,17 @@
 
 use std::time::Duration;
 
+use consensus::audit::TrailCatalog;
 use domain::id::SessionId;
 use domain::registration::Holder;
-use domain::{LineId, Rejection, State};
+use domain::{LineId, LineRef, Rejection, State};
 use futures::{StreamExt, stream};
-use proto::audit::v1 as wired;
 use proto::audit::v1::watch_audit_events_response::What;
+use proto::audit::v1::{self as wired, AuditGapKind};
+use tokio::time::Instant;
 
 use super::filter::Filter;
-use super::{Parts, Source, event, named};
+use super::{Parts, Source, coverage, event, named, unavailable};
 use crate::edge::Edge;
 use crate::identity::Caller;
 use crate::look::Word;
@@ -28,6 +30,8 @@ const ROWS_AT_ONCE: u32 = 256;
 const TRAILS_MAX: usize = 3;
 /// How often a watch looks again when nothing was applied: a branch may have come or gone.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How long a watch waits for missing rows to be copied before it reports them and goes on.
+const GAP_WAIT: Duration = Duration::from_secs(5);
 
 /// Where a watch is in one trail.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +39,37 @@ struct Cursor {
     name: String,
     source: Source,
     next: u64,
+    /// Since when the row at `next` has been missing.
+    blocked_since: Option<Instant>,
 }
+
+impl Cursor {
+    fn new(name: String, source: Source, next: u64) -> Self {
+        Self {
+            name,
+            source,
+            next,
+            blocked_since: None,
+        }
+    }
+}
+
+/// How far one read took a cursor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// There are no more rows for now.
+    CaughtUp,
+    /// More rows can be read at once.
+    More,
+    /// The next rows are missing, or not confirmed yet.
+    Blocked,
+    /// The trail has ended.
+    Ended,
+    /// The node is fenced, and has no more rows.
+    Fenced,
+}
+
+type Messages = Vec<wired::WatchAuditEventsResponse>;
 
 /// A watch.
 struct Watching {
@@ -49,11 +83,11 @@ struct Watching {
     watch: Watch,
 }
 
-/// The main line's name in a position holds its epoch: another one has another trail.
+/// A position holds the epoch, because a promotion can reuse the latest sequence numbers.
 fn epoch_of(source: &Source) -> u64 {
     match source {
         Source::Line(line) => line.epoch,
-        Source::Reads => 0,
+        Source::Folder(_) | Source::Reads => 0,
     }
 }
 
@@ -82,13 +116,17 @@ fn read_position(edge: &Edge, text: &str) -> Result<Vec<Cursor>, Refusal> {
             let (name, place) = part.split_once('@').ok_or_else(malformed)?;
             let (epoch, next) = place.split_once(':').ok_or_else(malformed)?;
             let source = Source::named(edge, name).map_err(|_| malformed())?;
-            let same = epoch.parse() == Ok(epoch_of(&source));
-            let next = next.parse().ok().filter(|_| same).ok_or_else(malformed)?;
-            Ok(Cursor {
-                name: name.to_owned(),
-                source,
-                next,
-            })
+            let epoch: u64 = epoch.parse().map_err(|_| malformed())?;
+            let next = next.parse().map_err(|_| malformed())?;
+            let source = match source {
+                // The watch carries the cursor over to the current epoch.
+                Source::Line(main) if main.line == LineId::Main && epoch <= main.epoch => {
+                    Source::Line(LineRef { epoch, ..main })
+                }
+                source if epoch == epoch_of(&source) => source,
+                Source::Line(_) | Source::Folder(_) | Source::Reads => return Err(malformed()),
+            };
+            Ok(Cursor::new(name.to_owned(), source, next))
         })
         .collect()
 }
@@ -105,6 +143,7 @@ fn running(edge: &Edge) -> Option<(SessionId, Source)> {
 /// How many records there are, by what was applied; none for a line that does not run here.
 fn length(edge: &Edge, source: &Source) -> Option<u64> {
     match source {
+        Source::Folder(_) => None,
         Source::Reads => Some(edge.parts().reads.head().sequence),
         Source::Line(line) => {
             let line = edge.node().line(line).ok()?;
@@ -120,11 +159,7 @@ fn cursor(edge: &Edge, name: &str, from_start: bool) -> Result<Cursor, Refusal> 
     } else {
         length(edge, &source).unwrap_or_default()
     };
-    Ok(Cursor {
-        name: name.to_owned(),
-        source,
-        next,
-    })
+    Ok(Cursor::new(name.to_owned(), source, next))
 }
 
 /// Tells what happens.
@@ -140,13 +175,8 @@ pub(super) async fn watch(
     } else if all {
         let mut cursors = vec![cursor(edge, "main", body.from_start)?];
         if let Some((session, source)) = running(edge) {
-            cursors.push(Cursor {
-                next: length(edge, &source)
-                    .filter(|_| !body.from_start)
-                    .unwrap_or(0),
-                name: session.to_string(),
-                source,
-            });
+            let next = length(edge, &source).filter(|_| !body.from_start);
+            cursors.push(Cursor::new(session.to_string(), source, next.unwrap_or(0)));
         }
         cursors
     } else {
@@ -156,8 +186,7 @@ pub(super) async fn watch(
     };
     let mut filter = Filter::default();
     for cursor in &cursors {
-        let source = Some(&cursor.source);
-        filter = Filter::read(edge, &ask, &state, source, body.filter.as_ref())?;
+        filter = Filter::read(edge, &ask, &state, &cursor.source, body.filter.as_ref())?;
     }
     let names: Vec<_> = cursors.iter().map(|at| at.name.as_str()).collect();
     let about = format!("line={} {filter}", names.join(","));
@@ -207,12 +236,14 @@ impl Watching {
             let mut applied = line.applied();
             applied.mark_unchanged();
             self.may_go_on(&line.state())?;
-            let told = self.look().await?;
+            let (told, more) = self.look().await?;
             if !told.is_empty() || self.ended {
                 self.watch.count(told.len());
                 return Ok(told);
             }
-            let _either = tokio::time::timeout(LOOK_EVERY, applied.changed()).await;
+            if !more {
+                let _either = tokio::time::timeout(LOOK_EVERY, applied.changed()).await;
+            }
         }
     }
 
@@ -244,62 +275,162 @@ impl Watching {
         }
     }
 
-    async fn look(&mut self) -> Result<Vec<wired::WatchAuditEventsResponse>, Refusal> {
+    fn update(&mut self, index: usize, cursor: &Cursor) {
+        if let Some(stored) = self.cursors.get_mut(index) {
+            stored.clone_from(cursor);
+        }
+    }
+
+    /// Reads every trail once. Returns the messages, and whether more rows are ready.
+    async fn look(&mut self) -> Result<(Messages, bool), Refusal> {
         let mut told = Vec::new();
-        let mut over = Vec::new();
-        let mut caught_up = true;
-        for index in 0..self.cursors.len() {
-            let Some(at) = self.cursors.get(index).cloned() else {
-                break;
-            };
-            let known = length(&self.edge, &at.source);
-            if known.is_some_and(|length| length <= at.next) {
-                continue;
-            }
-            // That of an earlier epoch grows no more.
-            let (records, unconfirmed) = if known.is_some() && at.source.is_main() {
-                let look = self.edge.look_now().await;
-                (look.records(), look.word == Word::AsHere)
-            } else {
-                (u64::MAX, false)
-            };
-            let mut rows = at.source.page(&self.edge, at.next, ROWS_AT_ONCE).await?;
-            let found = rows.len();
-            rows.retain(|row| row.sequence < records);
-            let all = found < usize::try_from(ROWS_AT_ONCE).unwrap_or(usize::MAX);
-            caught_up &= all && rows.len() == found;
-            if found == 0 && known.is_none() {
-                over.push(at.name.clone());
-            }
-            for row in &rows {
-                if let Some(cursor) = self.cursors.get_mut(index) {
-                    cursor.next = row.sequence.saturating_add(1);
-                }
-                if self.filter.fits(row) {
-                    told.push(wired::WatchAuditEventsResponse {
-                        unconfirmed,
-                        ..self.tell(&at.name, What::Event(event(row)))
-                    });
-                }
-            }
+        let mut progress = Vec::new();
+        for (index, mut cursor) in self.cursors.clone().into_iter().enumerate() {
+            self.follow_promotion(index, &mut cursor, &mut told).await?;
+            let made = self.advance(index, &mut cursor, &mut told).await?;
+            self.update(index, &cursor);
+            progress.push((cursor.name, made));
+        }
+        let any = |wanted| progress.iter().any(|(_, made)| *made == wanted);
+        let more = any(Progress::More);
+        let caught_up = !more && !any(Progress::Blocked);
+        if caught_up && any(Progress::Fenced) {
+            let gap = coverage::fencing_gap(&self.edge);
+            told.extend(gap.map(|gap| self.tell("main", What::Gap(gap))));
+            self.ended = true;
+            return Ok((told, false));
         }
         // After what led to it: the boundary is the main line's.
         if let Some((session, source)) = running(&self.edge).filter(|_| self.all && caught_up)
             && self.cursors.iter().all(|at| at.source != source)
         {
             let name = session.to_string();
-            self.cursors.push(Cursor {
-                name: name.clone(),
-                source,
-                next: 0,
-            });
+            self.cursors.push(Cursor::new(name.clone(), source, 0));
             told.push(self.tell(&name, What::LineBegan(wired::LineBegan {})));
         }
-        for name in over {
-            self.cursors.retain(|at| at.name != name);
-            told.push(self.tell(&name, What::LineEnded(wired::LineEnded {})));
+        for (name, _) in progress.iter().filter(|(_, made)| *made == Progress::Ended) {
+            self.cursors.retain(|at| at.name != *name);
+            told.push(self.tell(name, What::LineEnded(wired::LineEnded {})));
             self.ended = self.cursors.is_empty();
         }
-        Ok(told)
+        Ok((told, more))
+    }
+
+    /// Moves a cursor of an earlier epoch to the current one. If it is past the promotion boundary,
+    /// it goes back there, and the rows in between are reported as dropped.
+    async fn follow_promotion(
+        &mut self,
+        index: usize,
+        cursor: &mut Cursor,
+        told: &mut Messages,
+    ) -> Result<(), Refusal> {
+        let epoch = epoch_of(&cursor.source);
+        if !cursor.source.is_main() || epoch >= self.edge.node().main().reference().epoch {
+            return Ok(());
+        }
+        let history = TrailCatalog::new(self.edge.node()).main_history().await;
+        let history = history.map_err(unavailable)?;
+        let dropped = history.end_of_epoch(epoch)..cursor.next;
+        cursor.source = Source::Line(history.current);
+        cursor.next = cursor.next.min(dropped.start);
+        self.update(index, cursor);
+        if !dropped.is_empty() {
+            let cause = format!("in epoch {epoch} were dropped by a promotion");
+            let gap = coverage::gap(&cursor.name, AuditGapKind::Dropped, dropped, &cause);
+            told.push(self.tell(&cursor.name, What::Gap(gap)));
+        }
+        Ok(())
+    }
+
+    /// Reads the next rows of one trail.
+    async fn advance(
+        &mut self,
+        index: usize,
+        cursor: &mut Cursor,
+        told: &mut Messages,
+    ) -> Result<Progress, Refusal> {
+        let is_main = cursor.source.is_main();
+        let known = length(&self.edge, &cursor.source);
+        match known {
+            Some(length) if length > cursor.next => {}
+            Some(_) if is_main && self.edge.node().is_fenced() => return Ok(Progress::Fenced),
+            Some(_) => return Ok(Progress::CaughtUp),
+            // Another epoch began a moment ago.
+            None if is_main => return Ok(Progress::Blocked),
+            None => {}
+        }
+        let (records, unconfirmed) = if is_main {
+            let look = self.edge.look_now().await;
+            (look.records(), look.word == Word::AsHere)
+        } else {
+            (u64::MAX, false)
+        };
+        let rows = cursor.source.page(&self.edge, cursor.next, ROWS_AT_ONCE);
+        let rows = rows.await?;
+        if rows.first().is_none_or(|row| row.sequence != cursor.next) {
+            let first_stored = rows.first().map(|row| row.sequence);
+            if let Some(progress) = self.pass_gap(index, cursor, first_stored, told).await? {
+                return Ok(progress);
+            }
+            return Ok(match (first_stored, known) {
+                // A branch's rows start at its boundary.
+                (Some(first), _) if !is_main && cursor.next == 0 => {
+                    cursor.next = first;
+                    Progress::More
+                }
+                (None, None) => Progress::Ended,
+                // The rows were copied just now.
+                (Some(_), _) | (None, Some(_)) => Progress::Blocked,
+            });
+        }
+        cursor.blocked_since = None;
+        for row in &rows {
+            if row.sequence != cursor.next {
+                return Ok(Progress::More);
+            }
+            if row.sequence >= records {
+                return Ok(Progress::Blocked);
+            }
+            cursor.next = row.sequence.saturating_add(1);
+            if self.filter.fits(row) {
+                self.update(index, cursor);
+                told.push(wired::WatchAuditEventsResponse {
+                    unconfirmed,
+                    ..self.tell(&cursor.name, What::Event(event(row)))
+                });
+            }
+        }
+        Ok(match rows.len() < ROWS_AT_ONCE as usize {
+            true => Progress::CaughtUp,
+            false => Progress::More,
+        })
+    }
+
+    /// Handles a gap between the cursor and the first stored row; none if there is no such gap.
+    async fn pass_gap(
+        &mut self,
+        index: usize,
+        cursor: &mut Cursor,
+        first_stored: Option<u64>,
+        told: &mut Messages,
+    ) -> Result<Option<Progress>, Refusal> {
+        let gaps = coverage::gaps(&self.edge, &cursor.source, &cursor.name).await?;
+        let is_next = |gap: &wired::AuditGap| {
+            gap.kind() != AuditGapKind::AfterFencing
+                && gap.end_sequence.is_none_or(|end| end > cursor.next)
+                && first_stored.is_none_or(|first| gap.first_sequence < first)
+        };
+        let Some(gap) = gaps.into_iter().find(is_next) else {
+            return Ok(None);
+        };
+        let since = *cursor.blocked_since.get_or_insert_with(Instant::now);
+        if gap.kind() == AuditGapKind::Missing && since.elapsed() < GAP_WAIT {
+            return Ok(Some(Progress::Blocked));
+        }
+        let end = gap.end_sequence;
+        (cursor.next, cursor.blocked_since) = (end.unwrap_or(cursor.next), None);
+        self.update(index, cursor);
+        told.push(self.tell(&cursor.name, What::Gap(gap)));
+        Ok(Some(end.map_or(Progress::Ended, |_| Progress::More)))
     }
 }

@@ -1,15 +1,16 @@
 //! What is kept of a session: what was forgotten, what wanted an answer, and what the main line
 //! sealed.
 
+use consensus::follow::Wanted;
 use consensus::node;
 use domain::Rejection;
 use domain::audit::{Repeat, Row};
 use domain::id::SessionId;
 use domain::session::{Evidence, MustRepeat, Phase, Reply, Whose};
 use proto::operator::v1 as operator;
-use tokio::time::Duration;
+use tokio::time::{Duration, Instant};
 
-use super::super::{audit, plan};
+use super::super::plan;
 use super::{read_session, shown, unplanned};
 use crate::edge::Edge;
 use crate::reads::Read;
@@ -17,7 +18,7 @@ use crate::request::Ask;
 use crate::status::{Field, Refusal};
 use crate::wire;
 
-/// How long the nodes of a branch that was given up are asked.
+/// How long a report waits for evidence that the main line does not hold yet.
 const GATHER_MAX: Duration = Duration::from_secs(3);
 /// Changes in a page when the caller does not say.
 const PAGE_DEFAULT: usize = 1_000;
@@ -71,7 +72,10 @@ pub(super) async fn evidence_of(
         (Some(sealed), _) => Some(sealed),
         (None, _) if plan.boundary.is_none() => None,
         (None, Phase::Closed) => {
-            let gathered = edge.node().gather(session).await;
+            // The branch closes a moment after the main line's plan does.
+            let deadline = Instant::now() + GATHER_MAX;
+            let node = edge.node();
+            let gathered = node.gather_by(session, Wanted::Evidence, deadline).await;
             Some(gathered.map_err(|error| not_gathered(&error))?.evidence)
         }
         (None, Phase::Opening | Phase::Open) => {
@@ -92,7 +96,7 @@ pub(super) async fn evidence_of(
     shown.audit_head = kept.audit.hash.to_string();
     shown.audit_count = kept.audit.sequence.saturating_sub(kept.audit_from);
     shown.closed_time = Some(wire::time(kept.closed_at));
-    // The rows may be at other nodes alone; the sealed counts stand without them.
+    // No node may have the rows. The counts stand without them, and show that the list is short.
     let found = forgotten(edge, &kept, page).await.unwrap_or_default();
     shown.forgotten = found.changes;
     shown.next_page_token = found.next_page_token;
@@ -234,7 +238,8 @@ pub(super) async fn forgotten(
     let mut at = page.from.max(evidence.audit_from);
     let mut found = Forgotten::default();
     while at < end {
-        let rows = audit::page(edge, &branch, at, audit::ROWS_AT_ONCE).await?;
+        let rows = edge.node().closed_branch_rows(&branch, at).await;
+        let rows = rows.map_err(|error| not_gathered(&error))?;
         let Some(last) = rows.last() else { break };
         at = last.sequence.saturating_add(1);
         let changes = rows

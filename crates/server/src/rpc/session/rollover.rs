@@ -240,10 +240,12 @@ async fn repeat<B>(
 /// own deadline, so that the caller gets an answer and not an unknown outcome.
 fn patience<B>(ask: &Ask<B>) -> Instant {
     let now = Instant::now();
-    let longest = now + WAIT_MAX;
-    let own = ask.deadline.map(|own| own.checked_sub(ANSWER_WITHIN));
-    own.map_or(longest, |own| longest.min(own.unwrap_or(now)))
-        .max(now)
+    let wait = ask.deadline.map_or(WAIT_MAX, |deadline| {
+        let left = deadline.saturating_duration_since(now);
+        // A short timeout still gets a wait.
+        left.saturating_sub(ANSWER_WITHIN).max(left / 2)
+    });
+    now + wait.min(WAIT_MAX)
 }
 
 /// What is missing of the branch's audit records, and what to do.

@@ -1,0 +1,129 @@
+//! The audit stays complete across a rollover, a promotion and a reinstatement.
+
+use std::path::Path;
+
+use crate::cluster::{ALL, Cluster, TIDEMARK, repository, said, tidemark, until, until_said, with};
+use crate::exit::LOSS;
+
+const SESSION: &str = "S2-2023-06-10";
+const NODES: [u64; 2] = [1, 2];
+
+/// A cluster at the time of the secondary's session, with this many nodes in each centre.
+fn at_drill_time(nodes: &str) -> Cluster {
+    let cluster = Cluster::empty(Path::new(TIDEMARK));
+    let (dir, port) = (cluster.path(""), crate::cluster::free_ports().to_string());
+    let timetable = repository("deploy/demo/timetable.toml");
+    let init = ["init", "--dir", dir.to_str().unwrap(), "--port", &port];
+    let more = ["--nodes", nodes, "--simulated-clock", "2023-06-10T22:01"];
+    let timetable = ["--timetable", timetable.to_str().unwrap()];
+    let (code, text) = said(&tidemark(&[&init[..], &more, &timetable].concat()));
+    assert_eq!(code, 0, "{text}");
+    cluster
+}
+
+fn eventually(cluster: &Cluster, command: &[&str], word: &str) -> String {
+    let mut last = String::new();
+    until_said(&command.join(" "), || {
+        let (code, text) = cluster.operator(command);
+        last.clone_from(&text);
+        (code == 0 && text.contains(word)).then_some(()).ok_or(text)
+    });
+    last
+}
+
+/// Opens and closes the session, and rolls it over at once.
+fn drill(cluster: &Cluster) {
+    cluster.relies_on_the_other();
+    let approve = ["session", "approve", SESSION];
+    eventually(cluster, &approve, "");
+    eventually(cluster, &with(&approve, &["--as", "bob"]), "");
+    let step = |verb| ["session", verb, SESSION, "--confirm", SESSION];
+    eventually(cluster, &step("open"), "digest");
+    eventually(cluster, &step("close"), "is closed");
+    cluster.expect(&step("rollover"), 0, &["is rolled over"]);
+}
+
+#[test]
+fn rollover_straight_after_close_succeeds() {
+    drill(&Cluster::start_of(&ALL, || at_drill_time("3")));
+}
+
+#[test]
+fn audit_spans_a_promotion_and_reaches_a_reinstated_node() {
+    let mut cluster = Cluster::start_of(&NODES, || at_drill_time("1"));
+    drill(&cluster);
+    cluster.expect(&["participant", "create", "C00081", "Before"], 0, &[]);
+    let west = |command: &[&'static str]| with(command, &["--node", "2"]);
+    let from_start = west(&["audit", "watch", "--from-start", "--count", "1"]);
+    let watched = cluster.expect(&from_start, 0, &["Founded"]);
+    let position = watched.split("--position ").nth(1).unwrap().trim();
+    let promoted = ["audit", "watch", "--kind", "Promoted", "--count", "1"];
+    let promoted = with(&west(&promoted), &["--position", position]);
+    let running_watch = cluster.begin(&promoted);
+
+    cluster.kill(&[1]);
+    let promote = west(&["centre", "promote", "--to", "west", "--confirm", "west"]);
+    let accepted = ["--accept-loss", "unknown", "--accept-split-brain"];
+    let promote = with(&with(&promote, &accepted), &["--reason", "a test"]);
+    eventually(&cluster, &promote, "1 of 2");
+    let second = with(&promote, &["--as", "bob"]);
+    cluster.expect(&second, LOSS, &["west is the primary"]);
+
+    let (code, text) = running_watch.end();
+    assert!(code == 0 && text.contains("Promoted"), "{text}");
+    cluster.expect(&promoted, 0, &["Promoted"]);
+    cluster.expect(&from_start, 0, &["Founded"]);
+    let list = ["audit", "list", "--participant", "C00081"];
+    cluster.expect(&west(&list), 0, &["ParticipantSet"]);
+    let file = cluster.path("main.audit");
+    let file = file.to_str().unwrap();
+    let export = with(&west(&["audit", "export"]), &[file]);
+    let exported = cluster.expect(&export, 0, &["epochs 1 to 2"]);
+    let head = exported.split("head ").nth(1).unwrap();
+    let head = head.split_whitespace().next().unwrap();
+    let verify = || said(&tidemark(&["audit", "verify", file, "--head", head]));
+    let (code, text) = verify();
+    assert!(code == 0 && text.contains("rows from 0"), "{text}");
+
+    // The only running node loses the first epoch. Every command says so.
+    cluster.kill(&[2]);
+    std::fs::remove_dir_all(cluster.path("nodes/2/data/audit/main.e1")).unwrap();
+    cluster.spawn(&[2]);
+    let partial = ["partial: records 0 to", "missing at node 2"];
+    eventually(&cluster, &west(&["policy", "show"]), "");
+    cluster.expect(&west(&list), LOSS, &partial);
+    let json = with(&west(&list), &["--output", "json"]);
+    cluster.expect(&json, LOSS, &["\"partial\": true"]);
+    cluster.expect(&west(&["audit", "verify"]), LOSS, &["PARTIAL"]);
+    cluster.expect(&export, LOSS, &partial);
+    cluster.expect(&from_start, LOSS, &partial);
+    let doctor = || cluster.operator(&["doctor"]).1;
+    assert!(doctor().contains("main at node 2"), "{}", doctor());
+
+    // The old primary has those records, and none of the new epoch.
+    cluster.spawn(&[1]);
+    eventually(&cluster, &west(&list), "ParticipantSet");
+    let east = |command: &[&'static str]| with(command, &["--node", "1"]);
+    until("the old primary is fenced", || {
+        let (code, text) = cluster.operator(&east(&list));
+        code == LOSS && text.contains("was fenced when west was promoted")
+    });
+    let reinstate = [
+        "centre",
+        "reinstate",
+        "--centre",
+        "east",
+        "--confirm",
+        "east",
+    ];
+    let reinstate = with(&west(&reinstate), &["--reason", "a test"]);
+    cluster.both(&reinstate, LOSS, "1 of 1 nodes are back");
+    eventually(&cluster, &east(&list), "ParticipantSet");
+    let branch = east(&["audit", "list", "--line", SESSION]);
+    eventually(&cluster, &branch, "SessionClosed");
+    eventually(&cluster, &["audit", "verify", "--all-nodes"], "whole");
+    until("doctor finds every trail", || {
+        let (_, text) = cluster.operator(&["doctor"]);
+        text.contains("trails complete at 2 nodes")
+    });
+}

@@ -1,0 +1,88 @@
+//! Nodes that join later get the audit trails that Raft does not replicate.
+
+use consensus::audit::TrailCatalog;
+use consensus::place;
+use domain::NodeId;
+use domain::audit::{Head, Kind};
+
+use crate::harness::drill::{Drill, id};
+use crate::harness::hindrance::Hindrance;
+use crate::harness::{Cluster, until};
+use crate::nodes::{change, say};
+use crate::promotion::{certified, seal, serves, show};
+
+async fn has_whole_history(cluster: &Cluster, node: u64) -> bool {
+    let catalog = TrailCatalog::new(cluster.node(node));
+    let history = catalog.main_history().await.unwrap();
+    let mut head = Head::default();
+    let mut promoted = false;
+    for row in catalog.main_rows(&history, 0, 10_000).await.unwrap() {
+        if !row.follows(&head) {
+            return false;
+        }
+        promoted |= row.kind == Kind::Promoted;
+        head = row.head();
+    }
+    promoted && history.missing_prefix().is_none()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_added_after_a_drill_and_a_promotion_gets_both_trails() {
+    let mut drill = Drill::running().await;
+    drill.open_session_2().await;
+    drill.serve_session_2().await;
+    drill.suspend_on_branch(1).await;
+    drill.roll_over().await;
+    drill.branch_is_gone().await;
+    let cluster = &mut drill.cluster;
+    for node in 1..=3 {
+        cluster.stop(node).await;
+    }
+    let order = certified(cluster, 4, &seal(cluster, 4).await);
+    show(cluster, 4, &order).await;
+    serves(cluster, &[4, 5, 6], 2).await;
+
+    let address = cluster.machine(7).await;
+    cluster.clocks[&7].set_now(cluster.node(4).base_time());
+    say(cluster, 4, &change("west", &[(7, address)], &[])).await;
+    cluster.start(7).await;
+    assert_eq!(cluster.node(7).id(), NodeId(7));
+    until("it has both epochs", async || {
+        has_whole_history(cluster, 7).await
+    })
+    .await;
+    let catalog = TrailCatalog::new(cluster.node(7));
+    let sealed = catalog.sealed().pop().unwrap();
+    until("it has the drill's trail", async || {
+        let stored = catalog.stored(&place::line_name(&sealed.line)).await;
+        stored.unwrap().head == Some(sealed.head)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn closed_branch_is_read_from_peers_before_it_is_copied() {
+    let drill = Drill::running().await;
+    let genesis = drill.open_session_2().await;
+    drill.serve_session_2().await;
+    drill.suspend_on_branch(1).await;
+    let node = drill.cluster.node(1);
+    let branch = node.branch_reference(&id("S2"), genesis);
+    // Without the evidence, the primary's nodes copy nothing.
+    for voter in 4..=6 {
+        let cluster = &drill.cluster;
+        cluster.hinder(voter, "GetBranchEvidence", Hindrance::Refuses);
+    }
+    drill.set_clocks(crate::harness::drill::at(5));
+    drill.branch_has_ended().await;
+    let evidence = drill
+        .cluster
+        .node(4)
+        .gather(&id("S2"))
+        .await
+        .unwrap()
+        .evidence;
+    assert!(node.audit_rows(&branch, 0, 1).await.is_err());
+    let rows = node.closed_branch_rows(&branch, evidence.audit_from).await;
+    assert_eq!(rows.unwrap().last().unwrap().head(), evidence.audit);
+}

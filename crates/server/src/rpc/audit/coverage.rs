@@ -1,0 +1,203 @@
+//! Finds the events that this node cannot return, so that a partial result is marked as such.
+
+use std::ops::Range;
+
+use consensus::audit::{MainHistory, SealedTrail, StoredTrail, TrailCatalog};
+use consensus::place;
+use domain::audit::Kind;
+use proto::audit::v1::{self as wired, AuditGap, AuditGapKind};
+
+use super::{Source, operators_only, unavailable};
+use crate::edge::Edge;
+use crate::request::Ask;
+use crate::status::Refusal;
+
+const MAIN: &str = "main";
+
+/// A gap with a known end.
+pub(super) fn gap(line: &str, kind: AuditGapKind, rows: Range<u64>, cause: &str) -> AuditGap {
+    let last = rows.end.saturating_sub(1);
+    AuditGap {
+        line: line.to_owned(),
+        kind: kind.into(),
+        first_sequence: rows.start,
+        end_sequence: Some(rows.end),
+        description: format!("records {} to {last} of {line} {cause}", rows.start),
+    }
+}
+
+fn open_gap(line: &str, kind: AuditGapKind, first: u64, cause: &str) -> AuditGap {
+    AuditGap {
+        line: line.to_owned(),
+        kind: kind.into(),
+        first_sequence: first,
+        end_sequence: None,
+        description: format!("any records of {line} from {first} on {cause}"),
+    }
+}
+
+fn cause(edge: &Edge, damage: Option<&str>) -> String {
+    let node = edge.node().id();
+    match damage {
+        Some(damage) => format!("cannot be read at node {node}: {damage}"),
+        None => format!("are missing at node {node}"),
+    }
+}
+
+fn missing(
+    edge: &Edge,
+    line: &str,
+    ranges: Vec<Range<u64>>,
+    damage: Option<&str>,
+) -> Vec<AuditGap> {
+    let cause = cause(edge, damage);
+    let to_gap = |rows| gap(line, AuditGapKind::Missing, rows, &cause);
+    ranges.into_iter().map(to_gap).collect()
+}
+
+/// The gaps of the main line, in order.
+pub(super) fn main_gaps(edge: &Edge, history: &MainHistory) -> Vec<AuditGap> {
+    let node = edge.node();
+    let mut gaps = Vec::new();
+    if let Some(restored) = &node.founding().restored {
+        let cause = format!(
+            "are in cluster {}, whose backup this cluster was restored from",
+            restored.backup.cluster
+        );
+        let rows = 0..history.origin.sequence;
+        gaps.push(gap(MAIN, AuditGapKind::BeforeRestore, rows, &cause));
+    }
+    let prefix = history.missing_prefix().into_iter().collect();
+    gaps.extend(missing(edge, MAIN, prefix, history.damage.as_deref()));
+    gaps.extend(missing(edge, MAIN, history.missing_in_current(), None));
+    gaps.extend(fencing_gap(edge));
+    gaps
+}
+
+/// The events that a fenced node will never receive.
+pub(super) fn fencing_gap(edge: &Edge) -> Option<AuditGap> {
+    let node = edge.node();
+    let order = node.standing().accepted.filter(|_| node.is_fenced())?;
+    Some(AuditGap {
+        line: MAIN.to_owned(),
+        kind: AuditGapKind::AfterFencing.into(),
+        first_sequence: node.main().state().header().audit.sequence,
+        end_sequence: None,
+        description: format!(
+            "node {} was fenced when {} was promoted, and has no records of epoch {} or later",
+            node.id(),
+            order.terms.centre,
+            order.terms.epoch
+        ),
+    })
+}
+
+/// The gaps of a trail that requests call `line`, in order.
+pub(super) async fn gaps(
+    edge: &Edge,
+    source: &Source,
+    line: &str,
+) -> Result<Vec<AuditGap>, Refusal> {
+    let catalog = TrailCatalog::new(edge.node());
+    let name = match source {
+        Source::Reads => return Ok(Vec::new()),
+        Source::Line(_) if source.is_main() => {
+            let history = catalog.main_history().await.map_err(unavailable)?;
+            return Ok(main_gaps(edge, &history));
+        }
+        Source::Line(branch) => place::line_name(branch),
+        Source::Folder(name) => name.clone(),
+    };
+    // Read before the files: a running branch stores its rows before it publishes its state.
+    let running = edge.node().branch();
+    let running = running.filter(|branch| place::line_name(&branch.reference()) == name);
+    let applied = running.map(|at| at.began_with().sequence..at.state().header().audit.sequence);
+    let sealed = catalog.sealed();
+    let sealed = sealed.iter().find(|of| place::line_name(&of.line) == name);
+    let expected = sealed.map(SealedTrail::rows).or(applied);
+    let stored = catalog.stored(&name).await.map_err(unavailable)?;
+    Ok(stored_gaps(edge, &stored, expected, line).await)
+}
+
+async fn stored_gaps(
+    edge: &Edge,
+    stored: &StoredTrail,
+    expected: Option<Range<u64>>,
+    line: &str,
+) -> Vec<AuditGap> {
+    let damage = stored.damage.as_deref();
+    if let Some(expected) = expected {
+        return missing(edge, line, stored.missing(expected), damage);
+    }
+    let first = stored.ranges.first().map_or(0, |rows| rows.start);
+    let end = stored.head.map_or(0, |head| head.sequence);
+    let mut gaps = missing(edge, line, stored.missing(first..end), damage);
+    if !ends_properly(edge, stored).await {
+        let cause = cause(edge, damage);
+        gaps.push(open_gap(line, AuditGapKind::Missing, end, &cause));
+    }
+    gaps
+}
+
+/// Whether a trail without a head in the state has its last row. The name of dropped records ends
+/// with the start of their head, and a branch ends with its close.
+async fn ends_properly(edge: &Edge, stored: &StoredTrail) -> bool {
+    let is_dropped = place::is_dropped(&stored.name);
+    let Some(head) = stored.head else {
+        // A promotion may have dropped nothing.
+        return is_dropped && stored.damage.is_none();
+    };
+    if is_dropped {
+        let hash = head.hash.to_string();
+        let named = stored.name.rsplit('.').next();
+        return named.is_some_and(|named| hash.starts_with(named));
+    }
+    let catalog = TrailCatalog::new(edge.node());
+    let last = catalog.stored_rows(&stored.name, head.sequence.saturating_sub(1), 1);
+    let last = last.await.unwrap_or_default();
+    last.first()
+        .is_some_and(|row| row.kind == Kind::SessionClosed)
+}
+
+/// Answers `ListAuditTrails`. It names no person, so the read is not recorded.
+pub(super) async fn list_trails(
+    edge: &Edge,
+    ask: Ask<wired::ListAuditTrailsRequest>,
+) -> Result<wired::ListAuditTrailsResponse, Refusal> {
+    operators_only(&ask)?;
+    let catalog = TrailCatalog::new(edge.node());
+    let history = catalog.main_history().await.map_err(unavailable)?;
+    let mut trails = vec![wired::AuditTrail {
+        name: MAIN.to_owned(),
+        line: MAIN.to_owned(),
+        event_count: history.stored_count(),
+        gaps: main_gaps(edge, &history),
+        gap_accepted: false,
+    }];
+    let sealed = catalog.sealed();
+    let mut stored = catalog.finished().await.map_err(unavailable)?;
+    for name in sealed.iter().map(|sealed| place::line_name(&sealed.line)) {
+        if stored.iter().all(|stored| stored.name != name) {
+            stored.push(catalog.stored(&name).await.map_err(unavailable)?);
+        }
+    }
+    for stored in stored {
+        let session = place::branch_session(&stored.name);
+        let line = session.map_or_else(|| stored.name.clone(), |id| id.to_string());
+        let mut sealed = sealed.iter();
+        let sealed = sealed.find(|of| place::line_name(&of.line) == stored.name);
+        // A branch that was lost while it ran has no last row anywhere. Callers compare counts.
+        let gaps = match sealed.is_some() || stored.damage.is_some() {
+            true => stored_gaps(edge, &stored, sealed.map(SealedTrail::rows), &line).await,
+            false => Vec::new(),
+        };
+        trails.push(wired::AuditTrail {
+            event_count: stored.count(),
+            gap_accepted: sealed.is_some_and(|sealed| sealed.gap_accepted),
+            name: stored.name,
+            line,
+            gaps,
+        });
+    }
+    Ok(wired::ListAuditTrailsResponse { trails })
+}
