@@ -7,7 +7,7 @@ use crate::clockwatch::ClockVerdict;
 use crate::facts::VERSION;
 use crate::line::{Line, Role};
 use crate::node::Node;
-use crate::wire;
+use crate::{rollback, wire};
 
 impl Node {
     /// How far the line's clock is ahead of this node's, if that affects logins. A node whose own
@@ -71,6 +71,8 @@ pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
         fenced: node.is_fenced(),
         frozen: Some(node.standing().releasable().is_some()),
         clock_step_held_ms: node.clock_step_held_ms(),
+        store_batches: rollback::durable_batches(node),
+        peer_progress: node.inner.rollback.peer_progress(node.peers()),
     }
 }
 
@@ -115,5 +117,6 @@ fn of_line(node: &Node, line: &Line) -> peer::LineStatus {
         last_log_index: line.last_log_index().unwrap_or(0),
         running: line.running().is_ok(),
         clock_ahead_ms: node.line_clock_ahead_ms(line),
+        acknowledged: rollback::acknowledged(line),
     }
 }

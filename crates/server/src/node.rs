@@ -300,6 +300,9 @@ impl Node {
         if let Some(id) = node.another_life().now_or_never() {
             return Some(Fault::AnotherLife(id));
         }
+        if let Some(found) = node.rolled_back() {
+            return Some(Fault::RolledBack(found));
+        }
         if is_of_another(&node.main(), node.founding()) {
             return Some(Fault::Founding);
         }

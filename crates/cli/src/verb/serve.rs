@@ -63,7 +63,7 @@ async fn serve(node: Node, hangups: &mut Signal, output: Output) -> Result<Next,
                 Ok(Next::Again)
             }
             // A node that does nothing must not look as if it ran: whoever watches it starts it anew.
-            Fault::Line { .. } | Fault::Founding | Fault::Keys(_) | Fault::Task(_) => {
+            Fault::Line { .. } | Fault::Founding | Fault::Keys(_) | Fault::Task(_) | Fault::RolledBack(_) => {
                 Err(failure(&fault))
             }
         },
@@ -99,6 +99,7 @@ fn failure(fault: &Fault) -> Failure {
              its peers"
         }
         Fault::AnotherLife(_) | Fault::Task(_) => "start the node again",
+        Fault::RolledBack(_) => "follow docs/runbooks/nodes.md, \"A node runs on an older copy\"",
         Fault::Founding => "start the node with the founding file that tidemark init wrote",
         Fault::Keys(_) => "put the key file of another node in its place, and start again",
     };

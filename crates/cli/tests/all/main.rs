@@ -8,6 +8,7 @@
 )]
 
 mod annex;
+mod audit;
 mod backup;
 mod centres;
 mod cluster;
@@ -34,6 +35,7 @@ mod processes;
 mod promotion;
 mod protection;
 mod refusals;
+mod rollback;
 mod sizes;
 mod unix;
 mod true_status;

@@ -68,6 +68,10 @@ impl CertificateReloader {
         edge.parts().anchors.set(files.card_anchors);
         edge.parts().anchors_pem.set(files.card_anchors_pem);
         self.expiries.set(files.expiries);
+        // Independent of the files above: a bad mail file must not hold back a new certificate.
+        if let Err(error) = edge.parts().outbox.reload() {
+            tracing::error!(%error, "keeping the mail server's anchors and password");
+        }
         Ok(())
     }
 }

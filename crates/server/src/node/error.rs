@@ -124,6 +124,9 @@ pub enum Fault {
     /// comes back under that one when it is started again.
     #[error("this node is {0} from now on, and starts anew without what it had")]
     AnotherLife(NodeId),
+    /// The data folder is an older copy.
+    #[error(transparent)]
+    RolledBack(consensus::rollback::RolledBack),
     /// The cluster uses a key that the node does not hold: its key file is not that of the others.
     #[error(transparent)]
     Keys(credential::keyring::Error),

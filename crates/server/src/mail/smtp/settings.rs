@@ -1,6 +1,5 @@
 //! The `[mail.smtp]` settings, validated and with their files read.
 
-use std::io::{self, Read as _};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,6 +11,7 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
+use crate::input_file::InputFile;
 use crate::config::{Smtp, SmtpSecurity};
 use crate::mail::Error;
 use crate::mail::address::{ascii_domain, is_qualified};
@@ -19,8 +19,6 @@ use crate::mail::address::{ascii_domain, is_qualified};
 const TIMEOUT_SECONDS_DEFAULT: u64 = 10;
 /// Microsoft 365 allows three concurrent connections per sender.
 const CONNECTIONS_DEFAULT: usize = 3;
-/// The size limit of the anchors file and of the password file.
-const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Everything needed to open a session.
 pub(super) struct RelaySettings {
@@ -94,7 +92,7 @@ fn default_ehlo_name(host_name: &str, local: IpAddr) -> String {
 fn tls_connector(anchors: Option<&Path>) -> Result<TlsConnector, Error> {
     let mut roots = RootCertStore::empty();
     if let Some(path) = anchors {
-        let pem = read_file("mail.smtp.anchors", path)?;
+        let pem = read_file("mail.smtp.anchors", InputFile::Pem, path)?;
         let certificates = CertificateDer::pem_slice_iter(pem.as_bytes());
         roots.add_parsable_certificates(certificates.filter_map(Result::ok));
         if roots.is_empty() {
@@ -116,23 +114,12 @@ fn tls_connector(anchors: Option<&Path>) -> Result<TlsConnector, Error> {
 }
 
 fn read_password(path: &Path) -> Result<Zeroizing<String>, Error> {
-    let text = read_file("mail.smtp.password_file", path)?;
+    let text = read_file("mail.smtp.password_file", InputFile::Secret, path)?;
     Ok(Zeroizing::new(text.trim_end().to_owned()))
 }
 
-fn read_file(setting: &'static str, path: &Path) -> Result<Zeroizing<String>, Error> {
-    let read = || {
-        let mut file = std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1);
-        let mut bytes = Zeroizing::new(Vec::new());
-        file.read_to_end(&mut bytes)?;
-        if file.limit() == 0 {
-            return Err(io::Error::other("the file is larger than 1 MiB"));
-        }
-        let text = str::from_utf8(&bytes);
-        let text = text.map_err(|_| io::Error::other("the file is not UTF-8 text"))?;
-        Ok(Zeroizing::new(text.to_owned()))
-    };
-    read().map_err(|source| Error::File {
+fn read_file(setting: &'static str, kind: InputFile, path: &Path) -> Result<Zeroizing<String>, Error> {
+    kind.read_text(path).map(Zeroizing::new).map_err(|source| Error::File {
         setting,
         path: path.to_owned(),
         source,
