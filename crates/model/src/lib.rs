@@ -19,6 +19,7 @@ mod promotion;
 mod properties;
 mod session;
 pub mod state;
+pub mod unplanned;
 
 pub use properties::{NOT_VACUOUS, SAFE};
 use session::ON_BRANCH;

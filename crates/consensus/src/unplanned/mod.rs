@@ -1,10 +1,9 @@
 //! Opening a session of the secondary while the primary cannot be asked (LINES.md, "Opening,
 //! unplanned"; R41): what a node promises, accepts and is told.
 //!
-//! The centre's nodes agree on one order among themselves, by ballots: an order counts once a
-//! majority has accepted it in one ballot, with its genesis durable, and whoever repeats the
-//! opening goes on with an order that a majority may have accepted. So a crash at any step leaves
-//! either no order or the same one.
+//! The centre's nodes agree on one order by single-decree Paxos (the `paxos` crate). This module is
+//! the acceptor's I/O: it makes each vote durable, and the genesis before the order that needs it.
+//! `open` is the proposer's I/O.
 //!
 //! The main line is only read: it goes on from where it is, and what reaches
 //! it later is no part of the branch. Where the primary opened the session after all, the main line
@@ -18,6 +17,7 @@ use std::time::Duration;
 
 use domain::session::unplanned::{Order, USED_MAX, Used};
 use domain::{Actor, LineId, LogId, NodeId, SessionId, UnixMs};
+use paxos::Refusal;
 use serde::{Deserialize, Serialize};
 
 use crate::blocking::to_its_end;
@@ -48,38 +48,13 @@ pub struct Wanted {
     pub at: UnixMs,
 }
 
-/// One attempt at agreeing on an order; a later one is greater.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Ballot {
-    round: u64,
-    node: u64,
-}
+/// A node's durable votes for one session.
+type Record = paxos::Acceptor<Order>;
 
-/// What a node holds of a session's opening, durably.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Record {
-    /// It takes no ballot before this one.
-    promised: Ballot,
-    /// What it accepted last.
-    accepted: Option<(Ballot, Order)>,
-    /// Whether a majority accepted that.
-    decided: bool,
-}
+/// A node's reply to a prepare request.
+pub(crate) type Promise = paxos::Promise<Order, LogId>;
 
-/// What a node says to a ballot.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Promise {
-    /// It has accepted nothing, and would open the session like this.
-    Free(Box<Order>),
-    /// It has accepted nothing, and cannot open it from its last entry.
-    Unable(LogId, String),
-    /// It has accepted nothing, and hears the primary.
-    PrimaryHeard(String),
-    /// It has accepted this.
-    Accepted(Ballot, Box<Order>),
-    /// This was decided.
-    Decided(Box<Order>),
-}
+pub(crate) use paxos::Ballot;
 
 /// The orders that this node holds.
 #[derive(Debug, Default)]
@@ -131,9 +106,19 @@ impl Node {
     /// The order by which the session is open at this centre without the primary, if it is.
     #[must_use]
     pub fn order(&self, session: &SessionId) -> Option<Order> {
+        self.unplanned_records().get(session)?.decided().cloned()
+    }
+
+    fn acceptor(&self, session: &SessionId) -> Record {
         let records = self.unplanned_records();
-        let record = records.get(session).filter(|record| record.decided)?;
-        record.accepted.as_ref().map(|(_, order)| order.clone())
+        records.get(session).cloned().unwrap_or_default()
+    }
+
+    fn stale_ballot(&self, session: &SessionId) -> Error {
+        let id = self.id();
+        refused(format!(
+            "node {id} has promised another opening of {session}: try again"
+        ))
     }
 
     /// Whether an order counts on this node's genesis of the session, or may come to: one that is
@@ -141,8 +126,8 @@ impl Node {
     pub(crate) fn may_be_ordered(&self, session: &SessionId) -> bool {
         let epoch = self.main().reference().epoch;
         self.unplanned_records().get(session).is_some_and(|record| {
-            let accepted = record.accepted.as_ref();
-            record.decided || accepted.is_some_and(|(_, order)| order.epoch == epoch)
+            let accepted = record.accepted();
+            record.decided().is_some() || accepted.is_some_and(|(_, order)| order.epoch == epoch)
         })
     }
 
@@ -150,10 +135,10 @@ impl Node {
     #[must_use]
     pub fn orders(&self) -> Vec<Order> {
         let records = self.unplanned_records();
-        let decided = records.values().filter(|record| record.decided);
-        decided
-            .filter_map(|record| record.accepted.as_ref())
-            .map(|(_, order)| order.clone())
+        records
+            .values()
+            .filter_map(Record::decided)
+            .cloned()
             .collect()
     }
 
@@ -236,22 +221,14 @@ impl Node {
     async fn answer_ballot(&self, wanted: &Wanted, ballot: Ballot) -> Result<Promise, Error> {
         let _one_at_a_time = self.inner.unplanned.change.lock().await;
         let session = &wanted.session;
-        if let Some(order) = self.order(session) {
-            return Ok(Promise::Decided(Box::new(order)));
-        }
-        self.may_take_part(session)?;
-        let known = self.unplanned_records().get(session).cloned();
-        let mut record = known.unwrap_or_default();
-        // Each ballot once: two operators who ask one node at the same moment draw the same, and no
-        // more than one of them may get a majority.
-        if ballot <= record.promised {
-            return Err(refused(format!(
-                "node {} has promised another opening of {session}: try again",
-                self.id()
-            )));
-        }
-        record.promised = ballot;
-        if let Some((of, order)) = record.accepted.clone() {
+        let record = match self.acceptor(session).prepare(ballot) {
+            Err(Refusal::Decided(order)) => return Ok(Promise::Decided(Box::new(order))),
+            promised => {
+                self.may_take_part(session)?;
+                promised.map_err(|_| self.stale_ballot(session))?
+            }
+        };
+        if let Some((of, order)) = record.accepted().cloned() {
             self.keep_record(session, record).await?;
             return Ok(Promise::Accepted(of, Box::new(order)));
         }
@@ -357,21 +334,14 @@ impl Node {
     async fn keep_order(&self, order: Order, ballot: Ballot, source: NodeId) -> Result<(), Error> {
         let _one_at_a_time = self.inner.unplanned.change.lock().await;
         let session = order.session.id.clone();
-        if let Some(decided) = self.order(&session) {
-            return match decided == order {
-                true => Ok(()),
-                false => Err(refused(format!("{session} is open already"))),
-            };
-        }
-        self.may_take_part(&session)?;
-        let known = self.unplanned_records().get(&session).cloned();
-        let promised = known.unwrap_or_default().promised;
-        if ballot < promised {
-            return Err(refused(format!(
-                "node {} has promised another opening of {session}: try again",
-                self.id()
-            )));
-        }
+        let record = match self.acceptor(&session).accept(ballot, order.clone()) {
+            Err(Refusal::Decided(decided)) if decided == order => return Ok(()),
+            Err(Refusal::Decided(_)) => return Err(refused(format!("{session} is open already"))),
+            accepted => {
+                self.may_take_part(&session)?;
+                accepted.map_err(|_| self.stale_ballot(&session))?
+            }
+        };
         let kept = {
             let tail = &self.inner.unplanned.tail;
             let tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
@@ -388,11 +358,6 @@ impl Node {
                     .await?;
             }
         }
-        let record = Record {
-            promised: ballot,
-            accepted: Some((ballot, order)),
-            decided: false,
-        };
         self.keep_record(&session, record).await
     }
 
@@ -422,11 +387,7 @@ impl Node {
         if self.order(&session).as_ref() == Some(&order) {
             return Ok(());
         }
-        let known = self.unplanned_records().get(&session).cloned();
-        let mut record = known.unwrap_or_default();
-        let ballot = record.accepted.map_or(record.promised, |(of, _)| of);
-        record.accepted = Some((ballot, order.clone()));
-        record.decided = true;
+        let record = self.acceptor(&session).decide(order.clone());
         self.keep_record(&session, record.clone()).await?;
         // Looked at after the order is known here, as a boundary that passes looks at the order
         // after it has passed: one of the two sees the other.
@@ -437,8 +398,7 @@ impl Node {
             unplanned.is_some_and(|unplanned| unplanned.order == order)
         });
         if !is_taken_over {
-            record.decided = false;
-            self.keep_record(&session, record).await?;
+            self.keep_record(&session, record.retract()).await?;
             return Err(refused(format!(
                 "node {}: the main line has opened {session}",
                 self.id()

@@ -1,10 +1,12 @@
-//! Ordering the opening: one node asks the nodes of its centre, as often as it is repeated.
+//! The proposer's I/O: sends the requests of a `paxos::Proposer` to the centre's nodes.
 
 use std::time::Duration;
 
+use domain::cluster::Centre;
 use domain::session::unplanned::{Order, USED_MAX};
 use domain::{LogId, NodeId, SessionId, encoding};
 use futures::future::join_all;
+use paxos::{Failure, Proposer, Reply, Request, Step};
 use proto::peer::v1 as peer;
 use tonic::Status;
 
@@ -16,6 +18,32 @@ use crate::peers::Client;
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// How long a node may take to make a genesis durable.
 const ACCEPT_MAX: Duration = Duration::from_secs(60);
+
+/// An order as the value of a Paxos attempt.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Proposed(Order);
+
+impl paxos::Value for Proposed {
+    type Position = LogId;
+
+    fn boundary(&self) -> LogId {
+        self.0.boundary
+    }
+
+    fn committed(&self) -> LogId {
+        self.0.committed
+    }
+
+    fn set_committed(&mut self, committed: LogId) {
+        let order = &mut self.0;
+        order.committed = committed;
+        // Entries that any node knows to be committed are not in doubt.
+        if usize::try_from(order.used_count).is_ok_and(|count| count <= USED_MAX) {
+            order.used.retain(|used| committed < used.at);
+            order.used_count = order.used.len() as u64;
+        }
+    }
+}
 
 impl Node {
     /// Opens the session at this node's centre without the primary: from the best node's last
@@ -30,80 +58,58 @@ impl Node {
         let centre = centres
             .of_node(self.id())
             .ok_or_else(|| refused(format!("node {} belongs to no centre", self.id())))?;
-        let nodes: Vec<NodeId> = centre.nodes.iter().map(|node| node.id).collect();
         let ballot = self.next_ballot(&wanted.session);
-        let asked = nodes
-            .iter()
-            .map(|node| async move { (*node, self.ask_to_promise(*node, wanted, ballot).await) });
-        let mut promises = Vec::new();
-        let mut against = Vec::new();
-        for (node, said) in join_all(asked).await {
-            match said {
-                Ok(Promise::Decided(order)) => {
-                    self.tell_all(&nodes, &order).await;
-                    return Ok(*order);
+        let nodes = centre.nodes.iter().map(|node| node.id.0).collect();
+        let (mut proposer, mut step) = Proposer::start(nodes);
+        let failure = loop {
+            match step {
+                Step::Finish(Ok(Proposed(order))) => return Ok(order),
+                Step::Finish(Err(failure)) => break failure,
+                Step::Send(nodes, request) => {
+                    let send = |node: &u64| self.send(NodeId(*node), wanted, ballot, &request);
+                    let replies = join_all(nodes.iter().map(send)).await;
+                    step = proposer.on_replies(nodes.into_iter().zip(replies).collect());
                 }
-                Ok(promise) => promises.push((node, promise)),
-                Err(error) => against.push(error.to_string()),
             }
-        }
-        if promises.len() <= nodes.len() / 2 {
-            return Err(refused(format!(
-                "{} of the {} nodes of {} take part in opening {}, and a majority is needed: {}",
-                promises.len(),
-                nodes.len(),
-                centre.name,
-                wanted.session,
-                against.join("; ")
-            )));
-        }
-        let (source, order) = chosen(promises, nodes.len())?;
-        // The others may have to fetch the genesis from this one.
-        self.ask_to_accept(source, &order, ballot, source).await?;
-        let others = nodes.iter().filter(|node| **node != source);
-        let order_of = &order;
-        let asked = others.map(|node| self.ask_to_accept(*node, order_of, ballot, source));
-        let said = join_all(asked).await;
-        let accepted = said.iter().filter(|said| said.is_ok()).count() + 1;
-        if accepted <= nodes.len() / 2 {
-            let against: Vec<String> = said
-                .into_iter()
-                .filter_map(|said| Some(said.err()?.to_string()))
-                .collect();
-            return Err(refused(format!(
-                "the genesis is durable at {accepted} of the {} nodes of {}, and a majority is \
-                 needed; repeat it: {}",
-                nodes.len(),
-                centre.name,
-                against.join("; ")
-            )));
-        }
-        if self.tell_all(&nodes, &order).await == 0 {
-            return Err(refused("no node could note that it is open; repeat it"));
-        }
-        Ok(order)
+        };
+        Err(explain(failure, centre, &wanted.session))
+    }
+
+    async fn send(
+        &self,
+        node: NodeId,
+        wanted: &Wanted,
+        ballot: Ballot,
+        request: &Request<Proposed>,
+    ) -> Reply<Proposed, LogId, Error> {
+        let reply = match request {
+            Request::Prepare => {
+                let promise = self.ask_to_promise(node, wanted, ballot).await;
+                promise.map(|promise| Reply::Promise(promise.map(Proposed)))
+            }
+            Request::Accept { value, source } => {
+                let accepted = self.ask_to_accept(node, &value.0, ballot, NodeId(*source));
+                accepted.await.map(|()| Reply::Done)
+            }
+            Request::Decide(Proposed(order)) => {
+                let decided = self.ask_to_decide(node, order).await;
+                if let Err(error) = &decided {
+                    tracing::info!(session = %order.session.id, %error, "it will learn it later");
+                }
+                decided.map(|()| Reply::Done)
+            }
+        };
+        reply.unwrap_or_else(Reply::Failed)
     }
 
     fn next_ballot(&self, session: &SessionId) -> Ballot {
-        let records = self.unplanned_records();
-        let promised = records.get(session).map(|record| record.promised);
+        let promised = self.acceptor(session).promised();
         // Two nodes' clocks are near one another, so that a repeat elsewhere comes later too.
-        let round = promised.unwrap_or_default().round.saturating_add(1);
+        let round = promised.round.saturating_add(1);
         Ballot {
             round: round.max(self.base_time().0),
             node: self.id().0,
         }
-    }
-
-    /// Tells the nodes that the order is decided, and gives how many heard it. Who did not learns
-    /// it from the others.
-    async fn tell_all(&self, nodes: &[NodeId], order: &Order) -> usize {
-        let told = nodes.iter().map(|node| self.ask_to_decide(*node, order));
-        let said = join_all(told).await;
-        for error in said.iter().filter_map(|said| said.as_ref().err()) {
-            tracing::info!(session = %order.session.id, %error, "it will learn it later");
-        }
-        said.iter().filter(|said| said.is_ok()).count()
     }
 
     async fn ask_to_promise(
@@ -166,68 +172,29 @@ impl Node {
     }
 }
 
-/// What was accepted in the latest ballot; else the best node's order: the greatest last log id, by
-/// leader before index. With the node that has its genesis.
-///
-/// Where a majority of the centre's `size` nodes has accepted nothing, no earlier order counts or can
-/// come to. It gives way then to more of the main line, and to a primary that is heard.
-fn chosen(promises: Vec<(NodeId, Promise)>, size: usize) -> Result<(NodeId, Order), Error> {
-    let mut without_order = promises.len();
-    let mut accepted: Option<(Ballot, NodeId, Order)> = None;
-    let mut best: Option<(LogId, NodeId, Result<Order, String>)> = None;
-    let mut committed = LogId::default();
-    let mut heard = None;
-    for (node, promise) in promises {
-        let (last, said) = match promise {
-            Promise::Accepted(ballot, order) => {
-                without_order -= 1;
-                if accepted
-                    .as_ref()
-                    .is_none_or(|(latest, ..)| *latest < ballot)
-                {
-                    accepted = Some((ballot, node, *order));
-                }
-                continue;
-            }
-            Promise::Free(order) => {
-                committed = committed.max(order.committed);
-                (order.boundary, Ok(*order))
-            }
-            Promise::Unable(last, why) => (last, Err(why)),
-            Promise::PrimaryHeard(why) => {
-                heard = Some(why);
-                continue;
-            }
-            Promise::Decided(order) => return Ok((node, *order)),
-        };
-        // Of two that are as good, the one that can open it.
-        if best
-            .as_ref()
-            .is_none_or(|(known, _, so_far)| (*known, so_far.is_ok()) < (last, said.is_ok()))
-        {
-            best = Some((last, node, said));
-        }
+fn explain(failure: Failure<Error>, centre: &Centre, session: &SessionId) -> Error {
+    let (size, name) = (centre.nodes.len(), &centre.name);
+    let list = |errors: Vec<Error>| {
+        let texts: Vec<String> = errors.iter().map(ToString::to_string).collect();
+        texts.join("; ")
+    };
+    match failure {
+        Failure::TooFewPromises { count, errors } => refused(format!(
+            "{count} of the {size} nodes of {name} take part in opening {session}, and a majority \
+             is needed: {}",
+            list(errors)
+        )),
+        Failure::NoValue(reason) => refused(reason),
+        Failure::SourceFailed(mut errors) => errors
+            .pop()
+            .unwrap_or_else(|| refused("the node with the genesis did not reply; repeat it")),
+        Failure::TooFewAccepts { count, errors } => refused(format!(
+            "the genesis is durable at {count} of the {size} nodes of {name}, and a majority is \
+             needed; repeat it: {}",
+            list(errors)
+        )),
+        Failure::NotLearnt => refused("no node could note that it is open; repeat it"),
     }
-    if let Some((_, node, order)) = accepted {
-        let is_behind = best
-            .as_ref()
-            .is_some_and(|(last, ..)| order.boundary < *last);
-        if without_order <= size / 2 || !(is_behind || heard.is_some()) {
-            return Ok((node, order));
-        }
-    }
-    if let Some(why) = heard {
-        return Err(refused(why));
-    }
-    let (_, node, said) = best.ok_or_else(|| refused("no node could be asked"))?;
-    let mut order = said.map_err(refused)?;
-    order.committed = committed;
-    // What another node knows to be committed is not in doubt.
-    if usize::try_from(order.used_count).is_ok_and(|count| count <= USED_MAX) {
-        order.used.retain(|used| committed < used.at);
-        order.used_count = order.used.len() as u64;
-    }
-    Ok((node, order))
 }
 
 async fn within<T>(

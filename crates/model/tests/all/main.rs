@@ -4,4 +4,5 @@
 mod promotion;
 mod session;
 mod switchover;
+mod unplanned;
 mod world;

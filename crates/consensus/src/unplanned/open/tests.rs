@@ -9,7 +9,14 @@ use domain::session::unplanned::{Order, Used};
 use domain::{Actor, Digest, LogId, NodeId, UnixMs, audit};
 
 use super::super::{Ballot, Promise};
-use super::chosen;
+use super::Proposed;
+
+fn chosen(promises: Vec<(NodeId, Promise)>, nodes: usize) -> Result<(NodeId, Order), String> {
+    let promises = promises.into_iter();
+    let promises = promises.map(|(node, promise)| (node.0, promise.map(Proposed)));
+    let (node, Proposed(order)) = paxos::choose(promises.collect(), nodes)?;
+    Ok((NodeId(node), order))
+}
 
 const TIMETABLE: &str = r#"
 [[day]]
@@ -79,10 +86,10 @@ fn heard() -> Promise {
 /// Nodes 4, 5 and 6 say this; whichever answers first, the same is chosen.
 fn chosen_of(said: [Promise; 3]) -> Result<(NodeId, Order), String> {
     let mut promises: Vec<(NodeId, Promise)> = (4..).map(NodeId).zip(said).collect();
-    let first = chosen(promises.clone(), 3).map_err(|error| error.to_string());
+    let first = chosen(promises.clone(), 3);
     for _ in 0..2 {
         promises.rotate_left(1);
-        let again = chosen(promises.clone(), 3).map_err(|error| error.to_string());
+        let again = chosen(promises.clone(), 3);
         assert_eq!(again, first);
     }
     first
