@@ -273,7 +273,8 @@ impl AccountValidator {
             Ok(id) => row.user_id = id.to_string(),
             Err(error) => problems.push(format!("id: {error}")),
         }
-        server::mail::address::validate_cell(&row.email).unwrap_or_else(|problem| problems.push(problem));
+        server::mail::address::validate_cell(&row.email)
+            .unwrap_or_else(|problem| problems.push(problem));
         if card.is_empty() != row.card_verifier.is_empty() {
             problems.push("card and card_password_phc go together".to_owned());
         }

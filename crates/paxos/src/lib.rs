@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 pub use acceptor::{Acceptor, Refusal};
 pub use choice::choose;
-pub use proposer::{Failure, Proposer, Reply, Request, Step};
+pub use proposer::{Failure, Proposer, Replies, Reply, Request, Step};
 
 /// A node's id.
 pub type NodeId = u64;

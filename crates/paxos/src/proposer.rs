@@ -33,6 +33,9 @@ pub enum Reply<V, P, E> {
     Failed(E),
 }
 
+/// The replies of one phase, each with its node.
+pub type Replies<V, E> = Vec<(NodeId, Reply<V, <V as Value>::Position, E>)>;
+
 /// Why an attempt ended without a value. It can be repeated with a greater ballot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure<E> {
@@ -101,10 +104,7 @@ impl<V: Value> Proposer<V> {
     }
 
     /// Takes the replies to the last [`Step::Send`], one for each of its nodes.
-    pub fn on_replies<E>(
-        &mut self,
-        replies: Vec<(NodeId, Reply<V, V::Position, E>)>,
-    ) -> Step<V, E> {
+    pub fn on_replies<E>(&mut self, replies: Replies<V, E>) -> Step<V, E> {
         let (mut promises, mut done, mut errors) = (Vec::new(), 0, Vec::new());
         for (node, reply) in replies {
             match reply {

@@ -14,8 +14,8 @@ use domain::id::PLACES;
 use domain::{CentreName, NodeId};
 use serde::Deserialize;
 
-use crate::input_file::InputFile;
 use crate::authenticator::AuthenticatorIssuer;
+use crate::input_file::InputFile;
 use crate::web::Pages;
 
 /// Most threads that hash passwords.

@@ -1,22 +1,16 @@
 //! Reads the settings that a backup records from a node's configuration.
 
-use std::fs::File;
-use std::io::{self, Read as _};
-
 use credential::backup::Deployment;
 use domain::NodeId;
 
 use crate::config::Config;
+use crate::input_file::InputFile;
 use crate::node::peer_name;
-
-/// Only the first certificate of the chain is needed.
-const PEM_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The node's settings. The server name is absent if its certificate cannot be read.
 #[must_use]
 pub fn from_config(config: &Config) -> Deployment {
-    let file = File::open(&config.certificate);
-    let pem = file.and_then(|file| io::read_to_string(file.take(PEM_BYTES_MAX)));
+    let pem = InputFile::Pem.read_text(&config.certificate);
     let peer_name = peer_name(NodeId(config.node));
     Deployment {
         server_name: pem

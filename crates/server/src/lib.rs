@@ -6,8 +6,8 @@
 
 mod allowance;
 pub mod approvals;
-mod card;
 pub mod authenticator;
+mod card;
 pub mod checkpoints;
 mod client_address;
 pub mod config;

@@ -149,6 +149,7 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
         | "operator.v1.CalendarService/GetCalendar"
         | "operator.v1.CalendarService/LintCalendar"
         | "operator.v1.ClockService/GetClock"
+        | "operator.v1.ClockService/RepairClock"
         | "operator.v1.ClusterService/GetStatus"
         | "operator.v1.KeyService/ListKeys"
         | "operator.v1.PolicyService/GetPolicy"

@@ -37,6 +37,6 @@ mod protection;
 mod refusals;
 mod rollback;
 mod sizes;
-mod unix;
 mod true_status;
+mod unix;
 mod verbs;

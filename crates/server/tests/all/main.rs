@@ -9,14 +9,14 @@
 
 mod breached;
 mod card;
-mod clock_repair;
 mod card_identity;
+mod clock_repair;
 mod looking;
 mod node;
 mod password;
 mod policy;
-mod reload;
 mod probes;
+mod reload;
 mod revocation;
 mod rollover;
 mod session;

@@ -69,7 +69,7 @@ impl NodeSettings {
         format!(
             "server name {}, health listener {}, metrics listener {}\n\
              not in a backup, so set them again in each node.toml: [mail], [hashing], fence_hook, \
-             breached_passwords, web_origins",
+             breached_passwords, web_origins, card_identity, authenticator_issuer",
             self.server_name,
             state(self.health),
             state(self.metrics)

@@ -138,6 +138,27 @@ fn fill(folder: &Path, like: &Path, node: &PlannedNode, issued: &Issued) -> Resu
     }
     create(&folder.join("node.pem"), &issued.certificate_pem, 0o644)?;
     create(&folder.join("node.key"), &issued.key_pem, 0o600)?;
-    create(&folder.join("node.toml"), &configuration(node), 0o644)?;
+    let other = InputFile::NodeConfig.read_text(&like.join("node.toml"));
+    let config = shared_settings(&other.unwrap_or_default()) + &configuration(node);
+    create(&folder.join("node.toml"), &config, 0o644)?;
     Ok(())
+}
+
+/// The lines of another node's configuration that must be equal on all nodes.
+fn shared_settings(config: &str) -> String {
+    let mut settings: toml::Table = config.parse().unwrap_or_default();
+    settings.retain(|key, _| ["authenticator_issuer", "card_identity"].contains(&key));
+    settings.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::shared_settings;
+
+    #[test]
+    fn a_new_node_reads_cards_as_the_others_do() {
+        let other = "node = 1\ncard_identity = 'upn'\n[listen]\nfront = 'x'";
+        assert_eq!(shared_settings(other), "card_identity = \"upn\"\n");
+        assert_eq!(shared_settings("node = 1"), "");
+    }
 }

@@ -11,8 +11,8 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
-use crate::input_file::InputFile;
 use crate::config::{Smtp, SmtpSecurity};
+use crate::input_file::InputFile;
 use crate::mail::Error;
 use crate::mail::address::{ascii_domain, is_qualified};
 
@@ -99,7 +99,7 @@ fn tls_connector(anchors: Option<&Path>) -> Result<TlsConnector, Error> {
             return Err(Error::File {
                 setting: "mail.smtp.anchors",
                 path: path.to_owned(),
-                source: io::Error::other("the file holds no PEM certificate"),
+                source: std::io::Error::other("the file holds no PEM certificate"),
             });
         }
     } else {
@@ -118,12 +118,18 @@ fn read_password(path: &Path) -> Result<Zeroizing<String>, Error> {
     Ok(Zeroizing::new(text.trim_end().to_owned()))
 }
 
-fn read_file(setting: &'static str, kind: InputFile, path: &Path) -> Result<Zeroizing<String>, Error> {
-    kind.read_text(path).map(Zeroizing::new).map_err(|source| Error::File {
-        setting,
-        path: path.to_owned(),
-        source,
-    })
+fn read_file(
+    setting: &'static str,
+    kind: InputFile,
+    path: &Path,
+) -> Result<Zeroizing<String>, Error> {
+    kind.read_text(path)
+        .map(Zeroizing::new)
+        .map_err(|source| Error::File {
+            setting,
+            path: path.to_owned(),
+            source,
+        })
 }
 
 #[cfg(test)]
