@@ -1,8 +1,8 @@
 //! A model of opening a session without the primary. It runs the shipped `paxos` code.
 //!
-//! Three acceptors serve several attempts at once. Any request or reply can be lost, a request can
-//! arrive after its timeout, and a proposer can stop at any point. Before each promise, an acceptor's
-//! log may have grown, and the primary may have come back or gone again.
+//! Three acceptors serve several attempts at once. Any request can be lost, an accept can arrive
+//! after its timeout, and a proposer can stop at any point. For each attempt but the first, an
+//! acceptor's log may have grown, or the primary may have come back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -91,7 +91,7 @@ pub struct OpenState {
 pub enum OpenAction {
     /// A node handles a request. Its reply counts if the proposer still waits for it.
     Deliver(Message, Situation),
-    /// An attempt stops waiting. Its requests stay in the network, and may arrive later or never.
+    /// An attempt stops waiting. Its accepts stay in the network, and may arrive later or never.
     Timeout(usize),
     /// A node stops following the chosen order, because the primary opened the session first.
     Retract(NodeId),
@@ -175,6 +175,9 @@ impl OpenState {
     /// Ends an attempt's phase. A missing reply is a timeout.
     fn end_phase(&mut self, index: usize) -> Option<()> {
         let mut attempt = self.attempts.remove(&index)?;
+        // Only a late accept adds behaviour: a late prepare acts like a lost request elsewhere.
+        self.network
+            .retain(|(of, _, request)| *of != index || matches!(request, Request::Accept { .. }));
         let replies = attempt.replies.into_iter();
         let replies = replies.map(|(node, reply)| (node, reply.unwrap_or(Reply::Failed(()))));
         let step = attempt.proposer.on_replies(replies.collect());
@@ -222,7 +225,7 @@ impl Model for UnplannedOpenModel {
             let mut deliver =
                 |situation| actions.push(OpenAction::Deliver(message.clone(), situation));
             deliver(Situation::LogEndsAt(1));
-            if message.2 == Request::Prepare && state.awaits(message) {
+            if message.2 == Request::Prepare && message.0 > 0 {
                 deliver(Situation::LogEndsAt(2));
                 deliver(Situation::PrimaryReachable);
             }

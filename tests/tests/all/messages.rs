@@ -1,5 +1,6 @@
 //! Messages that are not what an rpc asks for: each gets a clear refusal, and nothing is changed.
 
+use credential::revocation::LIST_BYTES_MAX;
 use proto::operator::v1::session_service_client::SessionServiceClient;
 use server::table::{Rpc, Table};
 use tests::Cluster;
@@ -34,9 +35,13 @@ async fn a_message_that_cannot_be_read_is_refused_and_changes_nothing() {
     let table = Table::read().unwrap();
     for rpc in table.rpcs() {
         let door = door(&cluster, rpc);
+        let too_large = match rpc.service.as_str() {
+            "tidemark.operator.v1.RevocationListService" => LIST_BYTES_MAX + TOO_LARGE,
+            _ => TOO_LARGE,
+        };
         for (bytes, expected) in [
             (GARBAGE.to_vec(), "MALFORMED_MESSAGE"),
-            (vec![0; TOO_LARGE], "MESSAGE_TOO_LARGE"),
+            (vec![0; too_large], "MESSAGE_TOO_LARGE"),
         ] {
             let Err(refused) = send(&door, &rpc.path, bytes).await else {
                 panic!("{}: {expected} was answered", rpc.path);

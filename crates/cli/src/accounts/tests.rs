@@ -236,8 +236,8 @@ fn ambiguous_or_broken_file_gets_one_message_that_names_the_cause() {
 fn all_bad_rows_are_listed_with_their_lines() {
     let files = read_bytes(format!(
         "{HEADER}\n\
-         C1,U1,user,A,a@example,,\n\
-         C1,ｕ1,user,A,a@example,,\n\
+         C1,U1,user,A,a@example.com,,\n\
+         C1,ｕ1,user,A,a@example.com,,\n\
          C1,U2,boss,A,nowhere,,\n\
          C1,U 3,user,A,,K1,\n\
          C1,U4\n\

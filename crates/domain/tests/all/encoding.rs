@@ -199,7 +199,13 @@ fn a_state_of_newer_rules_is_refused() {
 
 /// The history whose encoding is kept: each command that a session sees, once.
 fn golden_history() -> Vec<Envelope> {
-    let mut world = World::in_session_1();
+    // The file was written under rules version 1, and holds digests of that version's states.
+    let founding = domain::cluster::Founding {
+        rules_version: None,
+        ..founding()
+    };
+    let mut world = World::founded_from(founding, SATURDAY_1755);
+    world.start("S1", SATURDAY_1800);
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
     world.login("AU1", LandingOption::OtpOnline, "first");
@@ -232,11 +238,7 @@ fn the_log_keeps_its_form() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/envelopes.txt");
     let mut now = String::new();
     let mut seen = std::collections::BTreeSet::new();
-    for mut envelope in golden_history() {
-        // The file has the founding record as release 0.1.0 wrote it.
-        if let Command::Cluster(domain::cluster::Command::Found(founding)) = &mut envelope.command {
-            founding.rules_version = None;
-        }
+    for envelope in golden_history() {
         let method = envelope.command.method();
         if !seen.insert(method) {
             continue;

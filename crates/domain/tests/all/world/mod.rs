@@ -179,9 +179,13 @@ impl World {
 
     /// The same at another time.
     pub fn founded_at(now: UnixMs) -> Self {
+        Self::founded_from(founding(), now)
+    }
+
+    pub fn founded_from(founding: cluster::Founding, now: UnixMs) -> Self {
         let mut world = Self::empty();
         world.now = now;
-        let founding = Box::new(founding());
+        let founding = Box::new(founding);
         world.done(&node(), Command::Cluster(cluster::Command::Found(founding)));
         let mut participants = Vec::new();
         let mut accounts = Vec::new();

@@ -363,7 +363,7 @@ async fn unusable_settings_are_refused_by_name() {
         ),
         (
             refusal(|it| it.password_file = Some(PathBuf::from("/dev/zero"))),
-            "1 MiB",
+            "64 KiB",
         ),
     ] {
         assert!(error.contains(expected), "{error}");
