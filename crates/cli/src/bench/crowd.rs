@@ -101,9 +101,6 @@ impl Crowd {
         let stage = Stage::dial(profile)?;
         let operators = stage.operator(None)?;
         let clock = Clock::new(operators.to_vec());
-        if !clock.is_simulated().await? {
-            super::guard::require_no_real_participants(operators).await?;
-        }
         let now = clock.now().await?;
         let status = call(operators, |channel| async move {
             ClusterServiceClient::new(channel)

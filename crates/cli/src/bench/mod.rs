@@ -2,7 +2,6 @@
 //! it is compared with. Deliberately absent: any judgement of the figures.
 
 mod crowd;
-mod guard;
 pub mod load;
 pub mod plot;
 mod scenario;

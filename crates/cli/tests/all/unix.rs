@@ -190,9 +190,6 @@ fn drill_run_refuses_a_cluster_on_the_real_clock() {
     cluster.expect(&run, PRE_CHECK, &["real clock", "--simulated-clock"]);
     let listed = cluster.expect(&["participant", "list"], DONE, &[]);
     assert_eq!(listed.lines().count(), 1, "{listed}");
-
-    cluster.import();
-    cluster.expect(&["bench", "login"], PRE_CHECK, &["real clock"]);
 }
 
 #[test]

@@ -24,7 +24,7 @@ pub enum Error {
     Founding {
         /// Which file.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         source: serde_json::Error,
     },
     /// The key file is none.
@@ -32,7 +32,7 @@ pub enum Error {
     KeyFile {
         /// Which file.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         source: credential::key_file::Malformed,
     },
     /// The founding record is another than the cluster was founded from.
@@ -43,10 +43,10 @@ pub enum Error {
         /// Which file.
         path: PathBuf,
     },
-    /// What the cluster was restored from is not there, or another one.
+    /// The image that the cluster was restored from is missing, or is another one.
     #[error("{0}: restore into a new folder, or copy it from another node of this cluster")]
     Base(#[source] consensus::image::Error),
-    /// What the cluster was restored from was written by a later program.
+    /// The image that the cluster was restored from was written by a newer version.
     #[error(transparent)]
     LaterBase(consensus::image::Error),
     /// The key file is not the cluster's, or not the one that the node was first started with.
@@ -54,9 +54,9 @@ pub enum Error {
     Keys {
         /// Which file.
         path: PathBuf,
-        /// What it was compared with, which may be damaged instead.
+        /// The file that it was compared with, which may be the damaged one.
         known: PathBuf,
-        /// What is wrong.
+        /// The cause.
         source: credential::keyring::Error,
     },
     /// The cards' anchors cannot be used.
@@ -64,7 +64,7 @@ pub enum Error {
     Cards {
         /// Which file.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         source: credential::card::Error,
     },
     /// A listener.
@@ -117,7 +117,7 @@ pub enum Fault {
         /// Why.
         source: line::Error,
     },
-    /// The cluster that the node came to was founded from another record than its own.
+    /// The node joined a cluster whose founding record differs from its own.
     #[error("this node's founding record is not the one that the cluster was founded from")]
     Founding,
     /// The main line has another id for this node's place: what was on its disk is given up, and it
