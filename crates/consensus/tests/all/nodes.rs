@@ -268,7 +268,9 @@ async fn replaced_at_six(cluster: &mut Cluster) {
     until("the west knows", async || {
         let states = [4, 5].map(|id| cluster.main(id).state());
         let nodes = states.map(|state| state.secondary_nodes().any(|id| id == NodeId(1_006)));
-        nodes == [true; 2]
+        // The directory follows the state up to half a second later.
+        let peers = cluster.node(4).peers().all();
+        nodes == [true; 2] && peers.iter().any(|peer| peer.node == NodeId(1_006))
     })
     .await;
 }

@@ -57,7 +57,10 @@ pub(crate) async fn seal_of(
         .collect_seals(nodes, epoch, SealId([u8::try_from(at).unwrap(); 16]))
         .await;
     said.into_iter()
-        .filter_map(|(node, report)| Some((node, report.ok()?)))
+        .filter_map(|(node, report)| {
+            let refused = |error: &_| eprintln!("node {node} was not frozen: {error}");
+            Some((node, report.inspect_err(refused).ok()?))
+        })
         .collect()
 }
 
