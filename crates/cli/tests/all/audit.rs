@@ -85,7 +85,7 @@ fn audit_spans_a_promotion_and_reaches_a_reinstated_node() {
     let (code, text) = verify();
     assert!(code == 0 && text.contains("rows from 0"), "{text}");
 
-    // The only running node loses the first epoch. Every command says so.
+    // The only running node loses the first epoch. Every command reports the gap.
     cluster.kill(&[2]);
     std::fs::remove_dir_all(cluster.path("nodes/2/data/audit/main.e1")).unwrap();
     cluster.spawn(&[2]);

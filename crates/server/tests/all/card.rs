@@ -10,7 +10,7 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
-/// What the edge writes to its log about cards.
+/// Captures the edge's log lines about cards.
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Vec<String>>>);
 

@@ -92,7 +92,7 @@ impl RelayHealth {
     }
 }
 
-/// What this node has done with the notices that are still in a line's outbox.
+/// This node's delivery state for the notices still in a line's outbox.
 #[derive(Debug, Default)]
 pub(super) struct LineProgress {
     in_flight: BTreeSet<NoticeId>,
