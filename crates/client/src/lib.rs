@@ -1,0 +1,1 @@
+//! A gRPC client for tidemark: connections, request ids, retries and typed errors.

@@ -1,0 +1,1 @@
+//! The web portal: login pages, the administrators' console and the status page.
