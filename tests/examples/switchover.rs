@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use domain::approval::Act;
+use domain::access::approval::Act;
 use proto::operator::v1::centre_service_client::CentreServiceClient;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use proto::operator::v1::{
@@ -25,8 +25,8 @@ use tests::Cluster;
 use tests::cast::{CARD, CHAN};
 use tests::cluster::{EAST, WEST, until};
 use tests::login::By;
+use tidemark::commands::cluster::centre::terms;
 use tidemark::drill::{Door, request};
-use tidemark::terms;
 
 const RUNS: usize = 20;
 /// What is wanted of the gaps' median.

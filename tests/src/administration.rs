@@ -1,6 +1,6 @@
 //! What delegated administrators and operators do to other people's accounts.
 
-use domain::approval::Act as Signed;
+use domain::access::approval::Act as Signed;
 use prost_types::FieldMask;
 use proto::account::v1::{Account, ChangeReason, Method};
 use proto::admin::v1::account_service_client::AccountServiceClient;

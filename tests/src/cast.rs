@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use credential::authority::{Authority, Validity};
-use credential::phc::Params;
+use credential::password::phc::Params;
+use credential::pki::authority::{Authority, Validity};
+use credential::pki::software_card::SoftwareCard;
 use credential::secret::Seed;
-use credential::software_card::SoftwareCard;
 use domain::{CardNumber, UnixMs};
 use proto::account::v1::{AccountClass, Portal};
 use proto::admin::v1::{AccountRow, ParticipantRow};
@@ -292,8 +292,8 @@ impl Pockets {
     pub fn code(&mut self, person: &Person, app: &'static str, step: u64) -> String {
         let app = self.apps.get_mut(&(person.id, app)).unwrap();
         app.shown = Some(step);
-        let parameters = credential::totp::Parameters::default();
-        let code = credential::totp::code(&app.seed, parameters, step).unwrap();
+        let parameters = credential::otp::totp::Parameters::default();
+        let code = credential::otp::totp::code(&app.seed, parameters, step).unwrap();
         self.codes.push(code.text().to_owned());
         code.text().to_owned()
     }

@@ -7,19 +7,19 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use credential::phc::Params;
-use domain::approval::Act;
-use domain::calendar::{Calendar, Day, Timetable};
+use credential::password::phc::Params;
+use domain::access::approval::Act;
+use domain::schedule::calendar::{Calendar, Day, Timetable};
 use domain::{CentreName, NodeId, UnixMs};
 use proto::approval::v1::Approval;
 use proto::auth::v1::auth_service_server;
 use server::mail::post::Pace;
 use server::node::{Environment, Node};
 use tidemark::approval::Pen;
+use tidemark::bootstrap::{self, Plan, PlannedNode};
 use tidemark::drill::{Clock, Door, Mailbox, Stage, at, request, seen};
-use tidemark::founding::{self, Plan, PlannedNode};
 use tidemark::profile::Profile;
-use tidemark::refusal;
+use tidemark::render::refusal;
 use tokio::time::Instant;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -107,7 +107,7 @@ fn plan(timetable: &str) -> Plan {
         .map(|(id, first)| node(id, EAST, first))
         .chain(west.map(|(id, first)| node(id, WEST, first)))
         .collect();
-    let holidays = domain::calendar::parse_holidays(HOLIDAYS).unwrap();
+    let holidays = domain::schedule::calendar::parse_holidays(HOLIDAYS).unwrap();
     let calendar = Calendar::new(Timetable::parse(timetable).unwrap(), holidays);
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
     Plan {
@@ -133,7 +133,7 @@ fn plan(timetable: &str) -> Plan {
 /// If it cannot be founded.
 #[must_use]
 pub fn found(folder: &Path, timetable: &str) -> Profile {
-    founding::found(&plan(timetable), folder).unwrap();
+    bootstrap::found(&plan(timetable), folder).unwrap();
     Profile::read(&folder.join("profile.toml")).unwrap()
 }
 
@@ -429,7 +429,7 @@ impl Cluster {
         let identity = &self.profile.file().front_ends[&id];
         let nodes = self.profile.nodes();
         let node = nodes.iter().find(|found| found.id == node).unwrap();
-        tidemark::client::dial(&self.profile, identity, &node.front).unwrap()
+        tidemark::operator::dial(&self.profile, identity, &node.front).unwrap()
     }
 
     /// The back-end doors of every node.

@@ -1,10 +1,10 @@
 //! Bringing firms and people in, as two operators do it.
 
 use credential::SystemEntropy;
+use credential::password::phc::Params;
 use credential::password::{Memory, hash};
-use credential::phc::Params;
 use credential::secret::Password;
-use domain::account::import::Terms;
+use domain::directory::account::import::Terms;
 use proto::admin::v1::import_service_client::ImportServiceClient;
 use proto::admin::v1::{
     AccountRow, ApproveImportRequest, ImportAccountsRequest, ImportAccountsResponse, ParticipantRow,
@@ -29,7 +29,7 @@ pub fn verifier(password: &str, params: Params) -> String {
 /// What operators approve of an import in one part.
 #[must_use]
 pub fn terms(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Terms {
-    server::import::terms(participants.len(), [(participants, accounts)])
+    server::convert::import::terms(participants.len(), [(participants, accounts)])
 }
 
 impl Cluster {

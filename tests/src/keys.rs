@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use credential::key_file::{self, Purpose};
+use credential::keys::key_file::{self, Purpose};
 use domain::{NodeId, UnixMs};
 use proto::operator::v1::key_service_client::KeyServiceClient;
 use proto::operator::v1::{

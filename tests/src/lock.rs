@@ -1,7 +1,7 @@
 //! Locking a password as guessing does: from many addresses, each with a count of its own.
 
-use domain::attempts::{CONSECUTIVE_FAILURES_MAX, FREE_FAILURES, KNOWN_MAX, WAIT_MS_MAX};
-use domain::factor::Method;
+use domain::auth::attempts::{CONSECUTIVE_FAILURES_MAX, FREE_FAILURES, KNOWN_MAX, WAIT_MS_MAX};
+use domain::auth::factor::Method;
 use proto::auth::v1::verify_factor_request::Factor;
 
 use crate::cast::{APP, CARD, OTP, Person};

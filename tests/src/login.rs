@@ -188,7 +188,7 @@ impl Cluster {
     pub async fn app_code(&self, person: &Person, app: &'static str) -> String {
         let next = self.pockets.lock().unwrap().next_step(person, app);
         self.until(UnixMs(next * 30_000)).await;
-        let step = domain::totp::step(self.now().await);
+        let step = domain::auth::totp::step(self.now().await);
         self.pockets.lock().unwrap().code(person, app, step)
     }
 

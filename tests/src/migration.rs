@@ -1,9 +1,9 @@
 //! What operators do about the migration: go-live, methods, enrolment, the revocation list.
 
-use credential::authority::Authority;
-use credential::card::Challenge;
-use domain::approval::Act;
-use domain::migration::{Change, Subject, Switch};
+use credential::pki::authority::Authority;
+use credential::pki::card::Challenge;
+use domain::access::approval::Act;
+use domain::auth::migration::{Change, Subject, Switch};
 use proto::account::v1::{Method, MethodState};
 use proto::admin::v1::participant_service_client::ParticipantServiceClient;
 use proto::admin::v1::readiness_service_client::ReadinessServiceClient;
@@ -182,8 +182,8 @@ impl Cluster {
         let change = Change::Switch {
             of,
             method: match method {
-                Method::Otp => domain::factor::Method::Otp,
-                Method::Smartcard | Method::Unspecified => domain::factor::Method::Smartcard,
+                Method::Otp => domain::auth::factor::Method::Otp,
+                Method::Smartcard | Method::Unspecified => domain::auth::factor::Method::Smartcard,
             },
             switch: match state {
                 MethodState::Off => Switch::Off,

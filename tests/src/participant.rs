@@ -1,7 +1,7 @@
 //! What operators do to a participant as a whole.
 
-use domain::approval::Act as Signed;
-use domain::participant::{Act, Wanted};
+use domain::access::approval::Act as Signed;
+use domain::directory::participant::{Act, Wanted};
 use proto::admin::v1::participant_service_client::ParticipantServiceClient;
 use proto::admin::v1::{
     CreateParticipantRequest, DeleteParticipantRequest, GetParticipantRequest, Participant,

@@ -1,7 +1,7 @@
 //! The policy, as two operators set it.
 
-use domain::approval::Act;
-use domain::policy::Policy;
+use domain::access::approval::Act;
+use domain::access::policy::Policy;
 use proto::operator::v1::policy_service_client::PolicyServiceClient;
 use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
 use tidemark::drill::{call, request};

@@ -9,7 +9,7 @@ use domain::CentreName;
 use proto::admin::v1::ListParticipantsRequest;
 use proto::admin::v1::participant_service_client::ParticipantServiceClient;
 use tidemark::drill::{Door, call, request};
-use tidemark::refusal;
+use tidemark::render::refusal;
 use tonic::Status;
 use tonic_types::StatusExt as _;
 

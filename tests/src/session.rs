@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use domain::approval::Act;
+use domain::access::approval::Act;
 use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::audit::v1::{
     AuditEvent, Completion, GetCompletionMatrixRequest, ListAuditEventsRequest,
@@ -18,7 +18,7 @@ use proto::operator::v1::{
     RollOverRequest, RollOverResponse, SessionEntry,
 };
 use tidemark::drill::{Door, call, request};
-use tidemark::refusal;
+use tidemark::render::refusal;
 use tonic::Status;
 
 use crate::cluster::{Cluster, EAST, S2, WEST, settled, until};
@@ -58,8 +58,8 @@ impl Cluster {
             .unwrap();
         let session = S2.parse().unwrap();
         let named = match of {
-            PlanAct::Abandon => domain::session::Act::Abandon(session),
-            PlanAct::Open | PlanAct::Unspecified => domain::session::Act::Open(session),
+            PlanAct::Abandon => domain::schedule::session::Act::Abandon(session),
+            PlanAct::Open | PlanAct::Unspecified => domain::schedule::session::Act::Open(session),
         };
         let act = Act::Session(named, plan.plan_digest.parse().unwrap());
         let message = ApprovePlanRequest {

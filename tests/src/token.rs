@@ -7,7 +7,7 @@ use proto::auth::v1::{LogoutRequest, VerifyFactorResponse};
 use proto::token::v1::token_service_client::TokenServiceClient;
 use proto::token::v1::{IntrospectTokenRequest, Introspection};
 use tidemark::drill::{call, request, request_as};
-use tidemark::refusal;
+use tidemark::render::refusal;
 use tonic::Status;
 
 use crate::cast::Person;

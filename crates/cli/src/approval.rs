@@ -2,7 +2,7 @@
 //! the operator's own profile (LOGIN.md, "Administration"). What an act's arguments are is
 //! `domain`'s to say; this side and the service use the same definition.
 
-use domain::approval::Act;
+use domain::access::approval::Act;
 use domain::{ClusterId, UnixMs};
 use proto::approval::v1::Approval;
 use proto::operator::v1::GetStatusResponse;
@@ -10,8 +10,8 @@ use zeroize::Zeroizing;
 
 use crate::drill::words;
 use crate::exit::Failure;
-use crate::output::Output;
 use crate::profile::{Identity, Profile};
+use crate::render::Output;
 
 /// How long an approval is valid: less than it may be, so that clocks may differ a little.
 const LIFE_MS: u64 = 25 * 60_000;
@@ -107,8 +107,9 @@ impl Pen {
         expires_at: UnixMs,
     ) -> Result<Approval, Failure> {
         let statement = act.statement((seen.cluster, seen.epoch), seen.index, expires_at);
-        let signed = credential::approval::sign(&self.key_pem, &self.certificate_pem, statement)
-            .map_err(|error| Failure::pre_check(format!("nothing was signed: {error}")))?;
+        let signed =
+            credential::evidence::approval::sign(&self.key_pem, &self.certificate_pem, statement)
+                .map_err(|error| Failure::pre_check(format!("nothing was signed: {error}")))?;
         Ok(Approval {
             certificate: signed.certificate,
             signature: signed.signature,
@@ -150,8 +151,8 @@ pub(crate) fn show(act: &Act, seen: &Seen, output: Output) {
 mod tests {
     use std::collections::BTreeSet;
 
-    use domain::centre::nodes::Change;
-    use domain::script::{Deed, Terms};
+    use domain::access::script::{Deed, Terms};
+    use domain::topology::centre::nodes::Change;
     use domain::{CentreName, Digest, SessionId};
 
     use super::*;

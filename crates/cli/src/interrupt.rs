@@ -6,7 +6,7 @@ use futures::future::select_all;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::exit::{Exit, Failure};
-use crate::output::Output;
+use crate::render::Output;
 
 /// SIGINT, SIGTERM, SIGQUIT and SIGHUP, which a closed terminal sends.
 ///

@@ -2,26 +2,23 @@
 //! Nothing here decides anything about accounts or sessions; that is the nodes'. Data goes to
 //! stdout, talk to stderr, and the exit codes are an interface.
 
-pub mod accounts;
 pub mod approval;
 pub mod args;
 pub mod bench;
-pub mod client;
+pub mod bootstrap;
+pub mod commands;
 pub mod drill;
 pub mod exit;
-pub mod founding;
+pub mod import;
 mod interrupt;
 pub mod logging;
-pub mod output;
+pub mod operator;
 pub mod profile;
-pub mod refusal;
-pub mod spreadsheet;
-pub mod terms;
-pub mod verb;
+pub mod render;
 
 use args::{Tidemark, Verb};
 use exit::{Exit, Failure};
-use output::{Output, stdout};
+use render::{Output, stdout};
 
 /// Does what the flags say, and says how it ended.
 #[consensus::boxed(?Send)]
@@ -47,7 +44,7 @@ pub async fn run(flags: Tidemark) -> Exit {
 
 fn report(result: Result<(), Failure>, output: Output) -> Exit {
     match result {
-        Ok(()) if client::was_degraded() => {
+        Ok(()) if operator::was_degraded() => {
             output.talk(
                 "committed, not protected: the secondary centre does not confirm, and the change \
                  is lost if the primary is lost now\n  next: tidemark status",
@@ -55,8 +52,8 @@ fn report(result: Result<(), Failure>, output: Output) -> Exit {
             Exit::Loss
         }
         Ok(()) => {
-            if client::was_unconfirmed() {
-                output.talk(client::SHOWN_AS_THERE);
+            if operator::was_unconfirmed() {
+                output.talk(operator::SHOWN_AS_THERE);
             }
             Exit::Done
         }
@@ -74,35 +71,35 @@ async fn act(verb: Verb, output: Output) -> Result<(), Failure> {
         return Err(Failure::usage(what).next("use --output table or json"));
     }
     match verb {
-        Verb::Init(flags) => verb::init::run(&flags, output),
-        Verb::Serve(flags) => Box::pin(verb::serve::run(&flags, output)).await,
-        Verb::Demo(flags) => Box::pin(verb::demo::run(&flags, output)).await,
-        Verb::Status(flags) => verb::status::run(&flags, output).await,
-        Verb::Doctor(flags) => Box::pin(verb::doctor::run(&flags, output)).await,
-        Verb::Drill(flags) => Box::pin(verb::drill::run(&flags, output)).await,
-        Verb::Session(flags) => Box::pin(verb::session::run(&flags, output)).await,
-        Verb::Calendar(flags) => verb::calendar::run(&flags, output).await,
-        Verb::Clock(flags) => verb::clock::run(&flags, output).await,
-        Verb::Account(flags) => verb::account::run(&flags, output).await,
-        Verb::Request(flags) => verb::request::run(&flags, output).await,
-        Verb::Policy(flags) => verb::policy::run(&flags, output).await,
-        Verb::Centre(flags) => verb::centre::run(&flags, output).await,
-        Verb::Node(flags) => verb::node::run(&flags, output).await,
-        Verb::Key(flags) => verb::key::run(&flags, output).await,
-        Verb::Backup(flags) => verb::backup::run(&flags, output).await,
-        Verb::Bench(flags) => Box::pin(verb::bench::run(&flags, output)).await,
+        Verb::Init(flags) => commands::setup::init::run(&flags, output),
+        Verb::Serve(flags) => Box::pin(commands::setup::serve::run(&flags, output)).await,
+        Verb::Demo(flags) => Box::pin(commands::setup::demo::run(&flags, output)).await,
+        Verb::Status(flags) => commands::cluster::status::run(&flags, output).await,
+        Verb::Doctor(flags) => Box::pin(commands::cluster::doctor::run(&flags, output)).await,
+        Verb::Drill(flags) => Box::pin(commands::sessions::drill::run(&flags, output)).await,
+        Verb::Session(flags) => Box::pin(commands::sessions::session::run(&flags, output)).await,
+        Verb::Calendar(flags) => commands::sessions::calendar::run(&flags, output).await,
+        Verb::Clock(flags) => commands::cluster::clock::run(&flags, output).await,
+        Verb::Account(flags) => commands::directory::account::run(&flags, output).await,
+        Verb::Request(flags) => commands::directory::request::run(&flags, output).await,
+        Verb::Policy(flags) => commands::access::policy::run(&flags, output).await,
+        Verb::Centre(flags) => commands::cluster::centre::run(&flags, output).await,
+        Verb::Node(flags) => commands::cluster::node::run(&flags, output).await,
+        Verb::Key(flags) => commands::cluster::key::run(&flags, output).await,
+        Verb::Backup(flags) => commands::cluster::backup::run(&flags, output).await,
+        Verb::Bench(flags) => Box::pin(commands::cluster::bench::run(&flags, output)).await,
         Verb::Completions(flags) => {
             output.completions(flags.shell);
             Ok(())
         }
-        Verb::Audit(flags) => verb::audit::run(&flags, output).await,
-        Verb::Caller(flags) => Box::pin(verb::caller::run(&flags, output)).await,
-        Verb::Script(flags) => Box::pin(verb::script::run(&flags, output)).await,
-        Verb::Certificate(flags) => verb::certificate::run(&flags, output),
-        Verb::Log(flags) => verb::log::run(&flags, output).await,
-        Verb::Method(flags) => verb::method::run(&flags, output).await,
-        Verb::Participant(flags) => verb::participant::run(&flags, output).await,
-        Verb::Revocation(flags) => verb::revocation::run(&flags, output).await,
-        Verb::Token(flags) => verb::token::run(&flags, output).await,
+        Verb::Audit(flags) => commands::access::audit::run(&flags, output).await,
+        Verb::Caller(flags) => Box::pin(commands::access::caller::run(&flags, output)).await,
+        Verb::Script(flags) => Box::pin(commands::access::script::run(&flags, output)).await,
+        Verb::Certificate(flags) => commands::setup::certificate::run(&flags, output),
+        Verb::Log(flags) => commands::access::log::run(&flags, output).await,
+        Verb::Method(flags) => commands::directory::method::run(&flags, output).await,
+        Verb::Participant(flags) => commands::directory::participant::run(&flags, output).await,
+        Verb::Revocation(flags) => commands::directory::revocation::run(&flags, output).await,
+        Verb::Token(flags) => commands::directory::token::run(&flags, output).await,
     }
 }

@@ -7,7 +7,7 @@ use clap::Parser as _;
 use tidemark::args::Tidemark;
 use tidemark::exit::{Exit, Failure};
 use tidemark::logging;
-use tidemark::output::{Format, Output, stdout};
+use tidemark::render::{Format, Output, stdout};
 
 /// A change allocates some hundred times, on several threads: the system's allocator takes a fifth of
 /// its time (docs/performance.md).

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use domain::{BackEndId, CentreName, ClusterId, FrontEndId, OperatorId, ScriptId};
 use serde::{Deserialize, Serialize};
-use server::input_file::InputFile;
+use server::config::input_file::InputFile;
 
 use crate::exit::{Failure, file_failure};
 

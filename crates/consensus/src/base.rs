@@ -4,9 +4,9 @@
 
 use std::path::{Path, PathBuf};
 
-use domain::backup;
-use domain::cluster::Founding;
 use domain::state::State;
+use domain::topology::backup;
+use domain::topology::cluster::Founding;
 use domain::{Digest, LineId, LineRef};
 
 use crate::files;

@@ -5,9 +5,10 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use domain::session::{self, Phase};
+use domain::apply::outcome;
+use domain::schedule::session::{self, Phase};
 use domain::state::State;
-use domain::{Command, LogId, SessionId, outcome};
+use domain::{Command, LogId, SessionId};
 use tokio::sync::mpsc;
 
 use crate::machine::{Hook, Shared};

@@ -9,10 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use domain::apply::planted::{self, Fault};
 use domain::audit::{Head, Row};
-use domain::centre::nodes::Tail;
-use domain::planted::{self, Fault};
-use domain::{Digest, LineRef, LogId, NodeId, encoding};
+use domain::primitives::encoding;
+use domain::topology::centre::nodes::Tail;
+use domain::{Digest, LineRef, LogId, NodeId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tokio::time::Instant;

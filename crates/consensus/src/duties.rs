@@ -5,7 +5,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::{Actor, Command, NodeId, cluster};
+use domain::topology::cluster;
+use domain::{Actor, Command, NodeId};
 use tokio::sync::watch;
 
 use crate::clockwatch::ClockVerdict;

@@ -5,8 +5,10 @@ use std::io::{self, BufReader, BufWriter};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use domain::primitives::encoding;
 use domain::state::State;
-use domain::{Command, Envelope, LineRef, LogId, cluster, encoding};
+use domain::topology::cluster;
+use domain::{Command, Envelope, LineRef, LogId};
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 

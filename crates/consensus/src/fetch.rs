@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::promotion::Terms;
 use domain::state::State;
+use domain::topology::promotion::Terms;
 use domain::{Digest, LineId, LineRef, LogId, NodeId, SessionId};
 use proto::peer::v1 as peer;
 use tonic::Status;

@@ -3,7 +3,7 @@
 
 use std::mem;
 
-use domain::encoding::{self, Undecodable};
+use domain::primitives::encoding::{self, Undecodable};
 use domain::{Actor, NodeId};
 use futures::stream::{BoxStream, FuturesUnordered};
 use proto::peer::v1 as peer;

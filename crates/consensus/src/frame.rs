@@ -9,7 +9,7 @@
 
 use std::io::{self, Read, Seek, Write};
 
-use domain::encoding;
+use domain::primitives::encoding;
 use serde::de::DeserializeOwned;
 
 /// The first version of the frame.

@@ -4,7 +4,8 @@
 use std::io::{self, BufReader, BufWriter};
 use std::path::{Path, PathBuf};
 
-use domain::{ClusterId, NodeId, encoding};
+use domain::primitives::encoding;
+use domain::{ClusterId, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

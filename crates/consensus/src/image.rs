@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::thread;
 
+use domain::primitives::encoding;
 use domain::state::{Damaged, Digests, Row, State};
-use domain::{LineRef, LogId, encoding};
+use domain::{LineRef, LogId};
 use serde::{Deserialize, Serialize};
 
 use crate::files::{self, File};

@@ -8,10 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use domain::centre::Centres;
-use domain::cluster::Founding;
-use domain::promotion::Certificate;
-use domain::{CentreName, ClusterId, LineId, NodeId, encoding};
+use domain::primitives::encoding;
+use domain::topology::centre::Centres;
+use domain::topology::cluster::Founding;
+use domain::topology::promotion::Certificate;
+use domain::{CentreName, ClusterId, LineId, NodeId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tonic::{Code, Status};

@@ -4,9 +4,10 @@
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use domain::planted::{self, Fault};
+use domain::apply::planted::{self, Fault};
 use domain::state::{Digests, RULES_VERSION, State};
-use domain::{Applied, Command, Envelope, LogId, Outcome, audit, cluster};
+use domain::topology::cluster;
+use domain::{Applied, Command, Envelope, LogId, Outcome, audit};
 use futures::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};

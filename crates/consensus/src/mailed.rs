@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use domain::session::Plan;
+use domain::schedule::session::Plan;
 use domain::{NodeId, SessionId, UnixMs};
 use tokio::time::Instant;
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::centre::nodes::Change;
-use domain::centre::{Centres, Command};
-use domain::cluster::Centre;
+use domain::topology::centre::nodes::Change;
+use domain::topology::centre::{Centres, Command};
+use domain::topology::cluster::Centre;
 use domain::{CentreName, LogId, NodeId};
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver as _;

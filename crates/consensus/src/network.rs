@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use domain::{CentreName, NodeId, encoding};
+use domain::primitives::encoding;
+use domain::{CentreName, NodeId};
 use futures::stream::{self, BoxStream, StreamExt};
 use futures::{
     Stream,

@@ -8,9 +8,9 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use domain::cluster::Founding;
-use domain::planted::{self, Fault};
+use domain::apply::planted::{self, Fault};
 use domain::state::State;
+use domain::topology::cluster::Founding;
 use domain::{ClusterId, Digest, LineId, LineRef, LogId, NodeId, SessionId, UnixMs};
 use tokio::sync::{Semaphore, watch};
 

@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use domain::centre::nodes::Tail;
+use domain::topology::centre::nodes::Tail;
 use domain::{LineId, LineRef, NodeId, SessionId};
 
 use crate::files::{self, File};

@@ -7,9 +7,10 @@
 use std::error::Error as _;
 use std::time::Duration;
 
-use domain::{
-    Actor, Command, Envelope, LineId, LogId, NodeId, Outcome, cluster, encoding, outcome, request,
-};
+use domain::apply::{outcome, request};
+use domain::primitives::encoding;
+use domain::topology::cluster;
+use domain::{Actor, Command, Envelope, LineId, LogId, NodeId, Outcome};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, RaftError};
 use proto::peer::v1 as peer;
@@ -168,7 +169,7 @@ impl Line {
             command: proposal.command,
         };
         let bytes = encoding::encode(&envelope).len();
-        if bytes > ENVELOPE_BYTES_MAX + domain::revocation::bytes_in(&envelope.command) {
+        if bytes > ENVELOPE_BYTES_MAX + domain::auth::revocation::bytes_in(&envelope.command) {
             return Attempt::Refused(Error::TooLarge { bytes });
         }
         if let Some(advance) = self.advance(&envelope) {

@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use domain::planted::{self, Fault};
-use domain::protection::{self, Mode};
+use domain::apply::planted::{self, Fault};
+use domain::topology::protection::{self, Mode};
 use domain::{Actor, Command, LineId, LogId, NodeId};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;

@@ -7,7 +7,7 @@
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use domain::planted::{self, Fault};
+use domain::apply::planted::{self, Fault};
 use domain::state::State;
 use domain::{LineId, LogId, NodeId};
 use openraft::ReadPolicy;

@@ -10,12 +10,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::account;
-use domain::calendar::Calendar;
-use domain::cluster::{self, Centre, Founding};
-use domain::participant::Participant;
-use domain::policy::Policy;
+use domain::access::policy::Policy;
+use domain::directory::account;
+use domain::directory::participant::Participant;
+use domain::schedule::calendar::Calendar;
 use domain::state::{RULES_VERSION, State};
+use domain::topology::cluster::{self, Centre, Founding};
 use domain::{
     Actor, CentreName, ClusterId, Command, Envelope, LineId, LineRef, LogId, NodeId, OperatorId,
     ParticipantId, UnixMs,

@@ -7,8 +7,9 @@
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use domain::promotion::SealId;
-use domain::{Actor, LineId, NodeId, SessionId, encoding};
+use domain::primitives::encoding;
+use domain::topology::promotion::SealId;
+use domain::{Actor, LineId, NodeId, SessionId};
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use openraft::errors::Fatal;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};

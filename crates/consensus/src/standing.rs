@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use domain::promotion::{Certificate, SealId};
+use domain::topology::promotion::{Certificate, SealId};
 use serde::{Deserialize, Serialize};
 
 use crate::identity::{self, Error};

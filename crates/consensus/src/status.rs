@@ -1,6 +1,7 @@
 //! What a node says of itself to its peers.
 
-use domain::{LogId, encoding};
+use domain::LogId;
+use domain::primitives::encoding;
 use proto::peer::v1 as peer;
 
 use crate::clockwatch::ClockVerdict;

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::centre::{Centres, Command};
+use domain::topology::centre::{Centres, Command};
 use domain::{Actor, NodeId};
 use tokio::time::Instant;
 

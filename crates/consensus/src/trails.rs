@@ -8,10 +8,12 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use domain::apply::planted::{self, Fault};
 use domain::audit::{Head, Kind, Row, Verdict};
-use domain::planted::{self, Fault};
-use domain::session::Evidence;
-use domain::{LineId, LineRef, NodeId, encoding, revocation};
+use domain::auth::revocation;
+use domain::primitives::encoding;
+use domain::schedule::session::Evidence;
+use domain::{LineId, LineRef, NodeId};
 use proto::peer::v1 as peer;
 
 use crate::audit::transfer::{FETCH_MAX, PAGE, TrailId, TrailSource};

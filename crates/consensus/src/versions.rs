@@ -8,8 +8,8 @@
 
 use std::ops::RangeInclusive;
 
-use domain::cluster;
 use domain::state::RULES_VERSION;
+use domain::topology::cluster;
 use domain::{Actor, Command, NodeId};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::Interceptor;

@@ -5,33 +5,16 @@
 //! `domain`'s. It has no clock either; every function that needs the time is told it. Randomness
 //! is passed in as [`Entropy`].
 
-pub mod approval;
-pub mod associated;
-pub mod authority;
-pub mod backup;
-pub mod breached;
-pub mod card;
-pub mod certificate;
-pub mod checkpoint;
-pub mod code;
 pub mod entropy;
-pub mod export;
-pub mod foreign;
-pub mod key_file;
-pub mod keyring;
+pub mod evidence;
+pub mod keys;
+pub mod otp;
 pub mod password;
-pub mod phc;
-pub mod qr;
-pub mod revocation;
-pub mod rules;
-pub mod seal;
+pub mod pki;
 pub mod secret;
-pub mod software_card;
-pub mod totp;
 pub mod typed;
 
 mod statement;
-mod x509;
 
 pub use entropy::{Entropy, SeededEntropy, SystemEntropy};
 

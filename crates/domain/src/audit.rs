@@ -5,16 +5,16 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::account::Class;
-use crate::approval::{self, Approval};
-use crate::digest::Digest;
-use crate::encoding;
-use crate::factor::Method;
-use crate::id::{AccountId, ParticipantId, SessionId};
+use crate::access::approval::{self, Approval};
+use crate::apply::planted::{self, Fault};
+use crate::auth::factor::Method;
+use crate::auth::portal::Portal;
+use crate::directory::account::Class;
 use crate::line::LogId;
-use crate::planted::{self, Fault};
-use crate::portal::Portal;
-use crate::time::UnixMs;
+use crate::primitives::digest::Digest;
+use crate::primitives::encoding;
+use crate::primitives::id::{AccountId, ParticipantId, SessionId};
+use crate::primitives::time::UnixMs;
 
 /// The end of the chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -405,7 +405,7 @@ impl Event {
         }
     }
 
-    pub(crate) fn of(kind: Kind, account: &crate::account::Account) -> Self {
+    pub(crate) fn of(kind: Kind, account: &crate::directory::account::Account) -> Self {
         Self {
             account: Some(account.id.clone()),
             participant: Some(account.participant.clone()),

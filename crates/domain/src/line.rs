@@ -15,11 +15,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::digest::Digest;
-use crate::id::{ClusterId, SessionId};
-use crate::notice::Outbox;
+use crate::directory::notice::Outbox;
+use crate::primitives::digest::Digest;
+use crate::primitives::id::{ClusterId, SessionId};
+use crate::primitives::time::UnixMs;
 use crate::state::State;
-use crate::time::UnixMs;
 
 /// The place of an entry in a line's log.
 #[derive(
@@ -121,7 +121,7 @@ pub(crate) fn end_short_lived(state: &mut State, latest: UnixMs) {
 pub(crate) fn raise_totp_floor(state: &mut State, latest: UnixMs) {
     let latest = latest.max(state.header.clock);
     let greatest = state.policy.latest_totp_step(latest);
-    if !crate::planted::is(crate::planted::Fault::NoTotpFloor) {
+    if !crate::apply::planted::is(crate::apply::planted::Fault::NoTotpFloor) {
         state.header.totp_floor = state.header.totp_floor.max(greatest);
     }
 }

@@ -3,9 +3,9 @@
 
 use std::sync::LazyLock;
 
-use credential::card::{self, Anchors, Challenge};
-use credential::{certificate, revocation};
-use domain::portal::Portal;
+use credential::pki::card::{self, Anchors, Challenge};
+use credential::pki::{certificate, revocation};
+use domain::auth::portal::Portal;
 use domain::{ClusterId, LineId, LineRef, UnixMs};
 
 /// The authority that issued what `corpus/certificates` has.

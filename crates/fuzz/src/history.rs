@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use domain::primitives::encoding;
 use domain::state::{Damaged, RULES_VERSION, State};
-use domain::{Envelope, LineId, LogId, Row, apply, encoding, line};
+use domain::{Envelope, LineId, LogId, Row, apply, line};
 
 use crate::tree;
 
@@ -78,7 +79,10 @@ impl Line {
             self.is_whole();
             self.other = restarted(&self.state);
         }
-        matches!(applied.outcome.result, domain::outcome::Result::Done(_))
+        matches!(
+            applied.outcome.result,
+            domain::apply::outcome::Result::Done(_)
+        )
     }
 
     fn is_whole(&self) {

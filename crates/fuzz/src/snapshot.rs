@@ -1,7 +1,8 @@
 //! The rows of a state, as snapshots, genesis files and backups hold them: they make a state that
 //! gives the same rows again, or none.
 
-use domain::{Row, State, encoding};
+use domain::primitives::encoding;
+use domain::{Row, State};
 
 use crate::tree;
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use domain::calendar::{Calendar, Timetable, parse_holidays};
+use domain::schedule::calendar::{Calendar, Timetable, parse_holidays};
 use domain::{CentreName, UnixMs};
 
 /// A day.

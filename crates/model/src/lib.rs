@@ -11,7 +11,7 @@
     reason = "the model numbers its nodes itself: a wrong number must fail loudly"
 )]
 
-use domain::protection::Mode;
+use domain::topology::protection::Mode;
 use stateright::{Model, Property};
 
 mod line;

@@ -1,9 +1,9 @@
 //! The main line: what its log says, who leads it, and what an answer waits for.
 //!
-//! What is waited for is computed by `domain::protection` itself.
+//! What is waited for is computed by `domain::topology::protection` itself.
 
 use domain::UnixMs;
-use domain::protection::{self, Mode, Protection};
+use domain::topology::protection::{self, Mode, Protection};
 
 use crate::promotion::changes;
 use crate::session::ON_BRANCH;

@@ -1,10 +1,10 @@
 //! Promotion: seal, read, assess, sign, fence, accept, go on (LINES.md, "Promotion"), and the
 //! reinstatement's list.
 //!
-//! What may be claimed of the loss is computed by `domain::promotion` itself.
+//! What may be claimed of the loss is computed by `domain::topology::promotion` itself.
 
-use domain::promotion::{self, Found as Judged};
-use domain::protection::Mode;
+use domain::topology::promotion::{self, Found as Judged};
+use domain::topology::protection::Mode;
 
 use crate::state::{
     Centre, Certificate, Entry, Fence, Found, Kind, Loss, Node, State, Stopped, Terms, last,

@@ -148,7 +148,7 @@ fn one_line(protocol: &Protocol, state: &State) -> bool {
     let certificate = state.certificate.as_ref();
     let nodes = certificate.map_or(0, |one| state.of(one.terms.centre).len());
     let sealed = certificate.map_or(0, |one| one.found.sealed);
-    let enough = sealed + domain::protection::quorum(nodes) > nodes
+    let enough = sealed + domain::topology::protection::quorum(nodes) > nodes
         || protocol.fault == Some(Fault::StrictAlone);
     beside.all(|one| fence == Fence::None && !(one.strict && enough))
 }

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use consensus::Node;
 use credential::Entropy;
-use credential::card::Anchors;
-use credential::keyring::Keyring;
-use credential::phc::Params;
+use credential::keys::keyring::Keyring;
+use credential::password::phc::Params;
+use credential::pki::card::Anchors;
 use futures::Stream;
 use http::Request;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -23,16 +23,16 @@ use tonic::body::Body;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
+use crate::admission::hashing::Pool;
+use crate::config::reloadable::Reloadable;
+use crate::edge::read_log::Reads;
 use crate::edge::{Edge, Parts};
-use crate::gate::{Gate, Register};
-use crate::hashing::Pool;
-use crate::identity::Listener;
 use crate::mail::Outbox;
 use crate::node::Error;
-use crate::reads::Reads;
-use crate::reloadable::Reloadable;
 use crate::rpc;
-use crate::table::Table;
+use crate::transport::gate::{Gate, Register};
+use crate::transport::identity::Listener;
+use crate::transport::method_table::Table;
 
 /// How long a password takes to be hashed.
 pub(crate) const HASH_TAKES: Duration = Duration::from_millis(20);
@@ -107,7 +107,7 @@ pub fn edge(given: Given) -> Result<Edge, Error> {
         keyring: given.keyring,
         entropy: given.entropy,
         breached: None,
-        authenticator_issuer: crate::authenticator::AuthenticatorIssuer::default(),
+        authenticator_issuer: crate::config::authenticator::AuthenticatorIssuer::default(),
         params,
         outbox: Outbox::taken_by(given.taken)?,
         anchors: Reloadable::new(no_cards),
@@ -115,7 +115,7 @@ pub fn edge(given: Given) -> Result<Edge, Error> {
         table: table()?,
         fence_hook: None,
         deployment: None,
-        card_identity: credential::card::CardIdentity::default(),
+        card_identity: credential::pki::card::CardIdentity::default(),
         stopping: given.stopping,
     }))
 }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use consensus::Node;
 use consensus::simulated::dice;
 use consensus::simulated::files::Fault;
-use domain::cluster::Centre;
-use domain::session::Phase;
+use domain::schedule::session::Phase;
+use domain::topology::cluster::Centre;
 use domain::{NodeId, SessionId};
 
 use crate::world::{EAST, Theme, WEST, World, all};

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use consensus::simulated::dice;
 use consensus::{Line, Node, Proposal, line};
+use domain::apply::outcome;
 use domain::audit::{Kind, Row};
-use domain::participant::{self, Participant};
+use domain::directory::account;
+use domain::directory::participant::{self, Participant};
 use domain::{
-    Actor, Command, LineId, LineRef, OperatorId, Outcome, ParticipantId, Rejection, State, account,
-    outcome,
+    Actor, Command, LineId, LineRef, OperatorId, Outcome, ParticipantId, Rejection, State,
 };
 use futures::future::join_all;
 

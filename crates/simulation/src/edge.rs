@@ -6,14 +6,16 @@ use std::sync::Arc;
 
 use consensus::Node;
 use consensus::simulated::dice;
-use credential::keyring::Keyring;
-use credential::{SeededEntropy, certificate, key_file};
+use credential::SeededEntropy;
+use credential::keys::key_file;
+use credential::keys::keyring::Keyring;
+use credential::pki::certificate;
 use domain::UnixMs;
-use domain::cluster::{BackEnd, FrontEnd};
-use domain::id::{BackEndId, ClusterId, FrontEndId};
-use domain::portal::Portal;
-use server::identity::Listener;
+use domain::auth::portal::Portal;
+use domain::primitives::id::{BackEndId, ClusterId, FrontEndId};
+use domain::topology::cluster::{BackEnd, FrontEnd};
 use server::simulated::{self, Given, Shown};
+use server::transport::identity::Listener;
 use tokio::sync::watch;
 
 use crate::net;

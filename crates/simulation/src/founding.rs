@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use consensus::simulated::dice;
-use domain::backup::{self, Restored};
-use domain::calendar::{Calendar, Day, Initiation, Purpose, Session, Timetable};
-use domain::cluster::{self, Centre, Founding, KeyPin, Operator};
-use domain::policy::Policy;
-use domain::protection::Mode;
+use domain::access::policy::Policy;
+use domain::schedule::calendar::{Calendar, Day, Initiation, Purpose, Session, Timetable};
+use domain::topology::backup::{self, Restored};
+use domain::topology::cluster::{self, Centre, Founding, KeyPin, Operator};
+use domain::topology::protection::Mode;
 use domain::{CentreName, NodeId, OperatorId, SessionId, UnixMs};
 
 use crate::edge::{self, Callers};

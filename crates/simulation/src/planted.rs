@@ -1,7 +1,7 @@
 //! The faults that can be planted in a run, and how each shows. A run that ends by anything else,
 //! such as a wait that is over, has not found its fault.
 
-use domain::planted::Fault;
+use domain::apply::planted::Fault;
 
 /// A fault, and what is said of a run that it ends.
 pub(crate) struct Planted {

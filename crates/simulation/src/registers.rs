@@ -8,8 +8,10 @@ use std::time::Duration;
 use consensus::node::FIRST_EPOCH;
 use consensus::simulated::dice;
 use consensus::{Node, Proposal};
-use domain::participant::Participant;
-use domain::{Actor, Command, OperatorId, ParticipantId, State, account, outcome};
+use domain::apply::outcome;
+use domain::directory::account;
+use domain::directory::participant::Participant;
+use domain::{Actor, Command, OperatorId, ParticipantId, State};
 use futures::future::join;
 
 use crate::client::{Told, told_of};

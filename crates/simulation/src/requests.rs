@@ -4,9 +4,10 @@
 
 use consensus::simulated::dice;
 use consensus::{Line, Proposal};
-use domain::request::Key;
-use domain::session::Phase;
-use domain::{Actor, Digest, LineId, OperatorId, RequestId, State, UnixMs, outcome};
+use domain::apply::outcome;
+use domain::apply::request::Key;
+use domain::schedule::session::Phase;
+use domain::{Actor, Digest, LineId, OperatorId, RequestId, State, UnixMs};
 
 use crate::client::{Mark, name_of};
 use crate::world::Shared;

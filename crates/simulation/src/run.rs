@@ -108,7 +108,7 @@ pub(crate) fn main() -> ExitCode {
     // hash maps are in an order that the system draws.
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     let _clocks = SimClocksGuard::init();
-    domain::planted::plant(planted.map(|planted| planted.fault));
+    domain::apply::planted::plant(planted.map(|planted| planted.fault));
     let mut run = match World::new(seed, Trace::new(asked.trace)) {
         Some(world) => Run {
             world,

@@ -24,7 +24,7 @@ use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use tests::Cluster;
 use tests::cast::{APP, CHAN, CHEUNG, LEE, MAK, NG, OTP, OTP_S2, SIT, WONG, YIP};
-use tidemark::refusal;
+use tidemark::render::refusal;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 

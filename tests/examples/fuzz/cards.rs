@@ -1,11 +1,11 @@
 //! Certificates, cards and revocation lists: an altered one is refused, or says what was signed.
 
-use credential::authority::{Authority, Validity};
-use credential::card::{self, Anchors};
-use credential::certificate::{self, Holder, Identity};
-use credential::revocation;
-use credential::software_card::SoftwareCard;
-use domain::revocation::Serial;
+use credential::pki::authority::{Authority, Validity};
+use credential::pki::card::{self, Anchors};
+use credential::pki::certificate::{self, Holder, Identity};
+use credential::pki::revocation;
+use credential::pki::software_card::SoftwareCard;
+use domain::auth::revocation::Serial;
 use domain::{CardNumber, FrontEndId, UnixMs};
 use fuzz::NOW;
 

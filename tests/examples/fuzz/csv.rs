@@ -26,7 +26,7 @@ pub(crate) fn throw(run: &mut Run) {
 }
 
 fn read(accounts: &Path, participants: &Path) -> bool {
-    match tidemark::accounts::read(accounts, Some(participants)) {
+    match tidemark::import::read(accounts, Some(participants)) {
         Ok(_) => true,
         Err(failure) => {
             assert!(!failure.to_string().is_empty(), "a refusal says why");

@@ -10,13 +10,13 @@ use prost_reflect::{
 };
 use proto::operator::v1::ReleaseSealsRequest;
 use proto::operator::v1::centre_service_client::CentreServiceClient;
-use server::table::{Rpc, Table};
+use server::transport::method_table::{Rpc, Table};
 use tests::cast::{CARD, CHAN, CHEUNG, LAU, MAK, SIT};
 use tests::cluster::WEST;
 use tests::raw::send_request;
 use tests::{By, Cluster, Person};
 use tidemark::drill::{Door, call, request, request_as};
-use tidemark::refusal;
+use tidemark::render::refusal;
 use tonic::{Code, Request};
 
 use crate::Run;
@@ -73,7 +73,7 @@ pub(crate) async fn throw(cluster: &Cluster, run: &mut Run) {
         if run.dice.below(2) == 0 {
             message = run.dice.altered(&message);
         }
-        message.truncate(server::listener::MESSAGE_BYTES_MAX);
+        message.truncate(server::transport::listener::MESSAGE_BYTES_MAX);
         let token =
             (!tokens.is_empty() && run.dice.below(2) == 0).then(|| run.dice.one(&tokens).clone());
         let door = door(cluster, &run.dice, rpc, token.is_some());

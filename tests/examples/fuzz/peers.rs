@@ -6,7 +6,9 @@
 
 use std::fs;
 
-use domain::{Actor, Command, NodeId, account, encoding};
+use domain::directory::account;
+use domain::primitives::encoding;
+use domain::{Actor, Command, NodeId};
 use fuzz::Dice;
 use prost::Message as _;
 use prost_reflect::{

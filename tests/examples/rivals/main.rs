@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 use tidemark::bench::{Arrivals, Plan, Work, offer};
-use tidemark::client::dial;
+use tidemark::operator::dial;
 use tidemark::profile::Profile;
 use tonic::transport::Channel;
 

@@ -1,6 +1,6 @@
 //! Logins by smartcard.
 
-use domain::factor::Method;
+use domain::auth::factor::Method;
 use proto::admin::v1::SuspendAccountRequest;
 use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;

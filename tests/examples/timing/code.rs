@@ -1,6 +1,6 @@
 //! Logins by password and one-time code.
 
-use domain::factor::Method;
+use domain::auth::factor::Method;
 use proto::account::v1::AccountClass;
 use proto::auth::v1::verify_factor_request::Factor;
 use tests::cluster::refused;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use domain::attempts::KNOWN_MAX;
+use domain::auth::attempts::KNOWN_MAX;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{BeginLoginRequest, BeginLoginResponse, VerifyFactorRequest};

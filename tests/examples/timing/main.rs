@@ -20,9 +20,9 @@ mod login;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use credential::phc::Params;
+use credential::password::phc::Params;
 use domain::Digest;
-use domain::account::IMPORT_ROWS_MAX;
+use domain::directory::account::IMPORT_ROWS_MAX;
 use proto::account::v1::AccountClass;
 use proto::admin::v1::AccountRow;
 use tests::Cluster;

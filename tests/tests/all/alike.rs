@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::factor::Method;
+use domain::auth::factor::Method;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{BeginLoginResponse, RequestActivationResponse};
 use tests::cast::{APP, CARD, CARD_S2, CHAN, HO, LEE, NG, OTP, OTP_S2, WONG, YIP};

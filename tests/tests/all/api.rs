@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use prost_reflect::{DescriptorPool, ServiceDescriptor};
-use server::table::{Table, Target};
+use server::transport::method_table::{Table, Target};
 
 const HEAD: &str = "# The gRPC surface\n\n\
     Written from the protos in [proto/](../proto) by a test; there is more in them: every message \

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use domain::UnixMs;
-use domain::approval::{Act, Statement};
-use domain::cluster::KeyPin;
-use domain::registration::{Holder, Registering};
+use domain::access::approval::{Act, Statement};
+use domain::access::registration::{Holder, Registering};
+use domain::topology::cluster::KeyPin;
 use proto::approval::v1::Approval;
 use proto::auth::v1::ListLandingOptionsRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
@@ -22,13 +22,17 @@ use tests::Cluster;
 use tests::cast::{CHAN, WONG};
 use tests::cluster::{S1, S2, refused};
 use tidemark::approval::Seen;
-use tidemark::args::{Change, Confirm, Connection, caller, certificate, script, session};
+use tidemark::args::{Change, Confirm, Connection};
+use tidemark::commands;
+use tidemark::commands::access::caller::args;
+use tidemark::commands::access::script::args;
+use tidemark::commands::sessions::session::args;
+use tidemark::commands::setup::certificate::args;
 use tidemark::drill::{call, request, seen};
 use tidemark::exit::{Exit, Failure};
-use tidemark::output::{Format, Output};
 use tidemark::profile::Identity;
-use tidemark::refusal::reason;
-use tidemark::verb;
+use tidemark::render::refusal::reason;
+use tidemark::render::{Format, Output};
 use tonic::Status;
 
 /// Operator `sender` hands in an approval.
@@ -66,7 +70,7 @@ async fn plan_of(cluster: &Cluster, id: &str) -> String {
 }
 
 fn opening(id: &str, plan: &str) -> Act {
-    let act = domain::session::Act::Open(id.parse().unwrap());
+    let act = domain::schedule::session::Act::Open(id.parse().unwrap());
     Act::Session(act, plan.parse().unwrap())
 }
 
@@ -153,7 +157,7 @@ async fn s34_over_the_api_an_approval_counts_only_as_the_operators_own_signed_st
     assert!(kept.len() >= 4, "{}", kept.len());
     for statement in kept {
         let at = statement.expire_time.as_ref().unwrap();
-        let approval = domain::approval::Approval {
+        let approval = domain::access::approval::Approval {
             statement: Statement {
                 cluster: statement.cluster.parse().unwrap(),
                 epoch: statement.epoch,
@@ -170,7 +174,7 @@ async fn s34_over_the_api_an_approval_counts_only_as_the_operators_own_signed_st
         };
         assert_eq!(statement.act, "session.open");
         assert_eq!(approval.statement.arguments, act.digest());
-        credential::approval::check(&approval).unwrap();
+        credential::evidence::approval::check(&approval).unwrap();
     }
     cluster.end().await;
 }
@@ -199,13 +203,13 @@ pub(super) fn output() -> Output {
 
 /// Issues a caller's certificate in the cluster's folder.
 fn issued(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
-    let flags = certificate::Issue {
+    let flags = args::Issue {
         caller: caller.to_owned(),
         dir: cluster.folder().to_path_buf(),
         days: 30,
         dry_run: false,
     };
-    verb::certificate::run(&certificate::Certificate::Issue(flags), output()).unwrap();
+    commands::certificate::run(&args::Certificate::Issue(flags), output()).unwrap();
     let id = caller.rsplit('/').next().unwrap();
     cluster.folder().join(format!("{kind}/{id}.pem"))
 }
@@ -215,13 +219,13 @@ async fn register(
     certificate: &std::path::Path,
     name: &str,
 ) -> Result<(), Failure> {
-    let flags = caller::Register {
+    let flags = args::Register {
         certificate: certificate.to_path_buf(),
         portal: Vec::new(),
         connection: connection(cluster, "profile.toml", Some(name)),
         change: change(),
     };
-    verb::caller::run(&caller::Caller::Register(flags), output()).await
+    commands::caller::run(&args::Caller::Register(flags), output()).await
 }
 
 pub(super) async fn registered(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
@@ -233,24 +237,24 @@ pub(super) async fn registered(cluster: &Cluster, caller: &str, kind: &str) -> P
 }
 
 async fn grant(cluster: &Cluster, name: &str, runs: u32) -> Result<(), Failure> {
-    let flags = script::Grant {
+    let flags = args::Grant {
         script: "saturday".to_owned(),
         session: S2.to_owned(),
-        acts: vec![script::Act::Open, script::Act::Close, script::Act::Rollover],
+        acts: vec![args::Act::Open, args::Act::Close, args::Act::Rollover],
         from: "2023-06-10 20:00".to_owned(),
         until: "2023-06-11 02:00".to_owned(),
         runs: Some(runs),
         connection: connection(cluster, "profile.toml", Some(name)),
         change: change(),
     };
-    verb::script::run(&script::Script::Grant(flags), output()).await
+    commands::script::run(&args::Script::Grant(flags), output()).await
 }
 
 /// The script's own profile, in which there is nobody else.
 const OWN: &str = "scripts/saturday.profile.toml";
 
 async fn opens(cluster: &Cluster) -> Result<(), Failure> {
-    let flags = session::Open {
+    let flags = args::Open {
         unplanned: false,
         session: S2.to_owned(),
         connection: connection(cluster, OWN, None),
@@ -259,11 +263,11 @@ async fn opens(cluster: &Cluster) -> Result<(), Failure> {
             confirm: Some(S2.to_owned()),
         },
     };
-    verb::session::run(&session::Session::Open(flags), output()).await
+    commands::session::run(&args::Session::Open(flags), output()).await
 }
 
 async fn closes(cluster: &Cluster) -> Result<(), Failure> {
-    let flags = session::Close {
+    let flags = args::Close {
         session: S2.to_owned(),
         connection: connection(cluster, OWN, None),
         change: change(),
@@ -271,11 +275,11 @@ async fn closes(cluster: &Cluster) -> Result<(), Failure> {
             confirm: Some(S2.to_owned()),
         },
     };
-    verb::session::run(&session::Session::Close(flags), output()).await
+    commands::session::run(&args::Session::Close(flags), output()).await
 }
 
 async fn rolls_over(cluster: &Cluster) -> Result<(), Failure> {
-    let flags = session::Rollover {
+    let flags = args::Rollover {
         session: S2.to_owned(),
         repeat: Vec::new(),
         waive: Vec::new(),
@@ -286,7 +290,7 @@ async fn rolls_over(cluster: &Cluster) -> Result<(), Failure> {
             confirm: Some(S2.to_owned()),
         },
     };
-    verb::session::run(&session::Session::Rollover(flags), output()).await
+    commands::session::run(&args::Session::Rollover(flags), output()).await
 }
 
 fn told(done: Result<(), Failure>) -> (Exit, String) {
@@ -315,7 +319,7 @@ async fn a_script_runs_what_two_operators_granted_under_its_own_profile_and_noth
         key: "scripts/saturday.key".into(),
     };
     let address = &cluster.profile().nodes()[0].operator;
-    let channel = tidemark::client::dial(cluster.profile(), &identity, address).unwrap();
+    let channel = tidemark::operator::dial(cluster.profile(), &identity, address).unwrap();
     let policy = PolicyServiceClient::new(channel.clone())
         .get_policy(request(GetPolicyRequest {}))
         .await
@@ -438,7 +442,7 @@ async fn a_retired_caller_is_refused_on_every_node_within_a_second_and_its_token
     let nodes = cluster.profile().nodes();
     let doors: Vec<_> = nodes
         .iter()
-        .map(|node| tidemark::client::dial(cluster.profile(), &identity, &node.front).unwrap())
+        .map(|node| tidemark::operator::dial(cluster.profile(), &identity, &node.front).unwrap())
         .collect();
     let knows = async |door: &tonic::transport::Channel| {
         let asked = AuthServiceClient::new(door.clone())

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use credential::checkpoint::{Checkpoint, Claim, PublicKey};
+use credential::keys::checkpoint::{Checkpoint, Claim, PublicKey};
 use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::audit::v1::watch_audit_events_response::What;
 use proto::audit::v1::{
@@ -329,7 +329,7 @@ async fn a_checkpoint_is_believed_by_the_clusters_public_key() {
             client.get_checkpoint(request(message.clone())).await.ok()
         });
         let answer = answer.await.into_inner();
-        let signed: Checkpoint = domain::encoding::decode(&answer.checkpoint).unwrap();
+        let signed: Checkpoint = domain::primitives::encoding::decode(&answer.checkpoint).unwrap();
         let key: PublicKey = answer.public_key.parse().unwrap();
         assert!(signed.signed_by(&key));
         assert_eq!(signed.seen.claim, Claim::End);

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::Path;
 
 use consensus::export::{self, Start};
-use credential::keyring::Keyring;
+use credential::keys::keyring::Keyring;
 use domain::State;
-use domain::backup::Backup;
+use domain::topology::backup::Backup;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::peer::v1::GetNodeStatusRequest;
 use proto::peer::v1::peer_service_client::PeerServiceClient;
@@ -21,7 +21,9 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 fn opened(cluster: &Cluster, file: &[u8]) -> (Backup, State) {
     let keys = fs::read_to_string(cluster.key_file(1)).unwrap();
     let keys = Keyring::parse(&keys).ok().unwrap();
-    let opener = credential::backup::Opener::open(&keys, file).ok().unwrap();
+    let opener = credential::evidence::backup::Opener::open(&keys, file)
+        .ok()
+        .unwrap();
     let backup = opener.backup().clone();
     let image = consensus::image::read_from(Path::new("backup"), opener).unwrap();
     assert_eq!(image.digests, backup.digests);

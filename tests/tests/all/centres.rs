@@ -1,8 +1,8 @@
 //! The primary's role moves, planned and not (LINES.md, "Switchover", "Promotion"; I11, I12).
 
 use domain::NodeId;
-use domain::approval::Act;
-use domain::promotion::SealId;
+use domain::access::approval::Act;
+use domain::topology::promotion::SealId;
 use proto::line::v1::CarryForward;
 use proto::operator::v1::centre_service_client::CentreServiceClient;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
@@ -15,8 +15,8 @@ use tests::Cluster;
 use tests::cast::{CARD, CHAN, LEE, TAM, WONG};
 use tests::cluster::{EAST, WEST, refused, until};
 use tests::login::By;
+use tidemark::commands::cluster::centre::terms;
 use tidemark::drill::{Door, call, request};
-use tidemark::terms;
 use tonic::Status;
 
 use crate::requirements::landing;

@@ -10,7 +10,7 @@ use tests::cast::{APP, CARD, CCMS_OTP, CHAN, HO, LAU, NG, OTP, TAM, WONG};
 use tests::cluster::{EAST, WEST, refused};
 use tests::{By, Cluster};
 use tidemark::drill::{Door, request};
-use tidemark::refusal;
+use tidemark::render::refusal;
 use tonic::Status;
 
 /// Submits each message at once, spread over the doors.

@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use domain::approval::Act;
-use domain::centre::nodes::Change;
+use domain::access::approval::Act;
+use domain::topology::centre::nodes::Change;
 use domain::{NodeId, State};
 use proto::operator::v1::centre_service_client::CentreServiceClient;
 use proto::operator::v1::node_service_client::NodeServiceClient;

@@ -1,7 +1,7 @@
 //! A phone that runs a few seconds fast logs in, over the API (S8).
 
 use domain::UnixMs;
-use domain::totp::{STEP_MS, step};
+use domain::auth::totp::{STEP_MS, step};
 use tests::cast::{APP, CCMS_OTP, OTP, WONG};
 use tests::cluster::refused;
 use tests::{By, Cluster};

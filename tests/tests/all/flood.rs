@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use credential::phc::Params;
+use credential::password::phc::Params;
 use futures::future::join_all;
 use proto::account::v1::{Channel as OtpChannel, Portal};
 use proto::auth::v1::auth_service_client::AuthServiceClient;
@@ -20,7 +20,7 @@ use tests::cast::{CARD, CCMS_CARD, CHAN, NG, OTP};
 use tests::cluster::{TIMETABLE, refused};
 use tests::token::ADDRESS;
 use tidemark::drill::{Door, request, request_as};
-use tidemark::refusal;
+use tidemark::render::refusal;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 

@@ -1,6 +1,6 @@
 //! Initiations over the API: what goes with the mailed code, and who has one mailed.
 
-use domain::attempts::FREE_FAILURES;
+use domain::auth::attempts::FREE_FAILURES;
 use proto::account::v1::Channel;
 use proto::auth::v1::RequestActivationRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
@@ -10,9 +10,9 @@ use tests::cast::{APP, CARD, CARD_S2, CHAN, CHEUNG, NG, OTP, WONG, YIP};
 use tests::client::door;
 use tests::cluster::{EAST, refused};
 use tests::token::ADDRESS;
-use tidemark::args::caller;
+use tidemark::commands;
+use tidemark::commands::access::caller::args;
 use tidemark::drill::{call, request};
-use tidemark::verb;
 
 use crate::approvals::{change, connection, output};
 use crate::metrics::figures;
@@ -102,13 +102,13 @@ async fn a_card_signs_in_place_of_its_password_for_one_mailed_code_s24() {
 async fn is_for_users_alone(cluster: &Cluster, front_end: &str) {
     let certificate = format!("front-ends/{front_end}.pem");
     for name in ["alice", "bob"] {
-        let flags = caller::Caller::Register(caller::Register {
+        let flags = args::Caller::Register(args::Register {
             certificate: cluster.folder().join(&certificate),
-            portal: vec![caller::Portal::Ccms],
+            portal: vec![args::Portal::Ccms],
             connection: connection(cluster, "profile.toml", Some(name)),
             change: change(),
         });
-        verb::caller::run(&flags, output()).await.unwrap();
+        commands::caller::run(&flags, output()).await.unwrap();
     }
 }
 

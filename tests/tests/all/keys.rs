@@ -1,8 +1,10 @@
 //! Keys rotate online over six nodes: proved by every one, used, sealed anew, retired (LOGIN.md,
 //! "Keys"; S22, S39).
 
-use credential::key_file::Purpose;
-use domain::{Actor, Command, Digest, NodeId, encoding, keys};
+use credential::keys::key_file::Purpose;
+use domain::access::keys;
+use domain::primitives::encoding;
+use domain::{Actor, Command, Digest, NodeId};
 use proto::admin::v1::AccountRow;
 use proto::operator::v1::{Answer, KeyStage};
 use proto::peer::v1 as peer;

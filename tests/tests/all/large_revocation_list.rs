@@ -1,8 +1,8 @@
 //! A revocation list of real size passes every limit on its way: gRPC, the log, a branch's
 //! evidence and the rollover.
 
-use credential::authority::Validity;
-use domain::revocation::Serial;
+use credential::pki::authority::Validity;
+use domain::auth::revocation::Serial;
 use proto::operator::v1::Answer;
 use tests::cast::{CARD, CHAN, TAM};
 use tests::cluster::{local, refused};

@@ -1,12 +1,12 @@
 //! Messages that are not what an rpc asks for: each gets a clear refusal, and nothing is changed.
 
-use credential::revocation::LIST_BYTES_MAX;
+use credential::pki::revocation::LIST_BYTES_MAX;
 use proto::operator::v1::session_service_client::SessionServiceClient;
-use server::table::{Rpc, Table};
+use server::transport::method_table::{Rpc, Table};
 use tests::Cluster;
 use tests::raw::send;
 use tidemark::drill::Door;
-use tidemark::refusal;
+use tidemark::render::refusal;
 use tonic::{Code, Request};
 
 /// Field numbers without an end: no message of any type.
@@ -16,7 +16,7 @@ const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionI
 /// Its request for the names of all services: field 7, an empty text.
 const LIST_SERVICES: [u8; 2] = [0x3a, 0];
 /// More than a listener takes.
-const TOO_LARGE: usize = 2 * server::listener::MESSAGE_BYTES_MAX;
+const TOO_LARGE: usize = 2 * server::transport::listener::MESSAGE_BYTES_MAX;
 
 fn door(cluster: &Cluster, rpc: &Rpc) -> Door {
     let doors = match rpc.service.as_str() {

@@ -2,10 +2,10 @@
 //! methods of a firm and of a person, enrolment with its deadline (R5, R6), readiness (R8, R10),
 //! and the revocation list of smartcards (S36).
 
-use credential::authority::{Authority, Validity};
-use credential::card::{Anchors, Challenge, verify};
-use domain::portal::Portal;
-use domain::revocation::Serial;
+use credential::pki::authority::{Authority, Validity};
+use credential::pki::card::{Anchors, Challenge, verify};
+use domain::auth::portal::Portal;
+use domain::auth::revocation::Serial;
 use domain::{ClusterId, LineId, LineRef, UnixMs};
 use proto::account::v1::{Method, MethodState};
 use proto::admin::v1::change_act::Act;
@@ -16,7 +16,7 @@ use tests::cast::{
 };
 use tests::cluster::{S1, TIMETABLE, local, refused};
 use tests::{By, Cluster, Person};
-use tidemark::refusal::fact;
+use tidemark::render::refusal::fact;
 
 const GO_LIVE: &str = "2023-06-12";
 

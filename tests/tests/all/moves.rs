@@ -5,8 +5,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use domain::policy::Policy;
-use domain::protection::Mode;
+use domain::access::policy::Policy;
+use domain::topology::protection::Mode;
 use proto::operator::v1::{Fence, Loss, PromotionTerms};
 use server::node::Fault;
 use tests::cast::{CARD, CHAN, LAU, Person, TAM, WONG};
@@ -14,11 +14,12 @@ use tests::cluster::{EAST, WEST, until};
 use tests::record::{self, Answer, Asked, Kept, Listed, Record};
 use tests::search::{Search, Secrets};
 use tests::{Cluster, Recorder};
-use tidemark::args::centre::{Centre, Reinstate};
 use tidemark::args::{Change, Confirm, Connection};
+use tidemark::commands;
+use tidemark::commands::cluster::centre::args::{Centre, Reinstate};
 use tidemark::drill::Door;
-use tidemark::output::{Format, Output};
-use tidemark::{refusal, verb};
+use tidemark::render::refusal;
+use tidemark::render::{Format, Output};
 
 use crate::centres::{assess, promote, protected, switch};
 
@@ -154,7 +155,7 @@ pub(crate) fn reinstate(cluster: &Cluster, operator: &str, out: &Path, dry_run: 
 }
 
 async fn say(flags: &Centre) {
-    let said = verb::centre::run(flags, Output::new(Format::Json)).await;
+    let said = commands::centre::run(flags, Output::new(Format::Json)).await;
     said.unwrap();
 }
 
@@ -163,7 +164,7 @@ pub(crate) async fn dropped(cluster: &Cluster, folder: &Path) -> (Vec<Listed>, P
     let out = folder.join("dropped.json");
     let flags = reinstate(cluster, "alice", &out, true);
     until("the old primary says what it has", async || {
-        let said = verb::centre::run(&flags, Output::new(Format::Json)).await;
+        let said = commands::centre::run(&flags, Output::new(Format::Json)).await;
         said.ok()
     })
     .await;

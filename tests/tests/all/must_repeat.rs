@@ -1,7 +1,7 @@
 //! What a rollover would forget and must not, unasked: over the API, what administrators took away
 //! in session 2 is listed, and repeated on the main line by an operator's word.
 
-use credential::authority::Validity;
+use credential::pki::authority::Validity;
 use proto::account::v1::{AccountStatus, ChangeReason};
 use proto::admin::v1::Plain;
 use proto::admin::v1::change_act::Act;

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use domain::policy::Policy;
+use domain::access::policy::Policy;
 use proto::operator::v1::Answer;
 use tests::cast::{CARD, CARD_S2, CHAN, CHEUNG, LAU, NG, OTP, OTP_S2, TAM, WONG};
 use tests::cluster::{settled, until};
 use tests::{By, Cluster, Person};
-use tidemark::refusal::fact;
+use tidemark::render::refusal::fact;
 
 const CARD_CHANGED: &str = "The password of your smartcard login was changed.";
 const CHANGED: &str = "The password of your account was changed.";

@@ -11,7 +11,7 @@ use tests::client::{Client, door};
 use tests::cluster::{EAST, S1, S2, WEST, settled, until};
 use tests::{By, Cluster};
 use tidemark::drill::request;
-use tidemark::refusal;
+use tidemark::render::refusal;
 use tonic::Status;
 use tonic::transport::Channel;
 

@@ -1,7 +1,7 @@
 //! New passwords, wrong ones and mailed codes, over the API (S10, S15, S17, S18, S19, S40).
 
-use domain::attempts::FREE_FAILURES;
-use domain::policy::Policy;
+use domain::access::policy::Policy;
+use domain::auth::attempts::FREE_FAILURES;
 use proto::account::v1::Channel;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;

@@ -3,17 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use domain::approval::{Act, Approval};
-use domain::promotion::Certificate;
-use domain::protection::Mode;
-use domain::{NodeId, OperatorId, encoding};
+use domain::access::approval::{Act, Approval};
+use domain::primitives::encoding;
+use domain::topology::promotion::Certificate;
+use domain::topology::protection::Mode;
+use domain::{NodeId, OperatorId};
 use proto::operator::v1::{AssessPromotionResponse, Fence, Loss, PromotionTerms};
 use proto::peer::v1::{SealRequest, ShowCertificateRequest};
 use tests::Cluster;
 use tests::cast::{CARD, CHAN, LAU, Person, TAM};
 use tests::cluster::{EAST, WEST, refused, until};
 use tests::login::By;
-use tidemark::terms;
+use tidemark::commands::cluster::centre::terms;
 
 use crate::centres::{assess, promote, protected, status};
 
@@ -22,7 +23,7 @@ async fn cluster_in(mode: Mode) -> Cluster {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     if mode != Mode::Sync {
-        let policy = domain::policy::Policy {
+        let policy = domain::access::policy::Policy {
             protection: mode,
             ..cluster.policy().await
         };
@@ -283,10 +284,10 @@ async fn a_forged_certificate_stops_nobody_s34() {
     let of = |operator: usize, act: &Act| {
         let signed = cluster.pen(operator).sign(act, &seen).unwrap();
         let expires = signed.expire_time.unwrap();
-        let expires = server::wire::read_time(&expires).unwrap();
+        let expires = server::convert::read_time(&expires).unwrap();
         Approval {
             statement: act.statement((seen.cluster, seen.epoch), signed.index, expires),
-            key: credential::certificate::spki_fingerprint(&signed.certificate).unwrap(),
+            key: credential::pki::certificate::spki_fingerprint(&signed.certificate).unwrap(),
             certificate: signed.certificate.clone(),
             signature: signed.signature.clone(),
         }
@@ -304,7 +305,7 @@ async fn a_forged_certificate_stops_nobody_s34() {
     *bent.signature.last_mut().unwrap() ^= 1;
     let mut late = bob.clone();
     late.statement.expires_at.0 += 1;
-    let other = Act::Promotion(Box::new(domain::promotion::Terms {
+    let other = Act::Promotion(Box::new(domain::topology::promotion::Terms {
         reason: "something else".to_owned(),
         ..wanted.clone()
     }));

@@ -3,8 +3,8 @@
 
 use consensus::Proposal;
 use consensus::line::Error;
-use domain::policy::Policy;
-use domain::protection::Mode;
+use domain::access::policy::Policy;
+use domain::topology::protection::Mode;
 use domain::{Actor, Command};
 use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::admin::v1::{GetAccountRequest, SuspendAccountRequest};
@@ -12,7 +12,7 @@ use proto::auth::v1::BeginLoginRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use proto::operator::v1::{GetStatusRequest, GetStatusResponse, ProtectionMode, Verdict};
-use server::gate::PROTECTION;
+use server::transport::gate::PROTECTION;
 use tests::cast::{CHAN, LAU, LEE, OTP, Person, TAM};
 use tests::cluster::{EAST, refused, settled, until};
 use tests::token::ADDRESS;
@@ -114,7 +114,7 @@ async fn a_notice_waits_until_what_it_tells_of_is_protected() {
     let door = doors.iter().find(|door| door.node == leader).unwrap();
     // A call would be refused before it: this one's read came when the secondary was there. It is
     // committed at once, and nobody hears of it for as long as the call waits.
-    let suspend = domain::account::Command::Suspend {
+    let suspend = domain::directory::account::Command::Suspend {
         account: TAM.id.parse().unwrap(),
         token: None,
         reason: "the card was stolen".to_owned(),

@@ -9,7 +9,7 @@ use proto::audit::v1 as audit;
 use proto::auth::v1 as auth;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::operator::v1 as operator;
-use server::table::{Rpc, Table};
+use server::transport::method_table::{Rpc, Table};
 use tests::administration::Admin;
 use tests::cast::{CHAN, CHEUNG, LEE};
 use tests::cluster::{S1, S2};

@@ -16,7 +16,7 @@ use tests::cast::{
 use tests::cluster::{EAST, S1, S2, TIMETABLE, WEST, refused, settled};
 use tests::{By, Cluster, Person};
 use tidemark::drill::{call, request};
-use tidemark::refusal;
+use tidemark::render::refusal;
 
 const NOT_AVAILABLE: &str = "Function not available";
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use domain::UnixMs;
-use domain::approval::Act;
-use domain::script::{Deed, Terms};
+use domain::access::approval::Act;
+use domain::access::script::{Deed, Terms};
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
 use proto::operator::v1::script_service_client::ScriptServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
@@ -17,7 +17,7 @@ use tests::Cluster;
 use tests::cluster::{S2, local, refused};
 use tidemark::drill::{call, request};
 use tidemark::profile::Identity;
-use tidemark::refusal::fact;
+use tidemark::render::refusal::fact;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -34,7 +34,7 @@ impl Script {
             key: "scripts/saturday.key".into(),
         };
         let address = &cluster.profile().nodes()[0].operator;
-        Self(tidemark::client::dial(cluster.profile(), &identity, address).unwrap())
+        Self(tidemark::operator::dial(cluster.profile(), &identity, address).unwrap())
     }
 
     async fn opens(&self, cluster: &Cluster) -> Result<(), Status> {

@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use credential::key_file::Purpose;
+use credential::keys::key_file::Purpose;
 use data_encoding::BASE32_NOPAD;
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{NewCard, Plain};
@@ -25,10 +25,11 @@ use tests::cluster::{S2, cheap, settled};
 use tests::import::verifier;
 use tests::search::{Search, Secrets, files, forms, private};
 use tests::{By, Cluster, Person, Token};
-use tidemark::args::{Connection, session};
+use tidemark::args::Connection;
+use tidemark::commands;
+use tidemark::commands::sessions::session::args;
 use tidemark::drill::{call, request};
-use tidemark::output::{Format, Output};
-use tidemark::verb;
+use tidemark::render::{Format, Output};
 
 /// A password of a card that is asked for in a change request.
 const CARD_ASKED_FOR: &str = "nineteen paper lanterns";
@@ -319,7 +320,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
     cluster.rolled_over(Answer::Waive).await;
     let evidence = format!("{:?}", cluster.evidence().await);
     std::fs::write(cluster.folder().join("nodes/evidence"), evidence).unwrap();
-    let report = session::Report {
+    let report = args::Report {
         session: S2.to_owned(),
         dir: Some(cluster.folder().join("nodes/report")),
         connection: Connection {
@@ -330,7 +331,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
         },
     };
     let output = Output::new(Format::Json);
-    verb::session::run(&session::Session::Report(report), output)
+    commands::session::run(&args::Session::Report(report), output)
         .await
         .unwrap();
     for node in 1..=6 {

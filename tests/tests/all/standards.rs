@@ -1,9 +1,9 @@
 //! Lines of the standards that only a cluster, or the whole surface, shows
 //! (docs/rules/STANDARDS.md).
 
-use domain::attempts::{CONSECUTIVE_FAILURES_MAX, FREE_FAILURES};
-use domain::login::TRIES_MAX;
-use domain::portal::LANDING_OPTIONS;
+use domain::auth::attempts::{CONSECUTIVE_FAILURES_MAX, FREE_FAILURES};
+use domain::auth::login::TRIES_MAX;
+use domain::auth::portal::LANDING_OPTIONS;
 use prost_reflect::{DescriptorPool, Kind};
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::operator::v1::PromotionTerms;

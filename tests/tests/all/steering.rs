@@ -16,7 +16,7 @@ use tests::client::{Client, Resolver, door};
 use tests::cluster::{EAST, S1, S2, WEST, balancer, refused, until};
 use tests::{By, Cluster};
 use tidemark::drill::request;
-use tidemark::refusal;
+use tidemark::render::refusal;
 use tonic::transport::Channel;
 
 fn repository(path: &str) -> PathBuf {

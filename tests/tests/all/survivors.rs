@@ -3,22 +3,23 @@
 
 use std::path::Path;
 
-use domain::approval::{Act, Approval};
-use domain::promotion::Certificate;
+use domain::access::approval::{Act, Approval};
+use domain::topology::promotion::Certificate;
 use domain::{NodeId, OperatorId};
 use proto::operator::v1::{Fence, Loss, PromotionTerms};
+use server::convert;
 use server::node::Fault;
-use server::wire;
 use tests::cast::CHAN;
 use tests::cluster::{EAST, WEST, refused, until_said};
 use tests::record::{Answer, Kept, listed};
 use tests::{Cluster, Recorder};
 use tidemark::approval::Seen;
-use tidemark::args::centre::{Centre, Reinstate};
-use tidemark::args::node::{Add, Node};
+use tidemark::commands;
+use tidemark::commands::cluster::centre::args::{Centre, Reinstate};
+use tidemark::commands::cluster::centre::terms;
+use tidemark::commands::cluster::node::args::{Add, Node};
 use tidemark::exit::{Exit, Failure};
-use tidemark::output::{Format, Output};
-use tidemark::{terms, verb};
+use tidemark::render::{Format, Output};
 
 use crate::centres::{assess, promote, protected, release, status};
 use crate::moves::{promoted, reinstate};
@@ -41,10 +42,10 @@ async fn certificate(cluster: &Cluster, asked: &PromotionTerms) -> Certificate {
     let seen = Seen::of(&status(cluster, 4).await).unwrap();
     let by = [(1, "alice"), (2, "bob")].map(|(operator, name)| {
         let said = cluster.pen(operator).sign(&act, &seen).unwrap();
-        let expires_at = wire::read_time(&said.expire_time.unwrap()).unwrap();
+        let expires_at = convert::read_time(&said.expire_time.unwrap()).unwrap();
         let approval = Approval {
             statement: act.statement(place, said.index, expires_at),
-            key: credential::certificate::spki_fingerprint(&said.certificate).unwrap(),
+            key: credential::pki::certificate::spki_fingerprint(&said.certificate).unwrap(),
             certificate: said.certificate,
             signature: said.signature,
         };
@@ -141,7 +142,7 @@ fn back(cluster: &Cluster, operator: &str, out: &Path, dead: &[u64]) -> Centre {
 }
 
 async fn said(flags: &Centre) -> Result<(), Failure> {
-    verb::centre::run(flags, Output::new(Format::Json)).await
+    commands::centre::run(flags, Output::new(Format::Json)).await
 }
 
 /// Both operators add a machine to the east. It is not there yet.
@@ -157,7 +158,7 @@ async fn new_machine(cluster: &Cluster, out: &Path) {
             connection: flags.connection,
             change: flags.change,
         });
-        let said = verb::node::run(&add, Output::new(Format::Json)).await;
+        let said = commands::node::run(&add, Output::new(Format::Json)).await;
         said.unwrap();
     }
 }

@@ -22,7 +22,7 @@ use tests::cluster::{EAST, refused};
 use tests::token::{ADDRESS, EVERYWHERE_WITHIN, Token};
 use tests::{Cluster, Person, client};
 use tidemark::drill::{Door, call, request, request_as};
-use tidemark::refusal;
+use tidemark::render::refusal;
 use tonic::{Code, Status, Streaming};
 
 /// A second, by which a watch speaks or ends, and what this machine may take for it.

@@ -23,10 +23,10 @@ async fn initiation_shows_the_key_as_a_qr_code_that_is_printed_nowhere() {
     cluster.serves_at("2023-06-10 18:00").await;
     let begun = begins(&cluster, &WONG, Channel::Authenticator).await;
     let app = begun.authenticator.as_ref().unwrap();
-    let drawn = credential::qr::svg(&app.otpauth_uri).unwrap();
+    let drawn = credential::otp::qr::svg(&app.otpauth_uri).unwrap();
     assert_eq!(app.qr_code_svg, *drawn, "the drawing is of this key");
     assert!(app.otpauth_uri.contains(&app.secret_base32));
-    assert!(app.qr_code_svg.len() <= credential::qr::SVG_BYTES_MAX);
+    assert!(app.qr_code_svg.len() <= credential::otp::qr::SVG_BYTES_MAX);
     for printed in [
         format!("{begun:?}"),
         format!("{begun:#?}"),

@@ -13,11 +13,12 @@ use tests::Cluster;
 use tests::cast::{CHAN, LEE, OTP, OTP_S2, WONG};
 use tests::cluster::{EAST, S2, WEST, local, refused, until};
 use tests::login::By;
-use tidemark::args::{Change, Confirm, Connection, session};
+use tidemark::args::{Change, Confirm, Connection};
+use tidemark::commands;
+use tidemark::commands::sessions::session::args;
 use tidemark::drill::{Door, call, request};
 use tidemark::exit::{Exit, Failure};
-use tidemark::output::{Format, Output};
-use tidemark::verb;
+use tidemark::render::{Format, Output};
 use tonic::Status;
 
 /// An operator orders the opening at the first node that answers, of one centre.
@@ -65,7 +66,7 @@ async fn codes_count(cluster: &Cluster) {
     let counts = async {
         loop {
             let branch = lines.branch().unwrap().state();
-            if branch.header().totp_floor < domain::totp::step(lines.time()) {
+            if branch.header().totp_floor < domain::auth::totp::step(lines.time()) {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -171,7 +172,7 @@ async fn r41_with_the_primary_off_people_log_in_with_a_code_by_each_channel_and_
     // The boundary is the last entry that a node had, known to be committed or not; the main line
     // has passed it by now.
     let main = cluster.node(5).lines().main();
-    let at = server::wire::read_log_id(boundary.log_id.unwrap());
+    let at = server::convert::read_log_id(boundary.log_id.unwrap());
     let passed = until("node 5 has applied the boundary", async || {
         main.digests_at(at)
     })
@@ -227,7 +228,7 @@ fn because(reason: &str) -> Change {
 }
 
 async fn ordered(cluster: &Cluster, typed: &str, unplanned: bool) -> Result<(), Failure> {
-    let flags = session::Open {
+    let flags = args::Open {
         session: S2.to_owned(),
         unplanned,
         connection: Connection {
@@ -239,11 +240,11 @@ async fn ordered(cluster: &Cluster, typed: &str, unplanned: bool) -> Result<(), 
             confirm: Some(typed.to_owned()),
         },
     };
-    verb::session::run(&session::Session::Open(flags), Output::new(Format::Json)).await
+    commands::session::run(&args::Session::Open(flags), Output::new(Format::Json)).await
 }
 
 async fn rolled_over(cluster: &Cluster) -> Result<(), Failure> {
-    let flags = session::Rollover {
+    let flags = args::Rollover {
         session: S2.to_owned(),
         repeat: Vec::new(),
         waive: Vec::new(),
@@ -254,8 +255,8 @@ async fn rolled_over(cluster: &Cluster) -> Result<(), Failure> {
             confirm: Some(S2.to_owned()),
         },
     };
-    let flags = session::Session::Rollover(flags);
-    verb::session::run(&flags, Output::new(Format::Json)).await
+    let flags = args::Session::Rollover(flags);
+    commands::session::run(&flags, Output::new(Format::Json)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -278,7 +279,7 @@ async fn what_the_primary_came_back_without_is_listed_and_the_commands_end_with_
     let opening = main.propose(Proposal {
         actor: Actor::Operator("alice".parse().unwrap()),
         request: None,
-        command: Command::Session(domain::session::Command::Open {
+        command: Command::Session(domain::schedule::session::Command::Open {
             session: S2.parse().unwrap(),
         }),
     });
@@ -326,13 +327,13 @@ async fn what_the_primary_came_back_without_is_listed_and_the_commands_end_with_
     })
     .await;
     let out = tempfile::tempdir().unwrap();
-    let flags = session::Report {
+    let flags = args::Report {
         session: S2.to_owned(),
         dir: Some(out.path().to_owned()),
         connection: connection(&cluster),
     };
-    let flags = session::Session::Report(flags);
-    let told = verb::session::run(&flags, Output::new(Format::Json)).await;
+    let flags = args::Session::Report(flags);
+    let told = commands::session::run(&flags, Output::new(Format::Json)).await;
     assert_eq!(told.unwrap_err().exit.code(), 6);
     let text = std::fs::read_to_string(out.path().join("report.md")).unwrap();
     for words in [

@@ -14,7 +14,7 @@ use proto::operator::v1::Answer;
 use proto::token::v1::BatchIntrospectTokensRequest;
 use proto::token::v1::IntrospectTokenRequest;
 use proto::token::v1::token_service_client::TokenServiceClient;
-use server::table::{Table, Target};
+use server::transport::method_table::{Table, Target};
 use tests::administration::Admin;
 use tests::cast::{
     APP, CARD, CARD_S2, CCMS_CARD, CCMS_OTP, CCMS_REPORTS, CHAN, CHEUNG, HO, LAU, LEE, MAK, NG,
@@ -297,7 +297,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
         }
         "operator.v1.RevocationListService/SetRevocationListOnBranch" => {
             let now = domain::UnixMs(1_686_405_600_000);
-            let valid = credential::authority::Validity {
+            let valid = credential::pki::authority::Validity {
                 not_before: now,
                 not_after: now.plus(48 * 3_600_000),
             };

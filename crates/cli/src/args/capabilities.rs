@@ -1,19 +1,20 @@
 //! Properties of a command's output that must be known before it runs.
 
-use super::account::Account;
-use super::audit::Audit;
-use super::calendar::Calendar;
-use super::caller::Caller;
-use super::key::Key;
-use super::log::Log;
-use super::node::Node;
-use super::participant::Participant;
-use super::request::Request;
-use super::revocation::Revocation;
-use super::script::Script;
-use super::session::Session;
-use super::token::Token;
-use super::{Verb, person};
+use super::Verb;
+use crate::commands::access::audit::args::Audit;
+use crate::commands::access::caller::args::Caller;
+use crate::commands::access::log::args::Log;
+use crate::commands::access::script::args::Script;
+use crate::commands::cluster::key::args::Key;
+use crate::commands::cluster::node::args::Node;
+use crate::commands::directory::account::args::Account;
+use crate::commands::directory::account::person_args;
+use crate::commands::directory::participant::args::Participant;
+use crate::commands::directory::request::args::Request;
+use crate::commands::directory::revocation::args::Revocation;
+use crate::commands::directory::token::args::Token;
+use crate::commands::sessions::calendar::args::Calendar;
+use crate::commands::sessions::session::args::Session;
 
 impl Verb {
     /// Whether the command prints a list, and so supports `--output csv`.
@@ -21,7 +22,9 @@ impl Verb {
         matches!(
             self,
             Self::Account(
-                Account::Readiness(_) | Account::Reviews(_) | Account::Person(person::Act::List(_))
+                Account::Readiness(_)
+                    | Account::Reviews(_)
+                    | Account::Person(person_args::Act::List(_))
             ) | Self::Audit(Audit::List(_))
                 | Self::Calendar(Calendar::Lint(_))
                 | Self::Caller(Caller::List(_))

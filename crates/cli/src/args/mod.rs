@@ -6,34 +6,16 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 
+use crate::commands::access::{audit, caller, log, policy, script};
+use crate::commands::cluster::{backup, bench, centre, clock, key, node};
+use crate::commands::directory::{account, method, participant, request, revocation, token};
+use crate::commands::sessions::{calendar, drill, session};
+use crate::commands::setup::certificate;
 use crate::exit::Failure;
-use crate::output::Format;
+use crate::render::Format;
 
-pub mod account;
-pub mod audit;
-pub mod backup;
-pub mod bench;
-pub mod calendar;
-pub mod caller;
 mod capabilities;
-pub mod centre;
-pub mod certificate;
-pub mod clock;
 pub mod cluster;
-pub mod drill;
-pub mod firm;
-pub mod key;
-pub mod log;
-pub mod method;
-pub mod node;
-pub mod participant;
-pub mod person;
-pub mod policy;
-pub mod request;
-pub mod revocation;
-pub mod script;
-pub mod session;
-pub mod token;
 
 /// Two-centre identity service for clearing terminals.
 #[derive(Debug, Parser)]
@@ -62,69 +44,69 @@ pub enum Verb {
     Doctor(cluster::Doctor),
     /// Play a drill from a file, or check its report.
     #[command(subcommand)]
-    Drill(drill::Drill),
+    Drill(drill::args::Drill),
     /// Open, close, roll over or give up an online session.
     #[command(subcommand)]
-    Session(session::Session),
+    Session(session::args::Session),
     /// Make the other centre the primary.
     #[command(subcommand)]
-    Centre(centre::Centre),
+    Centre(centre::args::Centre),
     /// List, add, remove or replace nodes, with another operator.
     #[command(subcommand)]
-    Node(node::Node),
+    Node(node::args::Node),
     /// Check, show or set the calendar.
     #[command(subcommand)]
-    Calendar(calendar::Calendar),
+    Calendar(calendar::args::Calendar),
     /// Repair the cluster's clock after the machines' clocks were wrong.
     #[command(subcommand)]
-    Clock(clock::Clock),
+    Clock(clock::args::Clock),
     /// Look after accounts, import them, or see who is ready for 2FA.
     #[command(subcommand)]
-    Account(account::Account),
+    Account(account::args::Account),
     /// Show or change login methods and go-live, with another operator.
     #[command(subcommand)]
-    Method(method::Method),
+    Method(method::args::Method),
     /// List participants, or enrol them for a session.
     #[command(subcommand)]
-    Participant(participant::Participant),
+    Participant(participant::args::Participant),
     /// Show the revocation lists of smartcards, or set one.
     #[command(subcommand)]
-    Revocation(revocation::Revocation),
+    Revocation(revocation::args::Revocation),
     /// Decide what another person asked for.
     #[command(subcommand)]
-    Request(request::Request),
+    Request(request::args::Request),
     /// List, look up, end or watch people's tokens.
     #[command(subcommand)]
-    Token(token::Token),
+    Token(token::args::Token),
     /// Show or set the policy.
     #[command(subcommand)]
-    Policy(policy::Policy),
+    Policy(policy::args::Policy),
     /// Rotate the keys of the key files, or show them without their secrets.
     #[command(subcommand)]
-    Key(key::Key),
+    Key(key::args::Key),
     /// Take, check or restore backups.
     #[command(subcommand)]
-    Backup(backup::Backup),
+    Backup(backup::args::Backup),
     /// Measure how a cluster answers under load, or how fast this machine checks passwords.
     #[command(subcommand)]
-    Bench(bench::Bench),
+    Bench(bench::args::Bench),
     /// Print the completions of a shell.
     Completions(Completions),
     /// Check, export, list or watch the audit trail.
     #[command(subcommand)]
-    Audit(audit::Audit),
+    Audit(audit::args::Audit),
     /// List, register or retire who may call.
     #[command(subcommand)]
-    Caller(caller::Caller),
+    Caller(caller::args::Caller),
     /// Say which plans a script may run.
     #[command(subcommand)]
-    Script(script::Script),
+    Script(script::args::Script),
     /// Issue a caller's certificate, or print a smartcard's identities.
     #[command(subcommand)]
-    Certificate(certificate::Certificate),
+    Certificate(certificate::args::Certificate),
     /// Export a line's log, or list or replay an exported one.
     #[command(subcommand)]
-    Log(log::Log),
+    Log(log::args::Log),
 }
 
 /// Flags of `completions`.

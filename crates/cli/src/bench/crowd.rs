@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use credential::SystemEntropy;
+use credential::password::phc::Params;
 use credential::password::{Memory, hash};
-use credential::phc::Params;
 use credential::secret::{Password, Seed};
-use domain::{CentreName, UnixMs, totp};
+use domain::auth::totp;
+use domain::{CentreName, UnixMs};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use proto::account::v1::{AccountClass, Channel as OtpKind, Portal};
 use proto::admin::v1::{AccountRow, ParticipantRow};
@@ -23,12 +24,12 @@ use tokio::time::Instant;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::accounts::{ROWS_MAX, Rows};
 use crate::drill::{Clock, Door, Mailbox, Stage, at, call, request};
 use crate::exit::{Exit, Failure};
-use crate::output::Output;
+use crate::import::{ROWS_MAX, Rows};
 use crate::profile::Profile;
-use crate::refusal;
+use crate::render::Output;
+use crate::render::refusal;
 
 /// The password of everybody's card, with which an app is set up.
 const CARD: &str = "buoys along the fairway";
@@ -65,8 +66,8 @@ pub(super) struct Person {
 impl Person {
     /// The code that the app shows now.
     pub(super) fn code(&self) -> Result<String, String> {
-        let parameters = credential::totp::Parameters::default();
-        let code = credential::totp::code(&self.seed, parameters, self.used);
+        let parameters = credential::otp::totp::Parameters::default();
+        let code = credential::otp::totp::code(&self.seed, parameters, self.used);
         let code = code.map_err(|_| "NO_CODE".to_owned())?;
         Ok(code.text().to_owned())
     }
@@ -308,7 +309,11 @@ impl Crowd {
 
 /// The doors of these nodes, or all where none is named.
 fn among(mut doors: Vec<Door>, nodes: &[u64]) -> Vec<Door> {
-    let is_named = |door: &Door| nodes.iter().any(|id| crate::client::slot(*id) == door.node);
+    let is_named = |door: &Door| {
+        nodes
+            .iter()
+            .any(|id| crate::operator::slot(*id) == door.node)
+    };
     doors.retain(|door| nodes.is_empty() || is_named(door));
     doors
 }

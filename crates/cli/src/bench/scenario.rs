@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use credential::SystemEntropy;
+use credential::password::phc::Params;
 use credential::password::{Memory, Verifier, hash, verify};
-use credential::phc::Params;
 use credential::secret::Password;
 use proto::account::v1::{Account, AccountClass, Portal};
 use proto::admin::v1::UpdateAccountRequest;

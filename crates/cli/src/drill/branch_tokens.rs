@@ -26,7 +26,7 @@ use super::rpc_catalog::{SampleValues, TokenPlacement, all_rpcs};
 use super::stage::{Door, again, call, request, request_as};
 use super::words;
 use crate::exit::Failure;
-use crate::refusal;
+use crate::render::refusal;
 
 /// The reason for every token that the server does not know or accept.
 const TOKEN_REFUSED: &str = "TOKEN_EXPIRED";

@@ -10,7 +10,7 @@ use proto::operator::v1::{AdvanceClockRequest, GetClockRequest};
 use super::stage::{Door, call, request};
 use super::words;
 use crate::exit::Failure;
-use crate::refusal::{self, Asked};
+use crate::render::refusal::{self, Asked};
 
 /// How long nodes may take to follow.
 const FOLLOW_DEADLINE: Duration = Duration::from_secs(20);

@@ -10,7 +10,7 @@ use super::report::{Answered, Cell, Change, SessionRow};
 use super::stage::{call, request};
 use super::words;
 use crate::exit::Failure;
-use crate::refusal::{self, Asked};
+use crate::render::refusal::{self, Asked};
 
 /// What was gathered.
 #[derive(Debug, Default)]

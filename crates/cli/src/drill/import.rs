@@ -2,14 +2,14 @@
 //! them.
 
 use domain::OperatorId;
-use domain::account::import::Terms;
+use domain::directory::account::import::Terms;
 use proto::admin::v1::import_service_client::ImportServiceClient;
 use proto::admin::v1::{ApproveImportRequest, ImportAccountsRequest, ImportAccountsResponse};
 
 use super::Clock;
 use super::play::Trouble;
 use super::stage::{Stage, call, request, seen};
-use crate::accounts::Rows;
+use crate::import::Rows;
 
 impl Stage {
     /// Imports rows that fit one entry, as this operator or the first.
@@ -20,7 +20,7 @@ impl Stage {
         rows: Rows,
     ) -> Result<ImportAccountsResponse, Trouble> {
         let parts = [(rows.participants.as_slice(), rows.accounts.as_slice())];
-        let terms = server::import::terms(rows.participants.len(), parts);
+        let terms = server::convert::import::terms(rows.participants.len(), parts);
         self.approve_import(clock, &terms).await?;
         let message = ImportAccountsRequest {
             request_id: clock.request_id(),

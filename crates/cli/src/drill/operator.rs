@@ -13,7 +13,7 @@ use proto::operator::v1::{
     OpenSessionRequest, PlanAct, PreviewRolloverRequest, RollOverRequest, SetTimetableRequest,
     SuspendOnMainLineRequest,
 };
-use server::input_file::InputFile;
+use server::config::input_file::InputFile;
 
 use super::action::{
     Approve, Close, EmergencySuspend, Import, Open, Rollover, SetTimetable, Unready, Where,
@@ -22,9 +22,9 @@ use super::people::resource;
 use super::play::{Done, Player, Told, Trouble, full_digest, millis};
 use super::stage::{at, call, request, seen};
 use super::words;
-use crate::accounts;
 use crate::exit::{Failure, file_failure};
-use crate::refusal;
+use crate::import;
+use crate::render::refusal;
 
 /// Most sessions that are looked at.
 const SESSIONS_MAX: i32 = 500;
@@ -32,7 +32,7 @@ const SESSIONS_MAX: i32 = 500;
 impl Player {
     pub(super) async fn import(&mut self, act: &Import) -> Done {
         let folder = &self.setting.folder;
-        let rows = accounts::read(
+        let rows = import::read(
             &folder.join(&self.drill.data.accounts),
             Some(&folder.join(&self.drill.data.participants)),
         )?;
@@ -171,8 +171,8 @@ impl Player {
             .plan_digest
             .parse()
             .map_err(|_| Failure::mismatch("the plan's digest is none"))?;
-        let opening = domain::session::Act::Open(act.session.clone());
-        let signed = domain::approval::Act::Session(opening, digest);
+        let opening = domain::schedule::session::Act::Open(act.session.clone());
+        let signed = domain::access::approval::Act::Session(opening, digest);
         let approval = self.stage.pen(act.operator)?.sign(&signed, &seen)?;
         let message = ApprovePlanRequest {
             request_id: self.clock.request_id(),

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use credential::authority::{Authority, Validity};
+use credential::pki::authority::{Authority, Validity};
+use credential::pki::software_card::SoftwareCard;
 use credential::secret::Seed;
-use credential::software_card::SoftwareCard;
 use domain::{CentreName, UnixMs};
 use proto::account::v1::Portal;
 use tokio::time::Instant;
@@ -133,8 +133,9 @@ impl People {
             .keys
             .get(&name)
             .ok_or_else(|| Failure::internal(format!("{person} has no app key {key}")))?;
-        let code = credential::totp::code(seed, credential::totp::Parameters::default(), step)
-            .map_err(|error| Failure::internal(format!("no code from the app: {error}")))?;
+        let code =
+            credential::otp::totp::code(seed, credential::otp::totp::Parameters::default(), step)
+                .map_err(|error| Failure::internal(format!("no code from the app: {error}")))?;
         self.steps.insert(name, step);
         Ok(code.text().to_owned())
     }
@@ -253,7 +254,7 @@ impl Mail {
 
 /// The step of one-time passwords at a time.
 pub(super) fn step_at(at: UnixMs) -> u64 {
-    domain::totp::step(at)
+    domain::auth::totp::step(at)
 }
 
 #[cfg(test)]

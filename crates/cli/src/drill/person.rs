@@ -1,6 +1,6 @@
 //! What people do at a front end: log in, set up 2FA, and change what is theirs.
 
-use credential::card::Challenge;
+use credential::pki::card::Challenge;
 use domain::{CentreName, LineRef, UnixMs};
 use proto::account::v1::Portal;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
@@ -17,7 +17,7 @@ use super::play::{Done, Passed, Player, Told, Trouble};
 use super::stage::{Door, call, request, request_as};
 use super::words;
 use crate::exit::Failure;
-use crate::refusal;
+use crate::render::refusal;
 
 /// The address that the front end reports of its people.
 pub(super) const ADDRESS: &str = "192.0.2.10";
@@ -307,8 +307,8 @@ pub fn read_challenge(wire: &CardChallenge) -> Result<Challenge, Failure> {
             epoch: line.epoch,
         },
         portal: match wire.portal() {
-            Portal::Ccms => domain::portal::Portal::Ccms,
-            Portal::Dms => domain::portal::Portal::Dms,
+            Portal::Ccms => domain::auth::portal::Portal::Ccms,
+            Portal::Dms => domain::auth::portal::Portal::Dms,
             Portal::Unspecified => return Err(broken("portal")),
         },
         option: wire.option.clone(),

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use domain::calendar::Timetable;
+use domain::schedule::calendar::Timetable;
 use domain::{CentreName, SessionId, UnixMs};
-use server::input_file::InputFile;
+use server::config::input_file::InputFile;
 use tonic::Status;
 
 use super::action::Action;
@@ -18,9 +18,9 @@ use super::people::{Mailbox, People};
 use super::report::{Boundary, Carried, Proof, Report, SCHEMA, StepRow, Verdict};
 use super::stage::Stage;
 use crate::exit::{Exit, Failure, file_failure};
-use crate::output::Output;
 use crate::profile::Profile;
-use crate::refusal::{self, Asked};
+use crate::render::Output;
+use crate::render::refusal::{self, Asked};
 
 /// How long a step waits for the cluster to follow its clock and its plan.
 const SETTLE: Duration = Duration::from_secs(15);

@@ -25,7 +25,7 @@ use super::report::{Proof, Verdict};
 use super::stage::{Door, again, call, request};
 use super::words;
 use crate::exit::Failure;
-use crate::refusal;
+use crate::render::refusal;
 
 /// How soon a token that was ended is dead on every node (S32).
 const DEAD_WITHIN: Duration = Duration::from_secs(1);

@@ -13,10 +13,10 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::approval::{Pen, Seen};
-use crate::client;
 use crate::exit::Failure;
+use crate::operator;
 use crate::profile::{Node, Profile};
-use crate::refusal;
+use crate::render::refusal;
 
 /// How long a call is tried anew, while nodes restart or elect a leader.
 const CALL_DEADLINE: Duration = Duration::from_secs(20);
@@ -56,7 +56,7 @@ impl Stage {
                     Ok(Door {
                         node: node.id,
                         centre: node.centre.clone(),
-                        channel: client::dial(profile, identity, address(node))?,
+                        channel: operator::dial(profile, identity, address(node))?,
                     })
                 })
                 .collect::<Result<Vec<Door>, Failure>>()

@@ -8,12 +8,15 @@ use credential::SystemEntropy;
 use credential::secret::Token;
 use tests::cluster;
 use tests::search::{Search, Secrets, files, private};
-use tidemark::args::{Connection, audit, log, session};
+use tidemark::args::Connection;
+use tidemark::commands;
+use tidemark::commands::access::audit::args;
+use tidemark::commands::access::log::args;
+use tidemark::commands::sessions::session::args;
 use tidemark::drill::report::Verdict;
 use tidemark::drill::{Drill, Report, Setting, failure, play};
 use tidemark::exit::Exit;
-use tidemark::output::{Format, Output};
-use tidemark::verb;
+use tidemark::render::{Format, Output};
 
 mod proofs;
 
@@ -55,27 +58,27 @@ async fn files_of_verbs(folder: &Path, out: &Path) {
         node: None,
         timeout: Duration::from_secs(20),
     };
-    let report = session::Report {
+    let report = args::Report {
         session: cluster::S2.to_owned(),
         dir: Some(out.join("session")),
         connection: connection(),
     };
-    let report = session::Session::Report(report);
-    verb::session::run(&report, output()).await.unwrap();
+    let report = args::Session::Report(report);
+    commands::session::run(&report, output()).await.unwrap();
     for line in ["main", "reads"] {
-        let export = audit::Audit::Export(audit::Export {
+        let export = args::Audit::Export(args::Export {
             line: line.to_owned(),
             file: out.join(format!("{line}.audit")),
             connection: connection(),
         });
-        verb::audit::run(&export, output()).await.unwrap();
+        commands::audit::run(&export, output()).await.unwrap();
     }
-    let export = log::Log::Export(log::Export {
+    let export = args::Log::Export(args::Export {
         line: "main".to_owned(),
         file: out.join("main.log"),
         connection: connection(),
     });
-    verb::log::run(&export, output()).await.unwrap();
+    commands::log::run(&export, output()).await.unwrap();
 }
 
 /// What the people and nodes of a drill kept secret, as far as it is in files: passwords, codes

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use domain::change_request::verifier_digest;
+use domain::directory::change_request::verifier_digest;
 
 use crate::cluster::{ALL, Cluster, repository, said, tidemark, until, with};
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED, USAGE};

@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED, USAGE};
-use credential::authority::{Authority, Validity};
+use credential::pki::authority::{Authority, Validity};
 use domain::UnixMs;
 
 const S1: &str = "S1-2023-06-10";

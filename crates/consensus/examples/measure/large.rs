@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use domain::{account, outcome};
+use domain::apply::outcome;
+use domain::directory::account;
 
 use crate::harness::until;
 use crate::resident;

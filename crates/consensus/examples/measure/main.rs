@@ -33,8 +33,10 @@ mod world;
 
 use std::time::{Duration, Instant};
 
-use domain::factor::{Channel, Otp};
-use domain::{Actor, LineId, LogId, OperatorId, Row, Sealed, State, account, apply, outcome};
+use domain::apply::{apply, outcome};
+use domain::auth::factor::{Channel, Otp};
+use domain::directory::account;
+use domain::{Actor, LineId, LogId, OperatorId, Row, Sealed, State};
 use harness::{Cluster, signed};
 use world::{TWENTY, World, account, imports, proposal};
 
@@ -161,7 +163,9 @@ fn memory(accounts: u32) {
     envelope(
         &mut state,
         "",
-        domain::Command::Cluster(domain::cluster::Command::Found(Box::new(founding))),
+        domain::Command::Cluster(domain::topology::cluster::Command::Found(Box::new(
+            founding,
+        ))),
     );
     let before = resident();
     for (approve, entries) in imports(accounts) {

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use consensus::Proposal;
-use domain::account::{Class, Imported};
-use domain::calendar::{Calendar, Timetable};
-use domain::participant::Participant;
-use domain::session::{Act, Command, Phase, Plan};
+use domain::apply::outcome;
+use domain::directory::account::{Class, Imported};
+use domain::directory::participant::Participant;
+use domain::schedule::calendar::{Calendar, Timetable};
+use domain::schedule::session::{Act, Command, Phase, Plan};
 use domain::{
     AccountId, Actor, CardNumber, CentreName, LineId, OperatorId, Outcome, ParticipantId, Sealed,
-    SessionId, UnixMs, outcome,
+    SessionId, UnixMs,
 };
 
 use crate::harness::{Cluster, asked, import_of, until};

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use domain::audit::{Head, Row};
-use domain::session::Plan;
+use domain::schedule::session::Plan;
 use domain::{LineRef, SessionId};
 
 use super::{MainHistory, Trail, Trails};

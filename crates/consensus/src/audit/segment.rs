@@ -4,7 +4,7 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use domain::audit::{Head, Kind, Row, Verdict};
-use domain::encoding;
+use domain::primitives::encoding;
 use domain::{Digest, UnixMs};
 
 use super::Error;

@@ -9,7 +9,7 @@
 use std::io::Write;
 
 use domain::audit::{Head, Kind, Row, Verdict};
-use domain::encoding;
+use domain::primitives::encoding;
 use domain::state::State;
 use openraft::EntryPayload;
 use serde::Serialize;

@@ -4,7 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use domain::audit::{Head, Row};
-use domain::{LineRef, NodeId, encoding};
+use domain::primitives::encoding;
+use domain::{LineRef, NodeId};
 use proto::peer::v1 as peer;
 use tonic::{Code, Status};
 

@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use domain::UnixMs;
-use domain::clock_repair::TOLERANCE_MS;
+use domain::schedule::clock_repair::TOLERANCE_MS;
 use tokio::time::Instant;
 
 use super::Clock;

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use domain::centre::nodes::Tail;
+use domain::topology::centre::nodes::Tail;
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use proto::peer::v1 as peer;
 use tokio::time::timeout;

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::planted::{self, Fault};
-use domain::session::{Command, Phase, Plan};
+use domain::apply::planted::{self, Fault};
+use domain::schedule::session::{Command, Phase, Plan};
 use domain::{Digest, LineId, LineRef, NodeId, SessionId, State};
 
 use super::{main_line, seal, step};

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::session::{Command, Phase, Plan};
+use domain::schedule::session::{Command, Phase, Plan};
 use domain::{Digest, NodeId, SessionId, State, UnixMs};
 
 use super::step;

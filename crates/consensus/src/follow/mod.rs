@@ -8,8 +8,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use domain::session::Evidence;
-use domain::{Actor, Command, SessionId, outcome, session};
+use domain::apply::outcome;
+use domain::schedule::session;
+use domain::schedule::session::Evidence;
+use domain::{Actor, Command, SessionId};
 use futures::future::join_all;
 use tokio::sync::watch;
 

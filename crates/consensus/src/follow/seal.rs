@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use domain::planted::{self, Fault};
-use domain::session::{Evidence, Phase, Plan};
+use domain::apply::planted::{self, Fault};
+use domain::schedule::session::{Evidence, Phase, Plan};
 use domain::{LineId, LineRef, NodeId, SessionId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;

@@ -1,10 +1,11 @@
 //! What the main line's leader does after a rollover: it has people told which of their changes were
 //! forgotten, from the branch's audit records, a bounded number with each entry.
 
-use domain::notice::forgotten::{Changes, Gathering, Part, TOLD_MAX};
-use domain::notice::{self, NOTICES_MAX};
-use domain::session::{Evidence, Plan};
-use domain::{Actor, Command, State, outcome};
+use domain::apply::outcome;
+use domain::directory::notice::forgotten::{Changes, Gathering, Part, TOLD_MAX};
+use domain::directory::notice::{self, NOTICES_MAX};
+use domain::schedule::session::{Evidence, Plan};
+use domain::{Actor, Command, State};
 
 use super::seal;
 use crate::line::Line;

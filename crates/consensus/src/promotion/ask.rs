@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use domain::LineId;
-use domain::promotion::{Certificate, SealId};
-use domain::{Digest, NodeId, encoding};
+use domain::primitives::encoding;
+use domain::topology::promotion::{Certificate, SealId};
+use domain::{Digest, NodeId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tonic::Status;

@@ -7,8 +7,8 @@
 
 use std::sync::Arc;
 
-use domain::promotion::{Certificate, Terms};
 use domain::state::State;
+use domain::topology::promotion::{Certificate, Terms};
 use domain::{Digest, NodeId};
 use futures::future::join_all;
 

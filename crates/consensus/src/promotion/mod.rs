@@ -11,8 +11,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use domain::promotion::{Begin, Certificate, Terms};
 use domain::state::State;
+use domain::topology::promotion::{Begin, Certificate, Terms};
 use domain::{Actor, Command, LineRef, LogId, NodeId};
 use tokio::sync::{MutexGuard, watch};
 use tokio::time::Instant;

@@ -5,9 +5,9 @@
 //! a main line stopped that nobody starts again, or a promise being written that the next one writes
 //! over.
 
-use domain::planted::{self, Fault};
-use domain::promotion::{Certificate, SealId, Terms, ends_at};
+use domain::apply::planted::{self, Fault};
 use domain::state::State;
+use domain::topology::promotion::{Certificate, SealId, Terms, ends_at};
 use domain::{Digest, Rejection};
 
 use super::{Accepted, Answer, LOOK_EVERY, Report, refused};

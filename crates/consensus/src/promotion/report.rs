@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use domain::planted::{self, Fault};
-use domain::promotion::Stopped;
-use domain::protection::Mode;
-use domain::session::unplanned::{USED_MAX, Used};
+use domain::apply::planted::{self, Fault};
+use domain::schedule::session::unplanned::{USED_MAX, Used};
 use domain::state::State;
+use domain::topology::promotion::Stopped;
+use domain::topology::protection::Mode;
 use domain::{Digest, LogId, NodeId, UnixMs};
 use serde::{Deserialize, Serialize};
 
@@ -130,8 +130,8 @@ mod tests {
     use std::collections::BTreeSet;
 
     use crate::standing::Seal;
-    use domain::promotion::SealId;
-    use domain::protection::Mode;
+    use domain::topology::promotion::SealId;
+    use domain::topology::protection::Mode;
     use domain::{Digest, LogId, NodeId, UnixMs};
 
     use super::{Report, best, common, stopped};

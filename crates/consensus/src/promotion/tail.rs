@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, PoisonError};
 
-use domain::planted::{self, Fault};
-use domain::protection::Mode;
+use domain::apply::planted::{self, Fault};
 use domain::state::State;
+use domain::topology::protection::Mode;
 use domain::{Digest, LineId, LineRef, LogId, audit};
 use openraft::EntryPayload;
 

@@ -6,7 +6,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use domain::planted::{self, Fault};
+use domain::apply::planted::{self, Fault};
 use domain::{LineRef, LogId, NodeId};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};

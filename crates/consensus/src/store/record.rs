@@ -8,7 +8,7 @@
 use std::io;
 use std::sync::Arc;
 
-use domain::encoding;
+use domain::primitives::encoding;
 use domain::{Envelope, LogId};
 use openraft::EntryPayload;
 use serde::de::DeserializeOwned;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use domain::LogId;
-use domain::planted::{self, Fault};
+use domain::apply::planted::{self, Fault};
 
 use super::line::{self, Line};
 use super::pin::Kept;

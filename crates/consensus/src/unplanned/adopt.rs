@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use domain::session::Command;
-use domain::session::unplanned::{Found, Order};
-use domain::{LogId, NodeId, SessionId, State, encoding};
+use domain::primitives::encoding;
+use domain::schedule::session::Command;
+use domain::schedule::session::unplanned::{Found, Order};
+use domain::{LogId, NodeId, SessionId, State};
 
 use crate::follow;
 use crate::line::Line;

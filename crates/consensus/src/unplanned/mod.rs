@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use domain::session::unplanned::{Order, USED_MAX, Used};
+use domain::schedule::session::unplanned::{Order, USED_MAX, Used};
 use domain::{Actor, LineId, LogId, NodeId, SessionId, UnixMs};
 use paxos::Refusal;
 use serde::{Deserialize, Serialize};

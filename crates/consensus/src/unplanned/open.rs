@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use domain::cluster::Centre;
-use domain::session::unplanned::{Order, USED_MAX};
-use domain::{LogId, NodeId, SessionId, encoding};
+use domain::primitives::encoding;
+use domain::schedule::session::unplanned::{Order, USED_MAX};
+use domain::topology::cluster::Centre;
+use domain::{LogId, NodeId, SessionId};
 use futures::future::join_all;
 use paxos::{Failure, Proposer, Reply, Request, Step};
 use proto::peer::v1 as peer;

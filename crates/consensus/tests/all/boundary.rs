@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use crate::harness::{Cluster, asked, marking, purged, until};
-use domain::calendar::{Calendar, Day, Initiation, Purpose, Session};
-use domain::session::{Act, Command, Plan};
-use domain::{CentreName, LogId, NodeId, SessionId, UnixMs, outcome};
+use domain::apply::outcome;
+use domain::schedule::calendar::{Calendar, Day, Initiation, Purpose, Session};
+use domain::schedule::session::{Act, Command, Plan};
+use domain::{CentreName, LogId, NodeId, SessionId, UnixMs};
 
 const HOUR_MS: u64 = 3_600_000;
 /// Saturday 10 June 2023, 20:00 in Hong Kong.
@@ -183,6 +184,6 @@ async fn geneses_come_back_after_snapshots_purges_and_a_power_cut_i9() {
 #[test]
 #[ignore = "its process is of no use after it: scripts/check runs it"]
 fn a_forgotten_genesis_pin_is_seen() {
-    let fault = domain::planted::Fault::SkipGenesisPin;
+    let fault = domain::apply::planted::Fault::SkipGenesisPin;
     assert!(crate::harness::is_seen(fault, geneses_come_back));
 }

@@ -3,9 +3,10 @@
 use crate::harness::{Cluster, approved_by, marking, until};
 use crate::nodes::{address_of, change, has_members, say};
 use crate::promotion::{certified, has_mark, seal, serves, show, six};
-use domain::approval::Act;
-use domain::protection::Mode;
-use domain::{NodeId, outcome::Result as Came};
+use domain::NodeId;
+use domain::access::approval::Act;
+use domain::apply::outcome::Result as Came;
+use domain::topology::protection::Mode;
 
 async fn mark(cluster: &Cluster, at: u64, mark: u64) {
     let done = cluster.main(at).propose(marking(mark)).await.unwrap();
@@ -140,7 +141,7 @@ async fn the_lone_half_can_be_chosen_too_and_the_two_come_back_wiped() {
     let mut cluster = healed().await;
     all_have_stopped(&cluster).await;
     let epoch = cluster.main(4).reference().epoch + 1;
-    let id = domain::promotion::SealId([9; 16]);
+    let id = domain::topology::promotion::SealId([9; 16]);
     let said = cluster
         .node(4)
         .collect_seals(vec![NodeId(4)], epoch, id)

@@ -2,9 +2,9 @@
 //! it did is sealed on the new main line (LINES.md, "A real disaster during a drill").
 
 use consensus::place;
-use domain::account;
-use domain::session::unplanned::Found;
-use domain::session::{Evidence, Phase, Plan, Whose};
+use domain::directory::account;
+use domain::schedule::session::unplanned::Found;
+use domain::schedule::session::{Evidence, Phase, Plan, Whose};
 use domain::{AccountId, NodeId, SessionId};
 
 use crate::harness::drill::{Drill, at, id, who};

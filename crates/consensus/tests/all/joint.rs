@@ -5,8 +5,8 @@ use crate::harness::{Cluster, asked, marking, until};
 use crate::promotion::{certified_for, has_mark, seal_of, serves, show, six};
 use crate::switchover::start_to;
 use domain::NodeId;
-use domain::outcome::Result as Came;
-use domain::protection::Mode;
+use domain::apply::outcome::Result as Came;
+use domain::topology::protection::Mode;
 
 const MARKS: [u64; 3] = [1, 2, 3];
 

@@ -2,9 +2,9 @@
 
 use consensus::genesis;
 use domain::NodeId;
-use domain::centre::nodes::Change;
-use domain::promotion::{Certificate, SealId};
-use domain::protection::Mode;
+use domain::topology::centre::nodes::Change;
+use domain::topology::promotion::{Certificate, SealId};
+use domain::topology::protection::Mode;
 
 use crate::disaster::promote;
 use crate::harness::drill::{Drill, id};

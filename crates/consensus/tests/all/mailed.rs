@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use crate::harness::drill::{Drill, TIMETABLE, at, id, who};
 use crate::harness::until;
-use domain::account;
-use domain::calendar::{Calendar, Timetable};
-use domain::session::{Command, Phase};
+use domain::directory::account;
+use domain::schedule::calendar::{Calendar, Timetable};
+use domain::schedule::session::{Command, Phase};
 use domain::{LineId, SessionId};
 
 /// A session of the secondary on the morning after session 2.

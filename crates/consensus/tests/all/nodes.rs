@@ -7,12 +7,12 @@ use crate::harness::hindrance::Hindrance;
 use crate::harness::{Cluster, asked, marking, purged, until};
 use crate::promotion::{certified, certified_for, has_mark, seal, seal_of, serves, show, six};
 use consensus::{export, place, wire};
-use domain::account::Command::SetParticipant;
-use domain::centre::Command;
-use domain::centre::nodes::{Change, Tail};
-use domain::cluster::Node;
-use domain::outcome::Result as Came;
-use domain::protection::Mode;
+use domain::apply::outcome::Result as Came;
+use domain::directory::account::Command::SetParticipant;
+use domain::topology::centre::Command;
+use domain::topology::centre::nodes::{Change, Tail};
+use domain::topology::cluster::Node;
+use domain::topology::protection::Mode;
 use domain::{CentreName, NodeId};
 use proto::peer::v1::VoteRequest;
 

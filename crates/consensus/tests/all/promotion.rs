@@ -6,11 +6,11 @@ use crate::harness::hindrance::Hindrance;
 use crate::harness::{Cluster, approved_by, asked, marking, purged, until};
 use consensus::Proposal;
 use consensus::promotion::{Report, best};
-use domain::approval::{Act, LIFE_MS_MAX};
-use domain::outcome::Result as Came;
-use domain::policy::Policy;
-use domain::promotion::{Certificate, Loss, SealId, Terms};
-use domain::protection::{self, Mode};
+use domain::access::approval::{Act, LIFE_MS_MAX};
+use domain::access::policy::Policy;
+use domain::apply::outcome::Result as Came;
+use domain::topology::promotion::{Certificate, Loss, SealId, Terms};
+use domain::topology::protection::{self, Mode};
 use domain::{Actor, CentreName, NodeId, ParticipantId};
 
 pub(crate) async fn six(mode: Mode) -> Cluster {

@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 use crate::harness::{Cluster, asked, mark_of, marking, until};
 use consensus::Proposal;
 use consensus::line::Error;
-use domain::outcome::Result as Came;
-use domain::policy::Policy;
-use domain::protection::{Mode, Protection};
-use domain::{Command, Digest, Outcome, Rejection, RequestId, request};
+use domain::access::policy::Policy;
+use domain::apply::outcome::Result as Came;
+use domain::apply::request;
+use domain::topology::protection::{Mode, Protection};
+use domain::{Command, Digest, Outcome, Rejection, RequestId};
 
 /// Shorter than the time after which a line degrades.
 const AT_ONCE: Duration = Duration::from_millis(900);

@@ -3,8 +3,8 @@
 
 use consensus::promotion::{best, stopped};
 use domain::NodeId;
-use domain::promotion::SealId;
-use domain::protection::Mode;
+use domain::topology::promotion::SealId;
+use domain::topology::protection::Mode;
 use futures::FutureExt;
 
 use crate::harness::{marking, until};

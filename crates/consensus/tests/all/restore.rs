@@ -1,6 +1,6 @@
 //! A cluster that begins with a backup (decision 15).
 
-use domain::backup::{self, Backup, BackupId, Restored, Taken};
+use domain::topology::backup::{self, Backup, BackupId, Restored, Taken};
 use domain::{ClusterId, NodeId, OperatorId};
 
 use crate::disaster::{primary_lost, promote};

@@ -5,7 +5,7 @@ use std::path::Path;
 use consensus::Node;
 use consensus::node::Error;
 use domain::NodeId;
-use domain::protection::Mode;
+use domain::topology::protection::Mode;
 use tempfile::TempDir;
 
 use crate::harness::hindrance::Hindrance;

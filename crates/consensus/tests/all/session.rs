@@ -7,9 +7,9 @@ use crate::harness::drill::{Drill, at, id, who};
 use crate::harness::hindrance::Hindrance;
 use crate::harness::{asked, purged, until};
 use consensus::line;
-use domain::account;
-use domain::protection::Mode;
-use domain::session::{Command, Phase, Reply, Whose};
+use domain::directory::account;
+use domain::schedule::session::{Command, Phase, Reply, Whose};
+use domain::topology::protection::Mode;
 use domain::{LineId, NodeId};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_saturday_and_its_monday_by_the_timetable() {
@@ -299,7 +299,7 @@ async fn discarded() {
 
 #[cfg(debug_assertions)]
 mod faults {
-    use domain::planted::Fault;
+    use domain::apply::planted::Fault;
 
     use super::*;
 

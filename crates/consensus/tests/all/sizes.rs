@@ -6,9 +6,9 @@ use crate::nodes::{address_of, change, found_tail, has_members, say};
 use crate::promotion::{certified, has_mark, running, seal, serves, show};
 use crate::switchover::start_to;
 use consensus::line::Error;
-use domain::centre::nodes::Change;
-use domain::outcome::Result as Came;
-use domain::protection::Mode;
+use domain::apply::outcome::Result as Came;
+use domain::topology::centre::nodes::Change;
+use domain::topology::protection::Mode;
 use domain::{NodeId, Rejection};
 
 async fn mark(cluster: &Cluster, at: u64, mark: u64) {

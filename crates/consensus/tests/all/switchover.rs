@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, asked, marking, until};
 use consensus::Line;
-use domain::centre::Command;
-use domain::outcome::Result as Came;
-use domain::protection::Mode;
+use domain::apply::outcome::Result as Came;
+use domain::topology::centre::Command;
+use domain::topology::protection::Mode;
 use domain::{CentreName, NodeId, ParticipantId};
 
 fn centre(name: &str) -> CentreName {

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use domain::session::{Command, Phase};
+use domain::schedule::session::{Command, Phase};
 use domain::{Digest, NodeId};
 
 use crate::harness::drill::{Drill, id};

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use consensus::genesis;
-use domain::calendar::{Calendar, Timetable};
-use domain::session::unplanned::Found;
-use domain::session::{Command, Phase};
+use domain::schedule::calendar::{Calendar, Timetable};
+use domain::schedule::session::unplanned::Found;
+use domain::schedule::session::{Command, Phase};
 
 use crate::disaster::{primary_lost, promote, sealed, to_repeat};
 use crate::harness::drill::{Drill, TIMETABLE, at, id, who};

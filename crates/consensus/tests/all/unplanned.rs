@@ -2,9 +2,9 @@
 //! LINES.md, "Opening, unplanned").
 
 use consensus::unplanned::Wanted;
-use domain::promotion::SealId;
-use domain::session::Phase;
-use domain::session::unplanned::{Found, Order, Unplanned};
+use domain::schedule::session::Phase;
+use domain::schedule::session::unplanned::{Found, Order, Unplanned};
+use domain::topology::promotion::SealId;
 use domain::{Actor, OperatorId, audit};
 
 use crate::harness::drill::{Drill, at, id};

@@ -7,8 +7,8 @@ use crate::harness::{Cluster, marking, until};
 use crate::promotion::{has_mark, six};
 use consensus::Node;
 use consensus::versions::Versions;
-use domain::protection::Mode;
 use domain::state::RULES_VERSION;
+use domain::topology::protection::Mode;
 use proto::peer::v1::GetNodeStatusRequest;
 use tonic::Code;
 

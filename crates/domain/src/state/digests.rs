@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Header, State};
-use crate::digest::{Digest, SetHash};
-use crate::encoding;
-use crate::notice::Counts;
+use crate::directory::notice::Counts;
+use crate::primitives::digest::{Digest, SetHash};
+use crate::primitives::encoding;
 
 /// The two digests of a state (LINES.md, "Digests").
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,12 +1,12 @@
 //! Firms in the state: what follows from a firm's record for its people.
 
 use super::State;
-use crate::account::{Account, By, Status};
-use crate::id::{AccountId, ParticipantId};
+use crate::directory::account::{Account, By, Status};
+use crate::directory::notice::REMINDERS_ROOM;
+use crate::directory::participant::Participant;
 use crate::line::LineId;
-use crate::notice::REMINDERS_ROOM;
-use crate::participant::Participant;
-use crate::session::Whose;
+use crate::primitives::id::{AccountId, ParticipantId};
+use crate::schedule::session::Whose;
 
 /// Most accounts of deleted firms that one entry erases.
 pub const ERASED_AN_ENTRY: usize = 64;

@@ -13,40 +13,40 @@ pub use digests::{Digests, Undigested};
 pub use firms::ERASED_AN_ENTRY;
 pub use rows::{Damaged, Row};
 
-use crate::account::review::Review;
-use crate::account::{Account, Class};
-use crate::approval::Pending;
+use crate::access::approval::Pending;
+use crate::access::keys::Key;
+use crate::access::policy::Policy;
+use crate::access::registration::{Holder, Registration};
+use crate::access::script::Grant;
+use crate::apply::outcome::Rejection;
+use crate::apply::request::Requests;
+use crate::apply::rules;
 use crate::audit;
-use crate::calendar::{Calendar, Day};
-use crate::centre::Centres;
-use crate::change::Procedure;
-use crate::change_request::ChangeRequests;
-use crate::cluster::Founding;
-use crate::digest::Digest;
-use crate::encoding;
-use crate::factor::Steps;
-use crate::id::{AccountId, CardNumber, ClusterId, ParticipantId, SessionId};
-use crate::initiation::Activation;
-use crate::keys::Key;
+use crate::auth::change::Procedure;
+use crate::auth::factor::Steps;
+use crate::auth::initiation::Activation;
+use crate::auth::login::{Login, Mailed, Unknown, UnknownId};
+use crate::auth::migration::{Migration, Proposal, Terms};
+use crate::auth::revocation;
+use crate::auth::token::Tokens;
+use crate::auth::totp;
+use crate::directory::account::review::Review;
+use crate::directory::account::{Account, Class};
+use crate::directory::change_request::ChangeRequests;
+use crate::directory::notice::Outbox;
+use crate::directory::participant::Participant;
 use crate::line::{LineId, LineRef, LogId};
-use crate::login::{Login, Mailed, Unknown, UnknownId};
-use crate::migration::{Migration, Proposal, Terms};
-use crate::notice::Outbox;
-use crate::outcome::Rejection;
-use crate::participant::Participant;
-use crate::policy::Policy;
-use crate::promotion::Certificate;
-use crate::protection::Protection;
-use crate::registration::{Holder, Registration};
-use crate::request::Requests;
-use crate::revocation;
-use crate::rules;
-use crate::script::Grant;
-use crate::session::{Approvals, Hold, Plan};
-use crate::table::{Expiring, Table};
-use crate::time::UnixMs;
-use crate::token::Tokens;
-use crate::totp;
+use crate::primitives::digest::Digest;
+use crate::primitives::encoding;
+use crate::primitives::id::{AccountId, CardNumber, ClusterId, ParticipantId, SessionId};
+use crate::primitives::table::{Expiring, Table};
+use crate::primitives::time::UnixMs;
+use crate::schedule::calendar::{Calendar, Day};
+use crate::schedule::session::{Approvals, Hold, Plan};
+use crate::topology::centre::Centres;
+use crate::topology::cluster::Founding;
+use crate::topology::promotion::Certificate;
+use crate::topology::protection::Protection;
 
 /// The newest rules that this binary knows. The leader raises a line to them once all nodes do.
 pub const RULES_VERSION: u32 = rules::V2;
@@ -379,7 +379,7 @@ impl State {
 
     /// The approvals of an act.
     #[must_use]
-    pub fn approvals(&self, act: &crate::session::Act) -> Option<&Approvals> {
+    pub fn approvals(&self, act: &crate::schedule::session::Act) -> Option<&Approvals> {
         self.approvals.get(act)
     }
 
@@ -396,7 +396,7 @@ impl State {
 
     /// A login under way.
     #[must_use]
-    pub fn login(&self, id: &crate::id::LoginId, now: UnixMs) -> Option<&Login> {
+    pub fn login(&self, id: &crate::primitives::id::LoginId, now: UnixMs) -> Option<&Login> {
         self.short.logins.get(id, now)
     }
 
@@ -408,7 +408,11 @@ impl State {
 
     /// A procedure under way.
     #[must_use]
-    pub fn procedure(&self, id: &crate::id::ProcedureId, now: UnixMs) -> Option<&Procedure> {
+    pub fn procedure(
+        &self,
+        id: &crate::primitives::id::ProcedureId,
+        now: UnixMs,
+    ) -> Option<&Procedure> {
         self.short.procedures.get(id, now)
     }
 

@@ -3,28 +3,28 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Header, Held, RULES_VERSION, State};
-use crate::account::Account;
-use crate::account::review::Review;
-use crate::approval::Pending;
-use crate::calendar::Calendar;
-use crate::centre::Centres;
-use crate::change::Procedure;
-use crate::change_request::ChangeRequest;
-use crate::cluster::Founding;
-use crate::initiation::Activation;
-use crate::keys::Key;
-use crate::login::{Login, Mailed, Unknown};
-use crate::migration::{Migration, Proposal, Terms};
-use crate::notice::{Counts, Notice, Told};
-use crate::participant::Participant;
-use crate::policy::Policy;
-use crate::promotion::Certificate;
-use crate::registration::Registration;
-use crate::request::Answered;
-use crate::revocation;
-use crate::script::Grant;
-use crate::session::{Approvals, Hold, Plan};
-use crate::token::{Endings, Token};
+use crate::access::approval::Pending;
+use crate::access::keys::Key;
+use crate::access::policy::Policy;
+use crate::access::registration::Registration;
+use crate::access::script::Grant;
+use crate::apply::request::Answered;
+use crate::auth::change::Procedure;
+use crate::auth::initiation::Activation;
+use crate::auth::login::{Login, Mailed, Unknown};
+use crate::auth::migration::{Migration, Proposal, Terms};
+use crate::auth::revocation;
+use crate::auth::token::{Endings, Token};
+use crate::directory::account::Account;
+use crate::directory::account::review::Review;
+use crate::directory::change_request::ChangeRequest;
+use crate::directory::notice::{Counts, Notice, Told};
+use crate::directory::participant::Participant;
+use crate::schedule::calendar::Calendar;
+use crate::schedule::session::{Approvals, Hold, Plan};
+use crate::topology::centre::Centres;
+use crate::topology::cluster::Founding;
+use crate::topology::promotion::Certificate;
 
 /// A piece of a state, as snapshots and genesis files hold it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,8 +11,8 @@
 )]
 
 use crate::world::*;
-use domain::account::Stage;
-use domain::factor::Method;
+use domain::auth::factor::Method;
+use domain::directory::account::Stage;
 use domain::{Digest, State};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseResult};
@@ -176,9 +176,9 @@ fn no_sequence_opens_an_account_to_who_may_not_or_skips_a_stage_r9_r10_s24_s34_i
 }
 
 /// The ways in of the person's class.
-fn options(world: &World, who: &str) -> [domain::portal::LandingOption; 2] {
-    use domain::account::Class;
-    use domain::portal::LandingOption as Option;
+fn options(world: &World, who: &str) -> [domain::auth::portal::LandingOption; 2] {
+    use domain::auth::portal::LandingOption as Option;
+    use domain::directory::account::Class;
     let class = world.state.account(&id(who)).map(|account| account.class);
     match class.unwrap_or(Class::User) {
         Class::User => [Option::SmartcardOnlineAndReports, Option::OtpOnline],

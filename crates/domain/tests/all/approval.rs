@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use crate::world::*;
-use domain::approval::{Act, Approval, Signed};
-use domain::cluster::KeyPin;
-use domain::outcome::Result as Came;
-use domain::portal::{LandingOption, Portal};
-use domain::registration::{self, Holder, Registering};
-use domain::script::{self, Deed, Terms};
-use domain::session::{self, Plan};
+use domain::access::approval::{Act, Approval, Signed};
+use domain::access::registration::{self, Holder, Registering};
+use domain::access::script::{self, Deed, Terms};
+use domain::apply::outcome::Result as Came;
+use domain::auth::portal::{LandingOption, Portal};
+use domain::schedule::session::{self, Plan};
+use domain::topology::cluster::KeyPin;
 use domain::{Actor, Answer, Command, Digest, Rejection, ScriptId, State, UnixMs};
 
 pub(crate) fn planned(world: &World) -> Digest {
@@ -70,7 +70,7 @@ fn s34_an_approval_that_does_not_fit_is_refused_and_nothing_is_counted() {
         ),
         (|a| a.statement.index += 1_000, Rejection::ApprovalDiffers),
         (
-            |a| a.certificate = vec![0; domain::approval::CERTIFICATE_BYTES_MAX + 1],
+            |a| a.certificate = vec![0; domain::access::approval::CERTIFICATE_BYTES_MAX + 1],
             Rejection::ApprovalDiffers,
         ),
         (|a| a.key = KeyPin([99; 32]), Rejection::ApprovalOtherKey),
@@ -287,7 +287,7 @@ fn a_retired_operator_comes_back_with_the_same_key_alone_and_a_deleted_one_never
     let ann = operator("ann");
     let dan = operator_holder("dan");
     let key = world.state.registered(&dan).unwrap().key.0[0];
-    let email = domain::change_request::Act::SetEmail("new@example.com".to_owned());
+    let email = domain::directory::change_request::Act::SetEmail("new@example.com".to_owned());
     let (asked, made) = world.make(&operator("dan"), None, "AD1", email);
     assert!(matches!(made.result, Came::Done(_)), "{made:?}");
     let may_still = world.rejected(&ann, delete(dan.clone()));
@@ -491,8 +491,8 @@ fn a_script_acts_within_window_runs_and_plan_alone() {
     let terms = terms(&world);
     granted(&mut world, &terms);
     let changed = TIMETABLE.replace("opens = \"22:00\"", "opens = \"22:15\"");
-    let calendar = domain::calendar::Calendar::new(
-        domain::calendar::Timetable::parse(&changed).unwrap(),
+    let calendar = domain::schedule::calendar::Calendar::new(
+        domain::schedule::calendar::Timetable::parse(&changed).unwrap(),
         BTreeSet::new(),
     );
     world.done(&operator("ann"), Command::SetCalendar(Box::new(calendar)));
@@ -521,7 +521,7 @@ fn a_script_does_nothing_else() {
     let mut world = scripted();
     let terms = terms(&world);
     granted(&mut world, &terms);
-    let policy = domain::policy::Policy::default();
+    let policy = domain::access::policy::Policy::default();
     let digest = planned(&world);
     let others = [
         Command::SetPolicy { policy, seen: None },
@@ -538,12 +538,12 @@ fn a_script_does_nothing_else() {
             digest,
             verified: Vec::new(),
         }),
-        Command::Account(domain::account::Command::Suspend {
+        Command::Account(domain::directory::account::Command::Suspend {
             account: id("AU1"),
             token: None,
             reason: "test".to_owned(),
         }),
-        Command::Keys(domain::keys::Command::Retire { key: 1 }),
+        Command::Keys(domain::access::keys::Command::Retire { key: 1 }),
     ];
     let digests = world.state.digests().account;
     for command in others {

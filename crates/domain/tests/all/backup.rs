@@ -2,17 +2,17 @@
 //! nothing of the old cluster's own is left.
 
 use crate::world::*;
+use domain::access::keys::{Purpose, Stage};
+use domain::access::registration::Holder;
+use domain::apply::outcome::Result as Came;
 use domain::audit::Kind;
-use domain::backup::{self, Backup, BackupId, Restored, Taken};
-use domain::cluster::{self, Founding, KeyPin, KeyProof, Operator};
-use domain::keys::{Purpose, Stage};
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption;
-use domain::registration::Holder;
-use domain::session::Phase;
+use domain::auth::portal::LandingOption;
+use domain::auth::totp;
+use domain::schedule::session::Phase;
+use domain::topology::backup::{self, Backup, BackupId, Restored, Taken};
+use domain::topology::cluster::{self, Founding, KeyPin, KeyProof, Operator};
 use domain::{
     ClusterId, Command, Digest, Envelope, LineId, LogId, NodeId, Rejection, State, UnixMs, apply,
-    totp,
 };
 
 const SIX_DAYS: u64 = 6 * 24 * HOUR;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::world::MONDAY_0800;
 use domain::CentreName;
-use domain::calendar::{Calendar, Day, SessionChange, Timetable, parse_holidays};
+use domain::schedule::calendar::{Calendar, Day, SessionChange, Timetable, parse_holidays};
 
 const WEEKLY: &str =
     "[[weekly]]\nid = 'day'\nweekdays = ['Mon', 'Tue']\nopens = 08:00:00\ncloses = '20:00'\n";

@@ -1,15 +1,16 @@
 //! The audit records why a card was rejected, and card numbers take four forms.
 
 use crate::world::*;
-use domain::card::CardRejection;
-use domain::change::{self, StepUpProof};
-use domain::change_request::Act;
-use domain::factor::{CardProof, NewChannel};
-use domain::initiation::{self, SecondProof, Setting};
-use domain::login::Proof;
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption::SmartcardOnlineAndReports as Card;
-use domain::{Answer, CardNumber, Command, Outcome, ProcedureId, Rejection, rules};
+use domain::apply::outcome::Result as Came;
+use domain::apply::rules;
+use domain::auth::card::CardRejection;
+use domain::auth::change::{self, StepUpProof};
+use domain::auth::factor::{CardProof, NewChannel};
+use domain::auth::initiation::{self, SecondProof, Setting};
+use domain::auth::login::Proof;
+use domain::auth::portal::LandingOption::SmartcardOnlineAndReports as Card;
+use domain::directory::change_request::Act;
+use domain::{Answer, CardNumber, Command, Outcome, ProcedureId, Rejection};
 
 /// The edge's verdict on a card.
 type Verdict = Result<CardProof, CardRejection>;
@@ -123,10 +124,10 @@ fn rules_1_records_no_reason_and_refuses_what_release_0_1_0_cannot_decode() {
         }
     }
     let mut world = World::in_session_1().under_rules_1();
-    let account = domain::account::Imported {
+    let account = domain::directory::account::Imported {
         id: id("AU9"),
         participant: "A".parse().unwrap(),
-        class: domain::account::Class::User,
+        class: domain::directory::account::Class::User,
         title: "Ida".to_owned(),
         email: None,
         card: Some(("ida@bank".parse().unwrap(), sealed("friday"))),

@@ -10,15 +10,17 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::account::Class;
+use domain::apply::outcome::Result as Came;
+use domain::apply::{apply, planted};
 use domain::audit::{Kind, Row, Verdict};
-use domain::change_request::Act;
-use domain::factor::Method;
-use domain::outcome::Result as Came;
-use domain::participant::Wanted;
-use domain::portal::LandingOption;
-use domain::session::Evidence;
-use domain::{Digest, LineId, State, UnixMs, apply, change::Reason, planted};
+use domain::auth::change::Reason;
+use domain::auth::factor::Method;
+use domain::auth::portal::LandingOption;
+use domain::directory::account::Class;
+use domain::directory::change_request::Act;
+use domain::directory::participant::Wanted;
+use domain::schedule::session::Evidence;
+use domain::{Digest, LineId, State, UnixMs};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseResult};
 
@@ -116,7 +118,7 @@ fn carry_out(world: &mut World, step: Step) -> Came {
         12 => world.login(who, LandingOption::SmartcardSecurity, "friday"),
         _ => {
             world.begin_login(who, by_otp, password);
-            world.verify_login(domain::login::Proof::None)
+            world.verify_login(domain::auth::login::Proof::None)
         }
     };
     outcome.result

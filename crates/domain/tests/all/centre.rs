@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::world::*;
-use domain::approval::{Act, Signed};
-use domain::centre::Command;
-use domain::centre::nodes::Change;
-use domain::cluster::Node;
-use domain::promotion::{Begin, Certificate, Found, Loss, SealId, Stopped, Terms};
-use domain::protection::Mode;
-use domain::session::Phase;
-use domain::{Answer, CentreName, LogId, NodeId, OperatorId, Rejection, protection};
+use domain::access::approval::{Act, Signed};
+use domain::schedule::session::Phase;
+use domain::topology::centre::Command;
+use domain::topology::centre::nodes::Change;
+use domain::topology::cluster::Node;
+use domain::topology::promotion::{Begin, Certificate, Found, Loss, SealId, Stopped, Terms};
+use domain::topology::protection;
+use domain::topology::protection::Mode;
+use domain::{Answer, CentreName, LogId, NodeId, OperatorId, Rejection};
 
 fn centre(name: &str) -> CentreName {
     CentreName::parse(name).unwrap()

@@ -3,17 +3,16 @@
 use std::cell::RefCell;
 
 use crate::world::*;
-use domain::account::{Account, Class, Imported};
+use domain::apply::outcome::Result as Came;
 use domain::audit::Kind;
-use domain::change_request::{Act, Command as Change, Decision};
-use domain::factor::Method;
-use domain::outcome::Result as Came;
-use domain::participant::Participant;
-use domain::portal::LandingOption;
-use domain::{
-    Actor, Answer, CardNumber, Carry, ChangeRequestId, Command, Digest, Rejection, account,
-    line::LineId,
-};
+use domain::auth::factor::Method;
+use domain::auth::portal::LandingOption;
+use domain::directory::account;
+use domain::directory::account::{Account, Class, Imported};
+use domain::directory::change_request::{Act, Command as Change, Decision};
+use domain::directory::participant::Participant;
+use domain::line::LineId;
+use domain::{Actor, Answer, CardNumber, Carry, ChangeRequestId, Command, Digest, Rejection};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseResult};
 
@@ -151,7 +150,7 @@ fn a_request_does_not_outlive_its_time_or_its_maker_s_rights() {
             .get(&request, world.now)
             .is_some()
     );
-    world.at(world.now.plus(domain::change_request::KEPT_MS));
+    world.at(world.now.plus(domain::directory::change_request::KEPT_MS));
     assert_eq!(world.state.change_requests().iter().count(), 0);
 }
 

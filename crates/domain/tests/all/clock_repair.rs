@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::attempts::FREE_FAILURES;
-use domain::clock_repair::ClockRepair;
-use domain::factor::{CodeProof, Method, Verdict};
-use domain::login::{self, Proof, Subject};
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption::OtpOnline;
-use domain::{Command, Digest, Envelope, LoginId, Rejection, UnixMs, cluster, request, totp};
+use domain::apply::outcome::Result as Came;
+use domain::apply::request;
+use domain::auth::attempts::FREE_FAILURES;
+use domain::auth::factor::{CodeProof, Method, Verdict};
+use domain::auth::login::{self, Proof, Subject};
+use domain::auth::portal::LandingOption::OtpOnline;
+use domain::auth::totp;
+use domain::schedule::clock_repair::ClockRepair;
+use domain::topology::cluster;
+use domain::{Command, Digest, Envelope, LoginId, Rejection, UnixMs};
 
 const MONDAY: &str = "day-2023-06-12";
 const NINE: UnixMs = UnixMs(MONDAY_0800.0 + HOUR);

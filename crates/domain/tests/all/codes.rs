@@ -3,17 +3,17 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use crate::world::*;
-use domain::account::Class;
-use domain::attempts::{CONSECUTIVE_FAILURES_MAX, FREE_FAILURES, KNOWN_MAX};
-use domain::change::{self, StepUpProof};
-use domain::change_request::Act;
-use domain::factor::{CodeProof, Method, NewChannel, Verdict};
-use domain::initiation::{Command as Initiate, SecondProof, Setting};
-use domain::login::{self, MAILS_AN_HOUR_MAX, Proof, TRIES_MAX};
-use domain::notice::Kind;
-use domain::outcome::Result as Came;
-use domain::policy::Policy;
-use domain::portal::{LANDING_OPTIONS, LandingOption};
+use domain::access::policy::Policy;
+use domain::apply::outcome::Result as Came;
+use domain::auth::attempts::{CONSECUTIVE_FAILURES_MAX, FREE_FAILURES, KNOWN_MAX};
+use domain::auth::change::{self, StepUpProof};
+use domain::auth::factor::{CodeProof, Method, NewChannel, Verdict};
+use domain::auth::initiation::{Command as Initiate, SecondProof, Setting};
+use domain::auth::login::{self, MAILS_AN_HOUR_MAX, Proof, TRIES_MAX};
+use domain::auth::portal::{LANDING_OPTIONS, LandingOption};
+use domain::directory::account::Class;
+use domain::directory::change_request::Act;
+use domain::directory::notice::Kind;
 use domain::{Answer, Command, Outcome, ProcedureId, Rejection};
 
 const REJECTED: Came = Came::FailedAttempt(Answer::CredentialsRejected);
@@ -287,7 +287,7 @@ fn a_disabled_channel_comes_back_by_binding_anew_and_by_nothing_else_s12() {
     world.done(&front(), Command::Initiation(begin));
     let confirm = Initiate::Confirm {
         procedure,
-        proof: CodeProof::Step(Some(domain::totp::step(world.now))),
+        proof: CodeProof::Step(Some(domain::auth::totp::step(world.now))),
         password: None,
     };
     world.done(&front(), Command::Initiation(confirm));

@@ -7,13 +7,13 @@ use crate::centre::{begin, certified, terms};
 use crate::notice::tells_all;
 use crate::unplanned::{adopt, order_by};
 use crate::world::*;
-use domain::account::Account;
-use domain::change::Reason;
-use domain::notice;
-use domain::notice::forgotten::TOLD_MAX;
-use domain::portal::LandingOption;
-use domain::session::unplanned::Found;
-use domain::session::{Act, Command as Plan, Evidence, Phase};
+use domain::auth::change::Reason;
+use domain::auth::portal::LandingOption;
+use domain::directory::account::Account;
+use domain::directory::notice;
+use domain::directory::notice::forgotten::TOLD_MAX;
+use domain::schedule::session::unplanned::Found;
+use domain::schedule::session::{Act, Command as Plan, Evidence, Phase};
 use domain::{Command, NodeId, Rejection, SessionId};
 
 const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;
@@ -38,7 +38,7 @@ fn start() -> Command {
     })
 }
 
-fn plan(world: &World) -> domain::session::Plan {
+fn plan(world: &World) -> domain::schedule::session::Plan {
     world.state.plan(&session("S2")).unwrap().clone()
 }
 
@@ -178,7 +178,7 @@ fn a_branch_that_was_lost_before_it_was_confirmed_is_confirmed_on_the_new_main_l
 }
 
 /// Session 1 is over and session 2 approved; what is opened without the primary is ordered by 22:00.
-fn ordered() -> (World, World, domain::session::unplanned::Order) {
+fn ordered() -> (World, World, domain::schedule::session::unplanned::Order) {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
     main.approve(Act::Open(session("S2")));

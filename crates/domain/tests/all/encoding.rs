@@ -1,12 +1,13 @@
 //! What is stored keeps its form, and every stored field of an account moves the digest.
 
 use crate::world::*;
-use domain::account::{Account, By, Status};
-use domain::change::Reason;
-use domain::participant::Participant;
-use domain::portal::LandingOption;
-use domain::table::Table;
-use domain::{Command, Envelope, Row, State, encoding};
+use domain::auth::change::Reason;
+use domain::auth::portal::LandingOption;
+use domain::directory::account::{Account, By, Status};
+use domain::directory::participant::Participant;
+use domain::primitives::encoding;
+use domain::primitives::table::Table;
+use domain::{Command, Envelope, Row, State};
 use serde_json::Value;
 
 /// A line in which everything has happened that leaves something stored.
@@ -19,11 +20,11 @@ fn busy() -> World {
     world.begin_login("AU1", LandingOption::OtpOnline, "guess");
     let address = Some("192.0.2.1".parse().unwrap());
     let login = domain::LoginId(world.next_id());
-    let verdict = world.verdict("AU2", domain::factor::Method::Otp, "first");
+    let verdict = world.verdict("AU2", domain::auth::factor::Method::Otp, "first");
     let subject = world.subject("AU2");
     world.ask(
         &front(),
-        Command::Login(domain::login::Command::Begin {
+        Command::Login(domain::auth::login::Command::Begin {
             login,
             subject,
             option: LandingOption::OtpOnline,
@@ -33,13 +34,13 @@ fn busy() -> World {
             nonce: [1; 16],
         }),
     );
-    let code = domain::factor::CodeProof::Mailed { matched: true };
+    let code = domain::auth::factor::CodeProof::Mailed { matched: true };
     let token = domain::Digest::of("token", &[b"mail"]);
     world.ask(
         &front(),
-        Command::Login(domain::login::Command::Verify {
+        Command::Login(domain::auth::login::Command::Verify {
             login,
-            proof: domain::login::Proof::Code(code),
+            proof: domain::auth::login::Proof::Code(code),
             codes: 1,
             token,
         }),
@@ -154,7 +155,7 @@ fn every_stored_field_of_an_account_moves_the_digest_i4() {
     }
     let mut other = world.state.account(&id("AU1")).cloned().unwrap();
     let before = encoding::encode(&other);
-    other.class = domain::account::Class::DelegatedAdmin;
+    other.class = domain::directory::account::Class::DelegatedAdmin;
     assert_ne!(encoding::encode(&other), before);
     other.card = None;
     assert_ne!(encoding::encode(&other), before);
@@ -200,7 +201,7 @@ fn a_state_of_newer_rules_is_refused() {
 /// The history whose encoding is kept: each command that a session sees, once.
 fn golden_history() -> Vec<Envelope> {
     // The file was written under rules version 1, and holds digests of that version's states.
-    let founding = domain::cluster::Founding {
+    let founding = domain::topology::cluster::Founding {
         rules_version: None,
         ..founding()
     };
@@ -214,7 +215,7 @@ fn golden_history() -> Vec<Envelope> {
     world.change_password(token, "first", "second", Reason::Routine);
     world.replace_channel(token, "second", Reason::LostOrCompromised);
     world.end(token);
-    let card = domain::factor::Method::Smartcard;
+    let card = domain::auth::factor::Method::Smartcard;
     let right = world.verdict("AU1", card, "friday");
     world.rehash("AU1", card, right, "friday at today's cost");
     world.suspend(&operator("ann"), None, "AU2");

@@ -2,13 +2,15 @@
 //! house's alone, and whose accounts are whose (LOGIN.md, "Administration").
 
 use crate::world::*;
-use domain::account::{self, Class, Imported};
-use domain::change::Act as Proved;
-use domain::change_request::Act;
-use domain::factor::Method;
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption;
-use domain::{Answer, Carry, Command, Digest, Outcome, Rejection, approval, change_request};
+use domain::access::approval;
+use domain::apply::outcome::Result as Came;
+use domain::auth::change::Act as Proved;
+use domain::auth::factor::Method;
+use domain::auth::portal::LandingOption;
+use domain::directory::account::{self, Class, Imported};
+use domain::directory::change_request;
+use domain::directory::change_request::Act;
+use domain::{Answer, Carry, Command, Digest, Outcome, Rejection};
 
 const CARRIED: Came = Came::Done(Answer::Changed {
     carry: Carry::CarriedForward,
@@ -111,7 +113,7 @@ fn a_step_up_takes_the_factor_and_not_the_token_alone() {
     world.login("AD2", LandingOption::OtpSecurity, "first");
     let token = *world.tokens.last().unwrap();
     let procedure = domain::ProcedureId(world.next_id());
-    let begin = domain::change::Command::BeginStepUp {
+    let begin = domain::auth::change::Command::BeginStepUp {
         procedure,
         token,
         act: Proved::IssueActivation(id("AU3")),
@@ -128,8 +130,8 @@ fn a_step_up_takes_the_factor_and_not_the_token_alone() {
     // The code that logged in was used; the next one proves.
     for (wait, proves) in [(0, false), (MINUTE, true)] {
         world.at(world.now.plus(wait));
-        let proof = domain::change::StepUpProof::Code(world.code("AD2"));
-        let verify = domain::change::Command::VerifyStepUp {
+        let proof = domain::auth::change::StepUpProof::Code(world.code("AD2"));
+        let verify = domain::auth::change::Command::VerifyStepUp {
             procedure,
             token,
             proof,
@@ -203,7 +205,7 @@ fn who_approves_a_card_signs_which_verifier_it_brings_s25_s34() {
             act: act.clone(),
             verifier: None,
             reason: "test".to_owned(),
-            change_reason: domain::change::Reason::default(),
+            change_reason: domain::auth::change::Reason::default(),
             token: None,
             seen: None,
         });

@@ -1,11 +1,11 @@
 //! Imports through `apply`: what two operators approved comes in, and nothing else (S34).
 
 use crate::world::*;
-use domain::account::import::{PARTS_LATELY_MAX, PARTS_MAX, Terms};
-use domain::account::{self, Class, Imported};
-use domain::outcome::Result as Came;
-use domain::participant::Participant;
-use domain::registration::{self, Holder};
+use domain::access::registration::{self, Holder};
+use domain::apply::outcome::Result as Came;
+use domain::directory::account::import::{PARTS_LATELY_MAX, PARTS_MAX, Terms};
+use domain::directory::account::{self, Class, Imported};
+use domain::directory::participant::Participant;
 use domain::{Answer, Command, Outcome, ParticipantId, Rejection};
 
 fn refused(outcome: &Outcome) -> Rejection {
@@ -158,7 +158,7 @@ fn approvals_that_count_no_longer_bring_nobody_in_s34() {
     );
     let cat = registration::Registering {
         holder: Holder::Operator(domain::OperatorId::parse("cat").unwrap()),
-        key: domain::cluster::KeyPin([77; 32]),
+        key: domain::topology::cluster::KeyPin([77; 32]),
         portals: Vec::new(),
     };
     for who in ["ann", "ben"] {
@@ -224,7 +224,7 @@ fn a_stored_import_from_before_approvals_is_read_and_brings_nobody_in() {
         .chunks(2)
         .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap())
         .collect();
-    let stored: domain::Envelope = domain::encoding::decode(&bytes).unwrap();
+    let stored: domain::Envelope = domain::primitives::encoding::decode(&bytes).unwrap();
     let Command::Account(account::Command::Import { part, accounts, .. }) = &stored.command else {
         panic!("{stored:?}");
     };

@@ -1,14 +1,14 @@
 //! Initiation and the changes that people make, through `apply`.
 
 use crate::world::*;
-use domain::account::{Class, Imported, Stage};
-use domain::change::{self, Act, Reason, StepUpProof};
-use domain::change_request::Act as Asked;
-use domain::factor::{CardProof, CodeProof, NewChannel, Verdict};
-use domain::initiation::{Command as Initiate, SecondProof, Setting};
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption;
-use domain::token::TokenId;
+use domain::apply::outcome::Result as Came;
+use domain::auth::change::{self, Act, Reason, StepUpProof};
+use domain::auth::factor::{CardProof, CodeProof, NewChannel, Verdict};
+use domain::auth::initiation::{Command as Initiate, SecondProof, Setting};
+use domain::auth::portal::LandingOption;
+use domain::auth::token::TokenId;
+use domain::directory::account::{Class, Imported, Stage};
+use domain::directory::change_request::Act as Asked;
 use domain::{Actor, Answer, Carry, Command, Outcome, ProcedureId, Rejection};
 
 const CARRIED: Came = Came::Done(Answer::Changed {
@@ -102,7 +102,7 @@ fn the_mailed_code_alone_never_initiates_s24() {
     // Nor does the card's password without the code.
     let right = SecondProof::CardPassword(world.verdict(
         "AU1",
-        domain::factor::Method::Smartcard,
+        domain::auth::factor::Method::Smartcard,
         "friday",
     ));
     assert_eq!(begin(&mut world, "AU1", false, right), REJECTED);
@@ -116,7 +116,7 @@ fn a_password_is_not_reset_by_e_mail_alone_s26() {
         assert_eq!(world.initiate(who, "first", true).result, CARRIED);
         world.given(who, Asked::ResetPassword);
         let before = world.state.account(&id(who)).unwrap().otp.clone();
-        let old = world.verdict(who, domain::factor::Method::Otp, "first");
+        let old = world.verdict(who, domain::auth::factor::Method::Otp, "first");
         // Whoever has the mailbox, and what was reset.
         let strangers = [
             SecondProof::CardPassword(Verdict::Wrong),
@@ -139,7 +139,7 @@ fn a_password_is_not_reset_by_e_mail_alone_s26() {
         // With the person's own proof the mailed code of the channel sets it.
         request(&mut world, who);
         let second = if account_has_card(&world, who) {
-            let right = world.verdict(who, domain::factor::Method::Smartcard, "friday");
+            let right = world.verdict(who, domain::auth::factor::Method::Smartcard, "friday");
             SecondProof::CardPassword(right)
         } else {
             world.issue_half(who);
@@ -393,7 +393,7 @@ fn a_channel_is_replaced_after_a_step_up_alone_s19() {
             reason: Reason::Routine,
         })
     };
-    let right = world.verdict("AU1", domain::factor::Method::Otp, "first");
+    let right = world.verdict("AU1", domain::auth::factor::Method::Otp, "first");
     let without = begin(right, ProcedureId([0; 16]), procedure);
     assert_eq!(world.rejected(&front(), without), Rejection::StepUpRequired);
     // A step-up that was not verified is none.
@@ -419,7 +419,7 @@ fn a_channel_is_replaced_after_a_step_up_alone_s19() {
         Command::Change(change::Command::VerifyStepUp {
             procedure: step_up,
             token,
-            proof: StepUpProof::Code(CodeProof::Step(Some(domain::totp::step(world.now)))),
+            proof: StepUpProof::Code(CodeProof::Step(Some(domain::auth::totp::step(world.now)))),
         }),
     );
     assert_eq!(used.result, REJECTED);
@@ -450,7 +450,7 @@ fn a_wait_that_strangers_caused_is_not_the_persons_failure_s13() {
     let card = LandingOption::SmartcardOnlineAndReports;
     world.login("AU1", card, "friday");
     let token = world.tokens[0];
-    for _ in 0..domain::attempts::FREE_FAILURES {
+    for _ in 0..domain::auth::attempts::FREE_FAILURES {
         world.begin_login("AU1", card, "guess");
     }
     let before = world.state.account(&id("AU1")).cloned();
@@ -466,7 +466,7 @@ fn a_wait_that_strangers_caused_is_not_the_persons_failure_s13() {
 fn a_wait_is_told_only_after_the_mailed_code_s23() {
     let mut world = World::in_session_1();
     let card = LandingOption::SmartcardOnlineAndReports;
-    for _ in 0..domain::attempts::FREE_FAILURES {
+    for _ in 0..domain::auth::attempts::FREE_FAILURES {
         world.begin_login("AU1", card, "guess");
     }
     request(&mut world, "AU1");
@@ -488,14 +488,14 @@ fn a_wrong_mailed_code_counts_no_failure_of_the_card_s13() {
     request(&mut world, "AU1");
     let before = world.state.account(&id("AU1")).cloned();
     let guess = || SecondProof::CardPassword(Verdict::Wrong);
-    for _ in 0..domain::initiation::TRIES_MAX {
+    for _ in 0..domain::auth::initiation::TRIES_MAX {
         assert_eq!(begin(&mut world, "AU1", false, guess()), REJECTED);
     }
     assert_eq!(world.state.account(&id("AU1")).cloned(), before);
     // The code has had its tries, and is good for nothing.
     let right = SecondProof::CardPassword(world.verdict(
         "AU1",
-        domain::factor::Method::Smartcard,
+        domain::auth::factor::Method::Smartcard,
         "friday",
     ));
     assert_eq!(begin(&mut world, "AU1", true, right), REJECTED);
@@ -507,7 +507,7 @@ fn an_initiation_begun_before_a_revocation_does_not_come_to_an_end() {
     request(&mut world, "AU1");
     let second = SecondProof::CardPassword(world.verdict(
         "AU1",
-        domain::factor::Method::Smartcard,
+        domain::auth::factor::Method::Smartcard,
         "friday",
     ));
     assert!(matches!(
@@ -524,7 +524,7 @@ fn an_initiation_begun_before_a_revocation_does_not_come_to_an_end() {
     world.at(world.now.plus(MINUTE));
     let confirm = Command::Initiation(Initiate::Confirm {
         procedure,
-        proof: CodeProof::Step(Some(domain::totp::step(world.now))),
+        proof: CodeProof::Step(Some(domain::auth::totp::step(world.now))),
         password: Some(sealed("stale")),
     });
     assert_eq!(world.rejected(&front(), confirm), Rejection::ProcedureEnded);

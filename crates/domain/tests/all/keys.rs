@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::change_request::Act;
-use domain::cluster::{self, KeyProof};
-use domain::factor::Method;
-use domain::keys::{self, CheckpointKey, Place, Purpose, Resealed, Stage};
-use domain::outcome::Result as Came;
+use domain::access::keys::{self, CheckpointKey, Place, Purpose, Resealed, Stage};
+use domain::apply::outcome::Result as Came;
+use domain::auth::factor::Method;
+use domain::directory::change_request::Act;
+use domain::topology::cluster::{self, KeyProof};
 use domain::{Actor, Answer, Command, Digest, NodeId, Rejection, Sealed, State, UnixMs};
 
 fn proof(id: u32, purpose: Purpose) -> KeyProof {
@@ -218,14 +218,18 @@ fn full() -> World {
         password: sealed("friday"),
     };
     world.make(&ann, None, "AD1", card);
-    let issue = domain::account::Command::IssueActivationCode {
+    let issue = domain::directory::account::Command::IssueActivationCode {
         account: id("AD2"),
         token: None,
         code: sealed("half"),
     };
     world.done(&operator("dan"), Command::Account(issue));
     world.ask_activation("BU3");
-    world.begin_login("AU2", domain::portal::LandingOption::OtpOnline, "first");
+    world.begin_login(
+        "AU2",
+        domain::auth::portal::LandingOption::OtpOnline,
+        "first",
+    );
     world
 }
 
@@ -235,7 +239,7 @@ fn every_sealed_value_in_the_rows_is_found_by_its_place() {
     // Each one is encoded as a map with its three fields: counted in the rows as they are kept.
     let mut encoded = 0;
     for row in world.state.rows() {
-        let bytes = domain::encoding::encode(&row);
+        let bytes = domain::primitives::encoding::encode(&row);
         encoded += bytes
             .windows(6)
             .filter(|window| *window == b"\xa5nonce")
@@ -289,7 +293,11 @@ fn s39_every_value_is_sealed_anew_and_nothing_else_changes() {
     let version = account.password(Method::Otp).unwrap().version;
     assert!(version > 0);
     world.at(SATURDAY_1800.plus(2 * MINUTE));
-    let logged_in = world.login("AU1", domain::portal::LandingOption::OtpOnline, "first");
+    let logged_in = world.login(
+        "AU1",
+        domain::auth::portal::LandingOption::OtpOnline,
+        "first",
+    );
     assert!(matches!(logged_in.result, Came::Done(_)), "{logged_in:?}");
     // The rows alone say the same.
     let again = State::from_rows(world.state.rows()).unwrap();
@@ -309,10 +317,19 @@ fn what_changed_since_it_was_read_stays() {
     let value = values.iter().find(|value| value.place == place).unwrap();
     // The password changes between the reading and the entry.
     world.at(SATURDAY_1800.plus(2 * MINUTE));
-    let logged_in = world.login("AU1", domain::portal::LandingOption::OtpOnline, "first");
+    let logged_in = world.login(
+        "AU1",
+        domain::auth::portal::LandingOption::OtpOnline,
+        "first",
+    );
     assert!(matches!(logged_in.result, Came::Done(_)), "{logged_in:?}");
     let token = world.tokens.last().copied().unwrap();
-    let changed = world.change_password(token, "first", "second", domain::change::Reason::Routine);
+    let changed = world.change_password(
+        token,
+        "first",
+        "second",
+        domain::auth::change::Reason::Routine,
+    );
     assert!(matches!(changed.result, Came::Done(_)), "{changed:?}");
     let before = world.state.digests().account;
     let came = reseal(&mut world, 3, vec![value.clone()]);
@@ -369,7 +386,7 @@ fn a_key_is_retired_when_nothing_uses_it_and_nothing_comes_back_under_it() {
     let all = waiting(&world.state, 3);
     reseal(&mut world, 3, all);
     // An edge that has not heard of it yet seals with the former key still: that is taken.
-    let late = domain::account::Command::IssueActivationCode {
+    let late = domain::directory::account::Command::IssueActivationCode {
         account: id("BD1"),
         token: None,
         code: sealed("half"),
@@ -385,7 +402,12 @@ fn a_key_is_retired_when_nothing_uses_it_and_nothing_comes_back_under_it() {
     let refused = world.rejected(&operator("dan"), Command::Account(late));
     assert_eq!(refused, Rejection::KeyRetired { key: 1 });
     let token = world.tokens.last().copied().unwrap_or(Digest::ZERO);
-    let changed = world.change_password(token, "first", "second", domain::change::Reason::Routine);
+    let changed = world.change_password(
+        token,
+        "first",
+        "second",
+        domain::auth::change::Reason::Routine,
+    );
     assert_eq!(
         changed.result,
         Came::Rejected(Rejection::KeyRetired { key: 1 })

@@ -1,15 +1,16 @@
 //! Logins through `apply`.
 
 use crate::world::*;
-use domain::attempts::FREE_FAILURES;
+use domain::apply::outcome::{Functions, Result as Came};
 use domain::audit::Kind;
-use domain::factor::{CodeProof, Method, Verdict};
-use domain::login::{Proof, UNKNOWN_MAX};
-use domain::outcome::{Functions, Result as Came};
-use domain::portal::LandingOption;
-use domain::{Answer, Carry, Rejection, totp};
+use domain::auth::attempts::FREE_FAILURES;
+use domain::auth::factor::{CodeProof, Method, Verdict};
+use domain::auth::login::{Proof, UNKNOWN_MAX};
+use domain::auth::portal::LandingOption;
+use domain::auth::totp;
+use domain::{Answer, Carry, Rejection};
 
-fn issued_of(outcome: &domain::Outcome) -> &domain::outcome::Issued {
+fn issued_of(outcome: &domain::Outcome) -> &domain::apply::outcome::Issued {
     match &outcome.result {
         Came::Done(Answer::TokenIssued(issued)) => issued,
         other => panic!("{other:?}"),
@@ -69,7 +70,7 @@ fn a_token_that_somebody_has_lets_nobody_else_in_s30() {
     let token = world.tokens[0];
     let (login, _) = world.open_login("BU1", card, "friday", None);
     let proof = world.factor("BU1", Method::Smartcard);
-    let verify = domain::login::Command::Verify {
+    let verify = domain::auth::login::Command::Verify {
         login,
         proof,
         codes: 1,
@@ -209,16 +210,16 @@ fn after_ten_failures_an_unknown_user_waits_like_a_known_one_s13_s23() {
         known.result,
         Came::Rejected(Rejection::RateLimited { until })
     );
-    let unknown = domain::login::Subject::Unknown(domain::Digest::of("unknown", &[b"x"]));
+    let unknown = domain::auth::login::Subject::Unknown(domain::Digest::of("unknown", &[b"x"]));
     let mut last = None;
     for _ in 0..=FREE_FAILURES {
         let login = domain::LoginId(world.next_id());
-        let command = domain::Command::Login(domain::login::Command::Begin {
+        let command = domain::Command::Login(domain::auth::login::Command::Begin {
             login,
             subject: unknown.clone(),
             option,
             address: None,
-            verdict: domain::factor::Verdict::Wrong,
+            verdict: domain::auth::factor::Verdict::Wrong,
             code: None,
             nonce: [0; 16],
         });
@@ -233,9 +234,9 @@ fn after_ten_failures_an_unknown_user_waits_like_a_known_one_s13_s23() {
 fn guess(world: &mut World, number: usize) -> Came {
     let login = domain::LoginId(world.next_id());
     let id = domain::Digest::of("unknown", &[&number.to_le_bytes()]);
-    let command = domain::Command::Login(domain::login::Command::Begin {
+    let command = domain::Command::Login(domain::auth::login::Command::Begin {
         login,
-        subject: domain::login::Subject::Unknown(id),
+        subject: domain::auth::login::Subject::Unknown(id),
         option: LandingOption::SmartcardOnlineAndReports,
         address: None,
         verdict: Verdict::Wrong,
@@ -296,9 +297,9 @@ fn a_token_is_its_front_ends_alone() {
     world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     let token = world.tokens[0];
     let other = domain::Actor::FrontEnd(domain::FrontEndId::parse("other").unwrap());
-    let end = domain::Command::Token(domain::token::Command::End {
+    let end = domain::Command::Token(domain::auth::token::Command::End {
         token,
-        which: domain::token::Which::This,
+        which: domain::auth::token::Which::This,
     });
     assert_eq!(world.rejected(&other, end), Rejection::TokenEnded);
     world.end(token);
@@ -340,7 +341,7 @@ fn a_da_acts_on_its_own_participants_users_alone_r9() {
 
 fn login_of(envelope: &domain::Envelope) -> domain::LoginId {
     match &envelope.command {
-        domain::Command::Login(domain::login::Command::Begin { login, .. }) => *login,
+        domain::Command::Login(domain::auth::login::Command::Begin { login, .. }) => *login,
         other => panic!("{other:?}"),
     }
 }
@@ -356,7 +357,7 @@ fn a_resent_code_tells_nothing_of_the_password_s23() {
         (0..4)
             .map(|_| {
                 let code = Some(sealed("code"));
-                let command = domain::login::Command::Resend { login, code };
+                let command = domain::auth::login::Command::Resend { login, code };
                 let outcome = world.ask(&front(), domain::Command::Login(command));
                 matches!(outcome.result, Came::Done(_))
             })
@@ -397,8 +398,13 @@ fn an_open_login_does_not_outlive_its_password() {
     world.at(world.now.plus(MINUTE));
     world.begin_login("AU1", LandingOption::OtpOnline, "first");
     let login = login_of(&world.log.last().unwrap().1);
-    world.change_password(token, "first", "second", domain::change::Reason::Routine);
-    let verify = domain::login::Command::Verify {
+    world.change_password(
+        token,
+        "first",
+        "second",
+        domain::auth::change::Reason::Routine,
+    );
+    let verify = domain::auth::login::Command::Verify {
         login,
         proof: Proof::Code(CodeProof::Step(Some(totp::step(world.now)))),
         codes: 1,
@@ -486,7 +492,7 @@ fn a_rehash_after_a_change_or_a_wrong_password_or_at_a_closed_line_is_refused_s2
     world.login("AU1", card, "friday");
     let token = *world.tokens.last().unwrap();
     let stale = world.verdict("AU1", Method::Smartcard, "friday");
-    let routine = domain::change::Reason::Routine;
+    let routine = domain::auth::change::Reason::Routine;
     world.change_password(token, "friday", "second", routine);
     let current = world.verdict("AU1", Method::Smartcard, "second");
     let before = world.state.digests().account;

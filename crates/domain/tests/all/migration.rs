@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 
 use crate::world::*;
+use domain::apply::outcome::Result as Came;
 use domain::audit::Kind;
-use domain::calendar::{Calendar, Day, Timetable};
-use domain::change_request::Act;
-use domain::factor::Method;
-use domain::migration::{self, Change, Command as Ask, Enrolment, Subject, Switch};
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption;
+use domain::auth::factor::Method;
+use domain::auth::migration::{self, Change, Command as Ask, Enrolment, Subject, Switch};
+use domain::auth::portal::LandingOption;
+use domain::directory::change_request::Act;
+use domain::schedule::calendar::{Calendar, Day, Timetable};
 use domain::{Answer, Command, Outcome, ParticipantId, Rejection, UnixMs};
 
 const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;
@@ -57,7 +57,7 @@ fn switch(of: Subject, method: Method, switch: Switch) -> Change {
 
 /// An operator switches a method of one account off.
 fn disable(world: &mut World, who: &str, method: Method, from: Option<UnixMs>) {
-    let command = domain::account::Command::DisableMethod {
+    let command = domain::directory::account::Command::DisableMethod {
         account: id(who),
         token: None,
         method,
@@ -189,8 +189,8 @@ purpose = "drill"
     world.begin_login("AU1", CARD, "friday");
     world.now = half;
     let card = domain::CardNumber::parse("CARD-AU1").unwrap();
-    let late = world.verify_login(domain::login::Proof::Card(Some(
-        domain::factor::CardProof::bare(card),
+    let late = world.verify_login(domain::auth::login::Proof::Card(Some(
+        domain::auth::factor::CardProof::bare(card),
     )));
     assert_eq!(told(&late), off(Method::Smartcard, Some(half), None));
 }
@@ -467,7 +467,10 @@ fn a_migration_survives_its_rows_and_a_deleted_account_keeps_no_switch() {
     let rows: Vec<domain::Row> = world
         .state
         .rows()
-        .map(|row| domain::encoding::decode(&domain::encoding::encode(&row)).unwrap())
+        .map(|row| {
+            domain::primitives::encoding::decode(&domain::primitives::encoding::encode(&row))
+                .unwrap()
+        })
         .collect();
     let restored = domain::State::from_rows(rows).unwrap();
     assert_eq!(restored.digests(), world.state.digests());

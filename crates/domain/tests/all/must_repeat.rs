@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
+use domain::apply::outcome::Result as Came;
 use domain::audit::Repeat;
-use domain::change::Reason;
-use domain::change_request::Act;
-use domain::factor::Method;
-use domain::login::Proof;
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption;
-use domain::revocation::List;
-use domain::session::{
+use domain::auth::change::Reason;
+use domain::auth::factor::Method;
+use domain::auth::login::Proof;
+use domain::auth::portal::LandingOption;
+use domain::auth::revocation::List;
+use domain::directory::change_request::Act;
+use domain::schedule::session::{
     Command as Plan, Evidence, MUST_REPEAT_MAX, MustRepeat, Reply, Whose, stands,
 };
 use domain::{Command, ParticipantId, Rejection};
@@ -196,7 +196,7 @@ fn as_many_items_as_are_listed_fit_into_an_entry_with_their_answers() {
         evidence: Box::new(evidence),
         gap_accepted: None,
     });
-    let bytes = domain::encoding::encode(&command).len();
+    let bytes = domain::primitives::encoding::encode(&command).len();
     assert!(bytes < 1024 * 1024, "{bytes}");
 }
 

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
+use domain::apply::outcome::Result as Came;
 use domain::audit;
-use domain::change::Reason;
-use domain::change_request::Act;
-use domain::factor::Method;
-use domain::notice::forgotten::{Gathering, Part, TOLD_MAX};
-use domain::notice::{self, Kind, Notice, NoticeId};
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption;
-use domain::session::Reply;
-use domain::{Command, Rejection, Row, State, encoding};
+use domain::auth::change::Reason;
+use domain::auth::factor::Method;
+use domain::auth::portal::LandingOption;
+use domain::directory::change_request::Act;
+use domain::directory::notice::forgotten::{Gathering, Part, TOLD_MAX};
+use domain::directory::notice::{self, Kind, Notice, NoticeId};
+use domain::primitives::encoding;
+use domain::schedule::session::Reply;
+use domain::{Command, Rejection, Row, State};
 
 /// What waits, as account, address and kind.
 fn waiting(world: &World) -> Vec<(String, String, Kind)> {
@@ -84,7 +85,7 @@ fn each_change_of_a_credential_is_told_by_its_own_entry_s28() {
     assert_eq!(mailed(&mut world), [told("AD1", Kind::PasswordReset)]);
     world.given("AD1", Act::ResetChannel);
     assert_eq!(mailed(&mut world), [told("AD1", Kind::OtpRevoked)]);
-    let act = domain::account::Command::RevokeCard {
+    let act = domain::directory::account::Command::RevokeCard {
         account: id("AD1"),
         token: None,
         reason: "lost".into(),
@@ -109,7 +110,7 @@ fn each_change_of_a_credential_is_told_by_its_own_entry_s28() {
 
 /// Switches a method of the account off.
 fn disable(world: &mut World, who: &str, method: Method) {
-    let act = domain::account::Command::DisableMethod {
+    let act = domain::directory::account::Command::DisableMethod {
         account: id(who),
         token: None,
         method,
@@ -149,7 +150,7 @@ fn failed_attempts_are_told_once_and_a_lock_is_told_by_itself_s28() {
             10..100 => assert_eq!(kinds, [Kind::SuspiciousAttempts], "{failure}"),
             _ => assert_eq!(kinds, [Kind::SuspiciousAttempts, Kind::Locked], "{failure}"),
         }
-        if let Some(wait) = domain::login::wait_until(
+        if let Some(wait) = domain::auth::login::wait_until(
             &world.state,
             &world.subject("AU1"),
             Method::Smartcard,
@@ -184,7 +185,10 @@ fn guessing_does_not_fill_a_mailbox() {
             world.begin_login("AU1", option, "guess");
         }
         let verdict = world.verdict("AU1", Method::Smartcard, "friday");
-        assert!(matches!(verdict, domain::factor::Verdict::Right { .. }));
+        assert!(matches!(
+            verdict,
+            domain::auth::factor::Verdict::Right { .. }
+        ));
         world.at(world.now.plus(MINUTE));
         world.login("AU1", option, "friday");
     }

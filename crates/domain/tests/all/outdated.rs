@@ -2,12 +2,13 @@
 
 use crate::change_request::{CARRIED, account, refused, two_admins};
 use crate::world::*;
-use domain::change::Reason;
-use domain::change_request::{Act, Command as Change};
-use domain::factor::Method;
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption;
-use domain::{ChangeRequestId, Command, Rejection, account};
+use domain::apply::outcome::Result as Came;
+use domain::auth::change::Reason;
+use domain::auth::factor::Method;
+use domain::auth::portal::LandingOption;
+use domain::directory::account;
+use domain::directory::change_request::{Act, Command as Change};
+use domain::{ChangeRequestId, Command, Rejection};
 
 #[test]
 fn a_request_of_what_was_not_seen_is_refused() {
@@ -24,7 +25,7 @@ fn a_request_of_what_was_not_seen_is_refused() {
                     account: id("AU1"),
                     act: Act::Resume,
                     reason: "back from leave".into(),
-                    change_reason: domain::change::Reason::default(),
+                    change_reason: domain::auth::change::Reason::default(),
                     token: Some(maker),
                     seen: Some(seen),
                     verifier: None,

@@ -4,16 +4,17 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::account::{Class, Imported, Status};
+use domain::apply::outcome::Result as Came;
 use domain::audit::{Kind, Repeat};
-use domain::change_request::Act;
-use domain::outcome::Result as Came;
-use domain::participant::{self, Participant, Wanted};
-use domain::portal::LandingOption;
-use domain::session::{Command as Plan, Reply, Whose};
+use domain::auth::portal::LandingOption;
+use domain::auth::token::Ending;
+use domain::directory::account;
+use domain::directory::account::{Class, Imported, Status};
+use domain::directory::change_request::Act;
+use domain::directory::participant::{self, Participant, Wanted};
+use domain::schedule::session::{Command as Plan, Reply, Whose};
 use domain::state::ERASED_AN_ENTRY;
-use domain::token::Ending;
-use domain::{Actor, Answer, Carry, Command, Outcome, ParticipantId, Rejection, State, account};
+use domain::{Actor, Answer, Carry, Command, Outcome, ParticipantId, Rejection, State};
 
 const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;
 const OTP: LandingOption = LandingOption::OtpOnline;
@@ -165,7 +166,7 @@ fn a_login_and_an_initiation_under_way_do_not_outlive_the_suspension() {
     world.begin_login("AU1", OTP, "first");
     world.suspend_firm("ann", "A");
     let code = world.code("AU1");
-    let late = world.verify_login(domain::login::Proof::Code(code));
+    let late = world.verify_login(domain::auth::login::Proof::Code(code));
     assert_eq!(told(&late), Rejection::ParticipantSuspended);
     let initiated = world.initiate("AU2", "first", false);
     assert!(!matches!(initiated.result, Came::Done(_)), "{initiated:?}");

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::change::Reason;
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption;
-use domain::session::{Act, Command as Plan, Phase, Reply};
-use domain::{Actor, Answer, Command, Digest, NodeId, Rejection, totp};
+use domain::apply::outcome::Result as Came;
+use domain::auth::change::Reason;
+use domain::auth::portal::LandingOption;
+use domain::auth::totp;
+use domain::schedule::session::{Act, Command as Plan, Phase, Reply};
+use domain::{Actor, Answer, Command, Digest, NodeId, Rejection};
 
 fn open() -> Command {
     Command::Session(Plan::Open {
@@ -44,7 +45,7 @@ fn a_session_at_the_secondary_takes_two_operators_s34() {
     assert_eq!(world.rejected(&operator("ann"), open()), nobody);
     let primary = domain::CentreName::parse("east").unwrap();
     let planned = world.state.calendar().session(&session("S2"), &primary);
-    let plan = domain::session::Plan::digest_of(&planned.unwrap());
+    let plan = domain::schedule::session::Plan::digest_of(&planned.unwrap());
     let approve = Command::Session(Plan::Approve {
         act: Act::Open(session("S2")),
         plan,
@@ -86,7 +87,7 @@ fn the_boundary_ends_every_token_and_fences_the_primary_r18() {
 fn operators_changes_wait_while_a_branch_is_open() {
     let (mut main, mut branch) = drill();
     let policy = Command::SetPolicy {
-        policy: domain::policy::Policy::default(),
+        policy: domain::access::policy::Policy::default(),
         seen: None,
     };
     let waits = Rejection::BranchOpen {
@@ -169,8 +170,8 @@ fn a_code_of_the_branch_is_no_code_of_the_main_line_i6() {
     main.start("S3", SATURDAY_2300);
     main.begin_login("AU1", LandingOption::OtpOnline, "first");
     let step = totp::step(SATURDAY_2300.minus(1));
-    let code = domain::factor::CodeProof::Step(Some(step));
-    let replayed = main.verify_login(domain::login::Proof::Code(code));
+    let code = domain::auth::factor::CodeProof::Step(Some(step));
+    let replayed = main.verify_login(domain::auth::login::Proof::Code(code));
     assert!(!issued(&replayed), "a code was accepted on two lines");
     main.at(SATURDAY_2300.plus(MINUTE));
     assert!(issued(&main.login(
@@ -184,7 +185,7 @@ fn a_code_of_the_branch_is_no_code_of_the_main_line_i6() {
 #[test]
 #[ignore = "its process is of no use after it: scripts/check runs it"]
 fn a_floor_that_is_not_raised_is_seen() {
-    domain::planted::plant(Some(domain::planted::Fault::NoTotpFloor));
+    domain::apply::planted::plant(Some(domain::apply::planted::Fault::NoTotpFloor));
     let seen = std::panic::catch_unwind(a_code_of_the_branch_is_no_code_of_the_main_line_i6);
     assert!(seen.is_err());
 }
@@ -314,9 +315,9 @@ fn a_branch_starts_from_what_its_name_says_i1() {
 #[test]
 fn one_operator_cannot_lower_the_number_of_approvals_to_one_s34() {
     let mut world = World::founded();
-    let policy = domain::policy::Policy {
+    let policy = domain::access::policy::Policy {
         approvals: 1,
-        ..domain::policy::Policy::default()
+        ..domain::access::policy::Policy::default()
     };
     let command = Command::SetPolicy { policy, seen: None };
     let rejection = world.rejected(&operator("ann"), command);
@@ -327,7 +328,7 @@ fn one_operator_cannot_lower_the_number_of_approvals_to_one_s34() {
 fn of_two_policies_over_the_same_one_the_second_is_refused_and_a_repeat_is_not() {
     let mut world = World::founded();
     let before = world.state.policy().clone();
-    let policy = |contact: &str| domain::policy::Policy {
+    let policy = |contact: &str| domain::access::policy::Policy {
         support_contact: contact.to_owned(),
         ..before.clone()
     };

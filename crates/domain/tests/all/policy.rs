@@ -1,6 +1,6 @@
 //! The policy's values.
 
-use domain::policy::{Policy, Support};
+use domain::access::policy::{Policy, Support};
 
 fn asked_of(english: &str, chinese: &str) -> Policy {
     Policy {

@@ -2,12 +2,12 @@
 
 use crate::approval::registered;
 use crate::world::*;
-use domain::factor::{Method, NewChannel};
-use domain::initiation::{self, SecondProof, Setting};
-use domain::login;
-use domain::outcome::Result as Came;
-use domain::portal::{LandingOption, Portal};
-use domain::registration::Holder;
+use domain::access::registration::Holder;
+use domain::apply::outcome::Result as Came;
+use domain::auth::factor::{Method, NewChannel};
+use domain::auth::initiation::{self, SecondProof, Setting};
+use domain::auth::login;
+use domain::auth::portal::{LandingOption, Portal};
 use domain::{Actor, Answer, Command, FrontEndId, LoginId, ProcedureId, Rejection};
 
 /// Two operators register a front end for users alone.

@@ -1,10 +1,10 @@
 //! Reminders through `apply`: who gets one, how often, and how much of them there may be.
 
 use crate::world::*;
-use domain::change_request::Act;
-use domain::id::AccountId;
-use domain::notice::{self, Kind, Notice, NoticeId, REMINDED_MAX, REMINDERS_ROOM};
-use domain::outcome::Result as Came;
+use domain::apply::outcome::Result as Came;
+use domain::directory::change_request::Act;
+use domain::directory::notice::{self, Kind, Notice, NoticeId, REMINDED_MAX, REMINDERS_ROOM};
+use domain::primitives::id::AccountId;
 use domain::{Answer, Command, Rejection, Row, State, audit};
 
 const ALL: [&str; 12] = [

@@ -1,14 +1,14 @@
 //! Requests, the clock, and the classes of outcome, through `apply`.
 
 use crate::world::*;
+use domain::apply::outcome::Result as Came;
+use domain::apply::request::Key;
 use domain::audit::Kind;
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption;
-use domain::request::Key;
+use domain::auth::portal::LandingOption;
 use domain::{Command, Envelope, LineId, Outcome, Rejection, State, UnixMs, apply};
 
 fn suspend(who: &str) -> Command {
-    Command::Account(domain::account::Command::Suspend {
+    Command::Account(domain::directory::account::Command::Suspend {
         account: id(who),
         token: None,
         reason: "test".into(),
@@ -91,7 +91,7 @@ fn a_retry_does_not_carry_saturdays_change_to_another_line() {
 #[test]
 #[ignore = "its process is of no use after it: scripts/check runs it"]
 fn a_request_that_any_line_takes_is_seen() {
-    domain::planted::plant(Some(domain::planted::Fault::AnyLine));
+    domain::apply::planted::plant(Some(domain::apply::planted::Fault::AnyLine));
     let seen = std::panic::catch_unwind(a_retry_does_not_carry_saturdays_change_to_another_line);
     assert!(seen.is_err());
 }
@@ -128,7 +128,7 @@ fn a_repeated_login_ends_the_token_that_nobody_saw() {
     let Some((_, begun)) = world.log.last().cloned() else {
         panic!("nothing was proposed");
     };
-    let Command::Login(domain::login::Command::Begin { login, .. }) = begun.command else {
+    let Command::Login(domain::auth::login::Command::Begin { login, .. }) = begun.command else {
         panic!("{begun:?}");
     };
     let token = domain::Digest::of("token", &[b"unseen"]);
@@ -137,9 +137,9 @@ fn a_repeated_login_ends_the_token_that_nobody_saw() {
         actor: front(),
         line: LineId::Main,
         request: Some(world.key("verify")),
-        command: Command::Login(domain::login::Command::Verify {
+        command: Command::Login(domain::auth::login::Command::Verify {
             login,
-            proof: domain::login::Proof::Card(Some(domain::factor::CardProof::bare(
+            proof: domain::auth::login::Proof::Card(Some(domain::auth::factor::CardProof::bare(
                 domain::CardNumber::parse("CARD-AU1").unwrap(),
             ))),
             codes: 1,
@@ -191,7 +191,7 @@ fn one_bad_clock_does_not_poison_a_line() {
 #[test]
 fn a_clock_that_is_not_simulated_is_nobodys_to_set() {
     let mut world = World::in_session_1();
-    let advance = Command::Cluster(domain::cluster::Command::AdvanceClock {
+    let advance = Command::Cluster(domain::topology::cluster::Command::AdvanceClock {
         to: world.now.plus(HOUR),
         offset_ms: Some(1),
     });
@@ -204,7 +204,7 @@ fn a_clock_that_is_not_simulated_is_nobodys_to_set() {
 #[test]
 fn rules_are_raised_by_a_node_on_the_main_line_and_never_lowered() {
     let mut world = World::in_session_1();
-    let to = |rules| Command::Cluster(domain::cluster::Command::RaiseRules { to: rules });
+    let to = |rules| Command::Cluster(domain::topology::cluster::Command::RaiseRules { to: rules });
     let rules = world.state.header().rules_version;
     for actor in [front(), back(), operator("ann")] {
         assert_eq!(world.rejected(&actor, to(rules + 1)), Rejection::NotAllowed);
@@ -297,10 +297,10 @@ fn an_import_of_too_many_rows_is_refused_for_that_alone() {
     let before = world.state.digests();
     let row = |number: usize| {
         let id = domain::ParticipantId::parse(&format!("F{number}")).unwrap();
-        domain::participant::Participant::new(id, "a firm".into())
+        domain::directory::participant::Participant::new(id, "a firm".into())
     };
     let known = world.state.account(&id("AU1")).unwrap();
-    let account = domain::account::Imported {
+    let account = domain::directory::account::Imported {
         id: known.id.clone(),
         participant: known.participant.clone(),
         class: known.class,
@@ -312,7 +312,7 @@ fn an_import_of_too_many_rows_is_refused_for_that_alone() {
         Rejection::ImportConflicts(rows) => rows,
         other => panic!("{other:?}"),
     };
-    let most = domain::account::IMPORT_ROWS_MAX;
+    let most = domain::directory::account::IMPORT_ROWS_MAX;
     let mut import = |rows: usize| {
         let firms: Vec<_> = (0..rows).map(row).collect();
         match world.import(&firms, std::slice::from_ref(&account)).result {

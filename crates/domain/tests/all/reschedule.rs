@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::world::*;
-use domain::calendar::{Calendar, Timetable};
-use domain::portal::LandingOption::SmartcardOnlineAndReports as Card;
+use domain::auth::portal::LandingOption::SmartcardOnlineAndReports as Card;
+use domain::schedule::calendar::{Calendar, Timetable};
 use domain::{Command, Rejection, UnixMs};
 
 const MONDAY: &str = "day-2023-06-12";

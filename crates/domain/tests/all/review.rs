@@ -3,19 +3,20 @@
 
 use crate::approval::retire;
 use crate::world::*;
-use domain::account::review::{KEPT_MS, REVIEWS_MAX, Review, ReviewId};
-use domain::account::{self, By};
+use domain::access::registration::Holder;
+use domain::apply::outcome::Result as Came;
 use domain::audit::{Kind, Repeat};
-use domain::change_request::Act;
-use domain::factor::Method;
-use domain::migration::{Change, Subject, Switch};
-use domain::outcome::Result as Came;
-use domain::participant::Wanted;
-use domain::registration::Holder;
-use domain::token::TokenId;
+use domain::auth::factor::Method;
+use domain::auth::migration;
+use domain::auth::migration::{Change, Subject, Switch};
+use domain::auth::token::TokenId;
+use domain::directory::account::review::{KEPT_MS, REVIEWS_MAX, Review, ReviewId};
+use domain::directory::account::{self, By};
+use domain::directory::change_request::Act;
+use domain::directory::participant::Wanted;
 use domain::{
     Actor, Answer, Carry, Command, FrontEndId, LineId, OperatorId, ParticipantId, Rejection, Row,
-    State, migration,
+    State,
 };
 
 fn changed(carry: Carry) -> Answer {
@@ -83,7 +84,7 @@ fn revoke_otp(who: &str) -> Command {
 }
 
 fn suspend_firm(firm: &str) -> Command {
-    Command::Participant(domain::participant::Command::Suspend {
+    Command::Participant(domain::directory::participant::Command::Suspend {
         participant: ParticipantId::parse(firm).unwrap(),
         reason: "did not pay".to_owned(),
     })
@@ -429,7 +430,10 @@ fn a_list_survives_its_rows_and_a_state_from_before_there_was_one_reads() {
     let stored: Vec<Row> = world
         .state
         .rows()
-        .map(|row| domain::encoding::decode(&domain::encoding::encode(&row)).unwrap())
+        .map(|row| {
+            domain::primitives::encoding::decode(&domain::primitives::encoding::encode(&row))
+                .unwrap()
+        })
         .collect();
     let restored = State::from_rows(stored.clone()).unwrap();
     assert_eq!(restored.digests(), world.state.digests());
@@ -450,8 +454,8 @@ fn the_entry_of_a_review_keeps_its_form_and_older_endings_of_tokens_read() {
     let command = review(ReviewId(812), None);
     let text = serde_json::to_string(&command).unwrap();
     assert_eq!(text, r#"{"Account":{"Review":{"act":812,"token":null}}}"#);
-    let bytes = domain::encoding::encode(&command);
-    let decoded: Command = domain::encoding::decode(&bytes).unwrap();
+    let bytes = domain::primitives::encoding::encode(&command);
+    let decoded: Command = domain::primitives::encoding::decode(&bytes).unwrap();
     assert_eq!(decoded, command);
     let golden = "81a74163636f756e7481a652657669657782a3616374cd032ca5746f6b656ec0";
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

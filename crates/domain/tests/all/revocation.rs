@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::login::Proof;
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption;
-use domain::revocation::{BRANCH_BYTES_MAX, LISTS_MAX, LISTS_MAX_V1, List, Serial};
-use domain::session::Reply;
+use domain::apply::outcome::Result as Came;
+use domain::auth::login::Proof;
+use domain::auth::portal::LandingOption;
+use domain::auth::revocation::{BRANCH_BYTES_MAX, LISTS_MAX, LISTS_MAX_V1, List, Serial};
+use domain::schedule::session::Reply;
 use domain::{Answer, Command, Outcome, Rejection};
 
 const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;

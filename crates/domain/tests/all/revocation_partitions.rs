@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::login::Proof;
-use domain::outcome::Result as Came;
-use domain::policy::Policy;
-use domain::portal::LandingOption::SmartcardOnlineAndReports as Card;
-use domain::revocation::{
+use domain::access::policy::Policy;
+use domain::apply::outcome::Result as Came;
+use domain::apply::rules;
+use domain::auth::login::Proof;
+use domain::auth::portal::LandingOption::SmartcardOnlineAndReports as Card;
+use domain::auth::revocation::{
     self, BRANCH_BYTES_MAX, CertificateScope, Coverage, DistributionPoint, List, Partition,
     REVOKED_MAX, REVOKED_MAX_V1, ReasonSet, Serial,
 };
-use domain::session::Reply;
-use domain::{Command, Digest, Rejection, UnixMs, encoding, rules};
+use domain::primitives::encoding;
+use domain::schedule::session::Reply;
+use domain::{Command, Digest, Rejection, UnixMs};
 
 fn command(list: &List) -> Command {
     Command::SetRevocationList(Box::new(list.clone()))

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
+use domain::apply::outcome::Result as Came;
 use domain::audit::Repeat;
-use domain::change::Reason;
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption;
-use domain::session::{Act, Command as Plan, Phase, Reply};
+use domain::auth::change::Reason;
+use domain::auth::portal::LandingOption;
+use domain::schedule::session::{Act, Command as Plan, Phase, Reply};
 use domain::{Command, Rejection};
 
 #[test]
@@ -62,7 +62,7 @@ fn a_rollover_wants_an_answer_to_each_item_and_a_true_one() {
 #[test]
 fn a_rehash_in_session_2_is_discarded_and_is_nothing_that_somebody_did_r44_s21() {
     let (mut main, mut branch) = drill();
-    let method = domain::factor::Method::Smartcard;
+    let method = domain::auth::factor::Method::Smartcard;
     let kept = main.state.account(&id("AU1")).cloned();
     let right = branch.verdict("AU1", method, "friday");
     let fenced = main.rehash("AU1", method, right, "anew").result;
@@ -100,7 +100,7 @@ fn a_bad_answer_is_told_before_what_was_not_repeated_yet() {
         let reason = "x".repeat(length);
         (item, Reply::Waived { reason })
     };
-    let too_long = domain::session::REASON_BYTES_MAX + 1;
+    let too_long = domain::schedule::session::REASON_BYTES_MAX + 1;
     for bad in [
         waived(items[1], too_long),
         waived(items[1], 0),

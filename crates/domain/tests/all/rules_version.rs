@@ -2,11 +2,14 @@
 
 use crate::reschedule::{set, weekly};
 use crate::world::*;
-use domain::factor::CodeProof;
-use domain::login::Proof;
-use domain::policy::Policy;
-use domain::portal::LandingOption::OtpOnline;
-use domain::{Command, Rejection, cluster, rules, totp};
+use domain::access::policy::Policy;
+use domain::apply::rules;
+use domain::auth::factor::CodeProof;
+use domain::auth::login::Proof;
+use domain::auth::portal::LandingOption::OtpOnline;
+use domain::auth::totp;
+use domain::topology::cluster;
+use domain::{Command, Rejection};
 
 fn under_version_1() -> World {
     let mut world = World::empty();

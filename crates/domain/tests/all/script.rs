@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use crate::approval::{granted, open, script_actor, scripted, terms, used};
 use crate::unplanned::{adopt, order_by, serving};
 use crate::world::*;
-use domain::centre::Command as Centre;
-use domain::script::{self, Deed, Terms};
-use domain::session::unplanned::Found;
+use domain::access::script::{self, Deed, Terms};
+use domain::schedule::session::unplanned::Found;
+use domain::topology::centre::Command as Centre;
 use domain::{CentreName, Command, Rejection};
 
 fn switch(to: &str) -> Command {
@@ -43,8 +43,8 @@ fn withdraw(terms: &Terms) -> Command {
 /// The timetable opens session 2 at another time than when the grant was made.
 fn reschedule(world: &mut World) {
     let changed = TIMETABLE.replace("opens = \"22:00\"", "opens = \"22:15\"");
-    let timetable = domain::calendar::Timetable::parse(&changed).unwrap();
-    let calendar = domain::calendar::Calendar::new(timetable, BTreeSet::new());
+    let timetable = domain::schedule::calendar::Timetable::parse(&changed).unwrap();
+    let calendar = domain::schedule::calendar::Calendar::new(timetable, BTreeSet::new());
     world.done(&operator("ann"), Command::SetCalendar(Box::new(calendar)));
 }
 
@@ -131,7 +131,7 @@ fn the_plan_of_a_session_that_names_no_centre_is_another_once_the_primary_moved(
     let planned = world.state.calendar().session(&monday, &east).unwrap();
     let ordinary = Terms {
         session: monday,
-        plan: domain::session::Plan::digest_of(&planned),
+        plan: domain::schedule::session::Plan::digest_of(&planned),
         ..of(&world, Deed::SwitchOver, 2)
     };
     granted(&mut world, &ordinary);

@@ -1,15 +1,15 @@
 //! Lines of the standards that only the whole of an account's life shows (docs/rules/STANDARDS.md).
 
 use crate::world::*;
-use domain::account;
-use domain::attempts::FREE_FAILURES;
-use domain::change::Reason;
-use domain::factor::{ChannelKind, CodeProof, Method};
-use domain::login::{self, Proof};
-use domain::outcome::Result as Came;
-use domain::policy::Policy;
-use domain::portal::{LANDING_OPTIONS, LandingOption, Portal};
-use domain::token::{self, ACTIVITY_MS_MIN};
+use domain::access::policy::Policy;
+use domain::apply::outcome::Result as Came;
+use domain::auth::attempts::FREE_FAILURES;
+use domain::auth::change::Reason;
+use domain::auth::factor::{ChannelKind, CodeProof, Method};
+use domain::auth::login::{self, Proof};
+use domain::auth::portal::{LANDING_OPTIONS, LandingOption, Portal};
+use domain::auth::token::{self, ACTIVITY_MS_MIN};
+use domain::directory::account;
 use domain::{Answer, Command, LoginId, Rejection, State};
 
 const REJECTED: Came = Came::FailedAttempt(Answer::CredentialsRejected);
@@ -96,7 +96,7 @@ fn a_founded_cluster_has_no_account_s27() {
     let founding = Box::new(founding());
     world.done(
         &node(),
-        Command::Cluster(domain::cluster::Command::Found(founding)),
+        Command::Cluster(domain::topology::cluster::Command::Found(founding)),
     );
     assert_eq!(world.state.accounts().count(), 0);
     assert_eq!(world.state.participants().count(), 0);
@@ -176,10 +176,10 @@ fn two_passwords_are_never_two_factors_s38() {
     ] {
         // What the other method has is no second factor of this one.
         let card = domain::CardNumber::parse("CARD-AU1").unwrap();
-        let step = domain::totp::step(world.now);
+        let step = domain::auth::totp::step(world.now);
         let other = match option.method() {
             Method::Smartcard => Proof::Code(CodeProof::Step(Some(step))),
-            Method::Otp => Proof::Card(Some(domain::factor::CardProof::bare(card))),
+            Method::Otp => Proof::Card(Some(domain::auth::factor::CardProof::bare(card))),
         };
         for proof in [Proof::None, other] {
             world.begin_login("AU1", option, password);

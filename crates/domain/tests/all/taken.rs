@@ -4,15 +4,16 @@
 use std::net::IpAddr;
 
 use crate::world::*;
+use domain::apply::outcome::Result as Came;
 use domain::audit::{Kind, Repeat, Verdict};
-use domain::change_request::Act;
-use domain::factor::Method;
-use domain::login::{Command as Login, Proof, UNHEARD_MAX};
-use domain::migration::Switch;
-use domain::outcome::Result as Came;
-use domain::portal::LandingOption;
-use domain::token::TokenId;
-use domain::{Answer, Command, Outcome, Rejection, UnixMs, account};
+use domain::auth::factor::Method;
+use domain::auth::login::{Command as Login, Proof, UNHEARD_MAX};
+use domain::auth::migration::Switch;
+use domain::auth::portal::LandingOption;
+use domain::auth::token::TokenId;
+use domain::directory::account;
+use domain::directory::change_request::Act;
+use domain::{Answer, Command, Outcome, Rejection, UnixMs};
 
 const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;
 

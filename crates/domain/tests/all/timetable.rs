@@ -3,9 +3,10 @@
 
 use crate::centre::{begin, certified, terms};
 use crate::world::*;
-use domain::calendar::{Calendar, Severity, Timetable, Which};
-use domain::session::{Act, Command as Plan};
-use domain::{CentreName, Command, Rejection, centre};
+use domain::schedule::calendar::{Calendar, Severity, Timetable, Which};
+use domain::schedule::session::{Act, Command as Plan};
+use domain::topology::centre;
+use domain::{CentreName, Command, Rejection};
 
 /// The Monday after, which the timetable names with its centre.
 const MONDAY: &str = r#"
@@ -143,7 +144,7 @@ fn a_session_at_a_centre_without_nodes_is_neither_approved_nor_opened() {
     let planned = world.state.calendar().session(&session("S1"), &primary);
     let approve = Plan::Approve {
         act: Act::Open(session("S1")),
-        plan: domain::session::Plan::digest_of(&planned.unwrap()),
+        plan: domain::schedule::session::Plan::digest_of(&planned.unwrap()),
     };
     let open = Plan::Open {
         session: session("S1"),

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::account::Account;
 use domain::audit::Kind;
-use domain::session::unplanned::{Found, Order, Used};
-use domain::session::{Act, Command as Plan, Phase};
+use domain::directory::account::Account;
+use domain::schedule::session::unplanned::{Found, Order, Used};
+use domain::schedule::session::{Act, Command as Plan, Phase};
 use domain::{Actor, Command, LineId, LogId, NodeId, Rejection, State, UnixMs};
 
 /// The order that a node of the secondary makes of a state.
@@ -68,7 +68,7 @@ fn phase(world: &World) -> Phase {
 #[test]
 fn i1_the_branch_begins_with_the_state_as_it_is_and_ends_what_is_short_lived() {
     let mut main = World::in_session_1();
-    let card = domain::portal::LandingOption::SmartcardOnlineAndReports;
+    let card = domain::auth::portal::LandingOption::SmartcardOnlineAndReports;
     main.login("AU1", card, "friday");
     main.approve(Act::Open(session("S2")));
     // The primary is lost in the middle of session 1, and its close with it.
@@ -166,14 +166,14 @@ fn the_main_line_takes_it_over_once_and_rolls_it_over_i4_i8_i10() {
     branch.close("S2", SATURDAY_2300);
     main.close("S2", SATURDAY_2300);
     let evidence = branch.evidence();
-    let other = domain::session::Evidence {
+    let other = domain::schedule::session::Evidence {
         boundary: LogId::default(),
         ..evidence.clone()
     };
     let rejected = main.roll_over(other, BTreeMap::new()).result;
     assert_eq!(
         rejected,
-        domain::outcome::Result::Rejected(Rejection::EvidenceDiffers)
+        domain::apply::outcome::Result::Rejected(Rejection::EvidenceDiffers)
     );
     let replies = waive(&evidence);
     main.roll_over(evidence, replies);

@@ -1,6 +1,6 @@
 //! Promotion (I9, I11, I12).
 
-use domain::protection::Mode;
+use domain::topology::protection::Mode;
 use model::state::Kind;
 use model::{Action, Fault, Left, NOT_VACUOUS, Protocol, SAFE};
 

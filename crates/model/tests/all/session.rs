@@ -1,6 +1,6 @@
 //! Sessions at the secondary (I1, I2, I9, R18).
 
-use domain::protection::Mode;
+use domain::topology::protection::Mode;
 use model::state::{Deed, Kind};
 use model::{Action, Fault, Left, NOT_VACUOUS, Protocol, SAFE};
 

@@ -1,6 +1,6 @@
 //! The planned move of the role, and promotion in the middle of it (I12, R18).
 
-use domain::protection::Mode;
+use domain::topology::protection::Mode;
 use model::{Left, NOT_VACUOUS, Protocol};
 
 use crate::world::{holds, protocol};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use domain::protection::Mode;
+use domain::topology::protection::Mode;
 use model::{Fault, Left, NOT_VACUOUS, Protocol, SAFE};
 use stateright::{Checker, HasDiscoveries, Model};
 

@@ -7,17 +7,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use consensus::{Line, line};
-use domain::planted::{self, Fault};
-use domain::session::Phase;
+use domain::apply::planted::{self, Fault};
+use domain::schedule::session::Phase;
 use domain::{CentreName, LineId, NodeId, Rejection, SessionId, State, UnixMs};
 use futures::FutureExt;
 
 use super::{Edge, next_opening};
+use crate::convert::status::Refusal;
+use crate::edge::request::Ask;
 use crate::health::probes;
-use crate::identity::Caller;
-use crate::request::Ask;
-use crate::status::Refusal;
-use crate::table::Target;
+use crate::transport::identity::Caller;
+use crate::transport::method_table::Target;
 
 /// Why people cannot log in at a node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

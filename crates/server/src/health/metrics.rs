@@ -21,10 +21,10 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 use tonic::{Code, Status};
 
-use super::plain::Page;
 use super::{certificates, probes};
 use crate::edge::Edge;
-use crate::table::Rpc;
+use crate::transport::method_table::Rpc;
+use crate::transport::plain_http::Page;
 
 const KIND: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// Bounds of the times that answers take, in seconds: a hash takes some 20 ms, and an answer that

@@ -11,8 +11,8 @@ use consensus::clockwatch::ClockVerdict;
 use http::StatusCode;
 
 use super::certificates;
-use super::plain::{Page, TEXT};
 use crate::edge::{Edge, Unserved};
+use crate::transport::plain_http::{Page, TEXT};
 
 /// The page of the health listener.
 #[must_use]

@@ -1,6 +1,6 @@
 //! E-mail addresses: validation on entry, and the form that is sent to a mail server.
 
-use domain::account::EMAIL_BYTES_MAX;
+use domain::directory::account::EMAIL_BYTES_MAX;
 use idna::uts46::{AsciiDenyList, DnsLength, Hyphens, Uts46};
 use lettre::Address;
 

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use domain::access::policy::Support;
 use domain::audit;
-use domain::factor::Method;
-use domain::id::SessionId;
-use domain::notice::{self, Kind};
-use domain::policy::Support;
+use domain::auth::factor::Method;
+use domain::directory::notice::{self, Kind};
+use domain::primitives::id::SessionId;
 use domain::{LineRef, UnixMs};
 
 /// A notice as it is mailed.

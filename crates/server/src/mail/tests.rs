@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use domain::factor::Method;
-use domain::notice::{Kind, NoticeId};
+use domain::auth::factor::Method;
+use domain::directory::notice::{Kind, NoticeId};
 
 use super::*;
 
@@ -22,10 +22,10 @@ fn outbox(folder: &Path) -> Outbox {
 
 /// A state in which operators have said whom to ask.
 fn asked_of(english: &str, chinese: &str) -> domain::State {
-    let policy = domain::policy::Policy {
+    let policy = domain::access::policy::Policy {
         support_contact: english.to_owned(),
         support_contact_zh_hant: chinese.to_owned(),
-        ..domain::policy::Policy::default()
+        ..domain::access::policy::Policy::default()
     };
     let before = domain::State::unfounded();
     let rows = before
@@ -50,7 +50,7 @@ fn told_on(line: domain::LineId, kind: Kind) -> Notice {
         node: 1,
         index: 128_731,
     };
-    let notice = domain::notice::Notice {
+    let notice = domain::directory::notice::Notice {
         id: NoticeId { entry, part: 0 },
         account: "C00001U1".parse().unwrap(),
         address: "person@firm.example".to_owned(),

@@ -1,14 +1,14 @@
 //! Loads a node's certificate and trust anchors, at start and again on a reload.
 
 use consensus::facts;
-use credential::card::Anchors;
+use credential::pki::card::Anchors;
 
 use super::{Error, read};
 use crate::config::Config;
+use crate::config::input_file::InputFile;
+use crate::config::reloadable::Reloadable;
 use crate::edge::Edge;
-use crate::input_file::InputFile;
-use crate::listener::{self, Credentials};
-use crate::reloadable::Reloadable;
+use crate::transport::listener::{self, Credentials};
 
 /// The contents of all files that a reload replaces.
 pub(super) struct CertificateFiles {

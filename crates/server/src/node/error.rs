@@ -6,7 +6,9 @@ use consensus::line;
 use consensus::tasks::TaskFailure;
 use domain::{LineId, NodeId};
 
-use crate::{hashing, listener, mail, table};
+use crate::admission::hashing;
+use crate::mail;
+use crate::transport::{listener, method_table};
 
 /// Why a node cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +35,7 @@ pub enum Error {
         /// Which file.
         path: PathBuf,
         /// The cause.
-        source: credential::key_file::Malformed,
+        source: credential::keys::key_file::Malformed,
     },
     /// The founding record is another than the cluster was founded from.
     #[error(
@@ -57,7 +59,7 @@ pub enum Error {
         /// The file that it was compared with, which may be the damaged one.
         known: PathBuf,
         /// The cause.
-        source: credential::keyring::Error,
+        source: credential::keys::keyring::Error,
     },
     /// The cards' anchors cannot be used.
     #[error("{path}: {source}")]
@@ -65,7 +67,7 @@ pub enum Error {
         /// Which file.
         path: PathBuf,
         /// The cause.
-        source: credential::card::Error,
+        source: credential::pki::card::Error,
     },
     /// A listener.
     #[error(transparent)]
@@ -84,10 +86,10 @@ pub enum Error {
     Mail(#[from] mail::Error),
     /// The list of stolen passwords.
     #[error(transparent)]
-    Breached(#[from] credential::breached::Error),
+    Breached(#[from] credential::password::breached::Error),
     /// A fault in the protos.
     #[error(transparent)]
-    Table(#[from] table::Error),
+    Table(#[from] method_table::Error),
     /// A fault in the protos.
     #[error("reflection: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),
@@ -129,7 +131,7 @@ pub enum Fault {
     RolledBack(consensus::rollback::RolledBack),
     /// The cluster uses a key that the node does not hold: its key file is not that of the others.
     #[error(transparent)]
-    Keys(credential::keyring::Error),
+    Keys(credential::keys::keyring::Error),
     /// A background task or a listener has died.
     #[error(transparent)]
     Task(TaskFailure),

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 
 use super::Node;
-use crate::unheard;
+use crate::admission::refused_attempts;
 
 impl Node {
     /// Takes no more calls, lets those under way end, and stops the lines. What is on its disk
@@ -11,10 +11,10 @@ impl Node {
     #[consensus::boxed]
     pub async fn stop(self) {
         // Once it has left, this node hears no more who leads.
-        unheard::record(&self.edge).await;
+        refused_attempts::record(&self.edge).await;
         self.edge.node().leave().await;
         self.serving.stop().await;
-        unheard::note_outside_session(&self.edge);
+        refused_attempts::note_outside_session(&self.edge);
         self.tasks.join().await;
         self.edge.node().stop().await;
     }
@@ -22,7 +22,12 @@ impl Node {
     /// Stops all nodes of a cluster together. No leadership is transferred: no successor remains.
     #[consensus::boxed]
     pub async fn stop_cluster(nodes: Vec<Self>) {
-        join_all(nodes.iter().map(|node| unheard::record(&node.edge))).await;
+        join_all(
+            nodes
+                .iter()
+                .map(|node| refused_attempts::record(&node.edge)),
+        )
+        .await;
         for node in &nodes {
             node.serving.begin_stop();
         }
@@ -33,7 +38,7 @@ impl Node {
         join_all(nodes.iter().map(|node| node.lines().stop())).await;
         join_all(nodes.into_iter().map(|node| async move {
             node.serving.stop().await;
-            unheard::note_outside_session(&node.edge);
+            refused_attempts::note_outside_session(&node.edge);
         }))
         .await;
     }

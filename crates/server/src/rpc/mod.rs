@@ -31,44 +31,20 @@ use tonic::service::Routes;
 
 use crate::edge::Edge;
 use crate::health;
-use crate::identity::Listener;
-use crate::listener::MESSAGE_BYTES_MAX;
+use crate::transport::identity::Listener;
+use crate::transport::listener::MESSAGE_BYTES_MAX;
 
-mod account;
+pub mod admin;
 mod audit;
 mod auth;
-mod backup;
-mod calendar;
-pub(crate) mod centre;
-mod change;
-mod change_request;
-mod changed;
-mod clock;
-pub(crate) mod cluster;
-pub(crate) mod export;
-mod import;
-mod initiation;
-mod keys;
-mod login;
-mod migration;
-mod node;
-mod participant;
-mod plan;
-mod policy;
-mod readiness;
-mod registration;
-mod rehash;
-mod remind;
-mod revocation_list;
-mod script;
-mod session;
+pub mod operator;
 pub(crate) mod token;
 
 /// Answers a call: takes the request apart, runs the handler, and makes a status of a refusal.
 macro_rules! answered {
     ($edge:expr, $request:expr, $handler:path) => {{
         let edge: &$crate::edge::Edge = $edge;
-        let answer = match $crate::request::Ask::read($request) {
+        let answer = match $crate::edge::request::Ask::read($request) {
             Ok(ask) => $handler(edge, ask).await,
             Err(refusal) => Err(refusal),
         };
@@ -122,7 +98,8 @@ pub fn routes(edge: &Edge, listener: Listener) -> Result<Routes, tonic_reflectio
             served.add(limited!(RegistrationServiceServer, edge));
             served.add(limited!(ScriptServiceServer, edge));
             let lists = limited!(RevocationListServiceServer, edge);
-            served.add(lists.max_decoding_message_size(revocation_list::REQUEST_BYTES_MAX));
+            served
+                .add(lists.max_decoding_message_size(operator::revocation_list::REQUEST_BYTES_MAX));
             served.add(limited!(EmergencyServiceServer, edge));
             served.add(limited!(AuditServiceServer, edge));
             let reflection = || {

@@ -1,6 +1,6 @@
 //! A node identifies cards as its `card_identity` says.
 
-use credential::card::CardIdentity;
+use credential::pki::card::CardIdentity;
 use proto::account::v1::AccountClass;
 use proto::admin::v1::AccountRow;
 use proto::audit::v1::ListAuditEventsRequest;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use crate::world::drill::{EAST, WEST, now, sign};
 use crate::world::{Shape, World, until, world};
 use consensus::{Proposal, line};
-use domain::approval::Act;
-use domain::policy::Policy;
-use domain::protection::Mode;
+use domain::access::approval::Act;
+use domain::access::policy::Policy;
+use domain::topology::protection::Mode;
 use domain::{Actor, Command};
 use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::audit::v1::watch_audit_events_response::What;
@@ -19,7 +19,7 @@ use proto::operator::v1::session_service_client::SessionServiceClient;
 use proto::operator::v1::{
     GetCalendarRequest, GetPolicyRequest, ListSessionsRequest, SetPolicyRequest,
 };
-use server::gate::{PROTECTION, UNCONFIRMED};
+use server::transport::gate::{PROTECTION, UNCONFIRMED};
 use tonic::{Request, Response, Status};
 
 /// How soon each look is answered; a call that finds no leader gives up later.

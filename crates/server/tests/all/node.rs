@@ -141,7 +141,7 @@ async fn another_key_file_than_the_clusters_is_refused_also_with_an_empty_folder
     let world = prepared(Shape::OneNode);
     let ours = std::fs::read(world.folder().join("keys.toml")).unwrap();
     let entropy = credential::SystemEntropy::new();
-    let others = credential::key_file::found(domain::UnixMs(0), &entropy);
+    let others = credential::keys::key_file::found(domain::UnixMs(0), &entropy);
     std::fs::write(world.folder().join("keys.toml"), others.as_bytes()).unwrap();
     let refused = world.start(0).await;
     assert!(
@@ -157,7 +157,7 @@ async fn another_key_file_than_the_clusters_is_refused_also_with_an_empty_folder
 fn retitle(folder: &std::path::Path) {
     let path = folder.join("founding.json");
     let text = std::fs::read_to_string(&path).unwrap();
-    let mut founding: domain::cluster::Founding = serde_json::from_str(&text).unwrap();
+    let mut founding: domain::topology::cluster::Founding = serde_json::from_str(&text).unwrap();
     founding.title = "another".to_owned();
     std::fs::write(path, serde_json::to_string(&founding).unwrap()).unwrap();
 }

@@ -1,9 +1,9 @@
 //! Verifiers of an import: which are taken, and what becomes of them at the first login.
 
 use crate::world::{Shape, World, at, prepared, request_at, until, verifier, world};
-use domain::account::Account;
-use domain::id::AccountId;
-use domain::portal::LandingOption;
+use domain::auth::portal::LandingOption;
+use domain::directory::account::Account;
+use domain::primitives::id::AccountId;
 use proto::account::v1::AccountClass;
 use proto::admin::v1::AccountRow;
 use proto::auth::v1::BeginLoginRequest;

@@ -2,8 +2,8 @@
 
 use crate::world::drill::{EAST, now, reason, sign};
 use crate::world::{Shape, world};
-use credential::authority::Issued;
-use domain::approval::Act;
+use credential::pki::authority::Issued;
+use domain::access::approval::Act;
 use proto::operator::v1::policy_service_client::PolicyServiceClient;
 use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
 

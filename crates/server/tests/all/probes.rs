@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 
 use consensus::clock::{Clock as _, WallClock};
-use credential::authority::{Authority, Validity};
+use credential::pki::authority::{Authority, Validity};
 use domain::UnixMs;
 use proto::operator::v1::Verdict;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

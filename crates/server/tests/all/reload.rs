@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use credential::authority::{Authority, Issued, Validity};
-use credential::certificate::{Holder, Identity};
+use credential::pki::authority::{Authority, Issued, Validity};
+use credential::pki::certificate::{Holder, Identity};
 use domain::{NodeId, UnixMs};
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use proto::operator::v1::revocation_list_service_client::RevocationListServiceClient;

@@ -1,11 +1,11 @@
 //! Cards of two authorities at once, the later of which has another one issue in its place, and the
 //! revocation list of each (S36).
 
-use credential::authority::{Authority, Validity};
-use credential::card::{self, Anchors, Challenge};
-use credential::software_card::SoftwareCard;
-use domain::portal::Portal;
-use domain::revocation::Serial;
+use credential::pki::authority::{Authority, Validity};
+use credential::pki::card::{self, Anchors, Challenge};
+use credential::pki::software_card::SoftwareCard;
+use domain::auth::portal::Portal;
+use domain::auth::revocation::Serial;
 use domain::{CardNumber, ClusterId, LineId, LineRef};
 use proto::account::v1::AccountClass;
 use proto::admin::v1::AccountRow;

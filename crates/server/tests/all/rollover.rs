@@ -5,8 +5,10 @@ use crate::world::drill::{
 };
 use crate::world::{S2, Shape, World, at, until, world};
 use consensus::Proposal;
-use domain::session::Phase;
-use domain::{Actor, account, outcome};
+use domain::Actor;
+use domain::apply::outcome;
+use domain::directory::account;
+use domain::schedule::session::Phase;
 use proto::account::v1::AccountClass;
 use proto::admin::v1::AccountRow;
 use proto::admin::v1::SuspendAccountRequest;

@@ -1,6 +1,6 @@
 //! What holds of backups, and of a cluster that begins with one (decision 15).
 
-use domain::totp;
+use domain::auth::totp;
 
 use crate::client::Told;
 use crate::world::World;

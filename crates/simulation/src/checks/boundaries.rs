@@ -2,7 +2,7 @@
 //! rebuilds it (I9).
 
 use domain::SessionId;
-use domain::session::Phase;
+use domain::schedule::session::Phase;
 
 use crate::world::{World, all};
 

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use consensus::audit::Trail;
 use consensus::{Node, files, place};
 use domain::audit::{Kind, Row, Verdict};
-use domain::session::{Evidence, Phase, Plan};
-use domain::{LineRef, LogId, ParticipantId, SessionId, State, totp};
+use domain::auth::totp;
+use domain::schedule::session::{Evidence, Phase, Plan};
+use domain::{LineRef, LogId, ParticipantId, SessionId, State};
 use futures::FutureExt as _;
 
 use super::{PAGE, own_plans};

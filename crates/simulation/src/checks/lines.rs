@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 
 use consensus::{Line, Node};
-use domain::calendar::Day;
-use domain::{Digest, LineId, LogId, UnixMs, totp};
+use domain::auth::totp;
+use domain::schedule::calendar::Day;
+use domain::{Digest, LineId, LogId, UnixMs};
 
 use super::boundaries::Boundaries;
 use super::own_plans;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::promotion::Loss;
+use domain::topology::promotion::Loss;
 
 use crate::client::{Mark, Told};
 use crate::operator::Claim;

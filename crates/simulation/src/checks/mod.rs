@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use consensus::Node;
 use domain::audit::Row;
-use domain::session::{Phase, Plan};
+use domain::schedule::session::{Phase, Plan};
 use domain::{LineId, LineRef, NodeId, State};
 
 use crate::world::{World, all};

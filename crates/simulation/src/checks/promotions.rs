@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use consensus::Node;
-use domain::promotion::Terms;
+use domain::topology::promotion::Terms;
 
 use crate::operator::Claim;
 use crate::world::World;

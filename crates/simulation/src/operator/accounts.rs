@@ -3,14 +3,15 @@
 use consensus::simulated::dice;
 use consensus::{Line, Node, Proposal};
 use credential::SeededEntropy;
-use credential::associated::Associated;
+use credential::keys::associated::Associated;
 use credential::password::{self, Memory, Verifier};
 use credential::secret::Password;
-use domain::account::import::{Part, Row, Terms, part_digest, verifiers_digest};
-use domain::account::{Command, Imported};
-use domain::factor::Method;
-use domain::participant::Participant;
-use domain::{AccountId, Actor, CardNumber, OperatorId, ParticipantId, State, outcome};
+use domain::apply::outcome;
+use domain::auth::factor::Method;
+use domain::directory::account::import::{Part, Row, Terms, part_digest, verifiers_digest};
+use domain::directory::account::{Command, Imported};
+use domain::directory::participant::Participant;
+use domain::{AccountId, Actor, CardNumber, OperatorId, ParticipantId, State};
 
 use super::{Acted, Mood, Refused, ask, both, text};
 use crate::edge;
@@ -103,7 +104,7 @@ fn line_of(node: &Node) -> Line {
 /// Suspends an account: on that line none of its tokens counts from then on.
 async fn suspend(node: &Node, shared: &Shared) -> Acted {
     let line = line_of(node);
-    let on = On::from(&server::wire::line_reference(&line.reference()));
+    let on = On::from(&server::convert::line_reference(&line.reference()));
     let suspend = Command::Suspend {
         account: AccountId::parse(people::SUSPENDED).map_err(text)?,
         token: None,

@@ -6,8 +6,9 @@ use std::path::Path;
 
 use consensus::simulated::dice;
 use consensus::{Node, image};
-use domain::backup::{Backup, BackupId, Taken};
-use domain::{Command, OperatorId, State, cluster};
+use domain::topology::backup::{Backup, BackupId, Taken};
+use domain::topology::cluster;
+use domain::{Command, OperatorId, State};
 
 use super::{Acted, ask, text};
 use crate::client::{Mark, Told};

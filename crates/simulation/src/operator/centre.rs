@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 
 use consensus::Node;
 use consensus::simulated::dice;
-use domain::centre::nodes::Change;
-use domain::centre::{Centres, Command};
-use domain::cluster;
-use domain::protection::Mode;
-use domain::{NodeId, State, policy::Policy};
+use domain::access::policy::Policy;
+use domain::topology::centre::nodes::Change;
+use domain::topology::centre::{Centres, Command};
+use domain::topology::cluster;
+use domain::topology::protection::Mode;
+use domain::{NodeId, State};
 
 use super::{Acted, ask, both};
 use crate::founding::request_life_ms;

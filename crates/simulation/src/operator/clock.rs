@@ -1,8 +1,9 @@
 //! Operators during an incident in which all clocks run ahead.
 
 use consensus::Node;
-use domain::clock_repair::ClockRepair;
-use domain::{Command, cluster};
+use domain::Command;
+use domain::schedule::clock_repair::ClockRepair;
+use domain::topology::cluster;
 
 use super::{Acted, ask};
 use crate::world::Shared;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use consensus::Node;
 use consensus::follow::{Wanted, rollover_due};
 use consensus::simulated::dice;
-use domain::calendar::Session;
-use domain::session::{Act, Command, Evidence, Phase, Plan, Reply};
+use domain::schedule::calendar::Session;
+use domain::schedule::session::{Act, Command, Evidence, Phase, Plan, Reply};
 use domain::{NodeId, SessionId, State};
 use tokio::time::Instant;
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use consensus::simulated::dice;
 use consensus::{Line, Node, Proposal};
-use domain::approval::{Act, Approval, LIFE_MS_MAX, Signed};
-use domain::cluster::KeyPin;
-use domain::{Actor, Command, NodeId, OperatorId, SessionId, State, UnixMs, outcome};
+use domain::access::approval::{Act, Approval, LIFE_MS_MAX, Signed};
+use domain::apply::outcome;
+use domain::topology::cluster::KeyPin;
+use domain::{Actor, Command, NodeId, OperatorId, SessionId, State, UnixMs};
 
 use crate::founding::OPERATORS;
 use crate::world::{Shared, Theme};

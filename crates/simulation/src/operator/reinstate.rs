@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use consensus::Node;
 use domain::audit::Verdict;
-use domain::centre::Command;
-use domain::centre::nodes::Change;
-use domain::cluster;
+use domain::topology::centre::Command;
+use domain::topology::centre::nodes::Change;
+use domain::topology::cluster;
 use domain::{NodeId, State};
 
 use super::{Acted, both};

@@ -7,10 +7,10 @@
 
 use std::sync::Arc;
 
-use domain::account::Class;
-use domain::calendar::Session;
-use domain::portal::{LandingOption, Scope};
-use domain::session::Plan;
+use domain::auth::portal::{LandingOption, Scope};
+use domain::directory::account::Class;
+use domain::schedule::calendar::Session;
+use domain::schedule::session::Plan;
 use domain::{CentreName, State, UnixMs};
 use futures::future::join_all;
 use proto::account::v1::Portal;
@@ -124,7 +124,7 @@ pub(crate) fn are_known(world: &World) -> Result<(), String> {
 /// Time passes until people can log in at the primary for a while, with codes that nobody has used.
 pub(crate) fn come(world: &World) {
     let shared = &world.shared;
-    shared.pass_until(shared.time().plus(domain::totp::STEP_MS));
+    shared.pass_until(shared.time().plus(domain::auth::totp::STEP_MS));
     let Some(state) = shared.latest() else {
         return;
     };

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use consensus::Node;
-use domain::cluster::Founding;
+use domain::topology::cluster::Founding;
 use domain::{State, UnixMs};
 
 use super::{EPOCH_MS, Theme, all};

@@ -4,8 +4,8 @@
 
 use std::time::{Duration, Instant};
 
-use domain::policy::Policy;
-use domain::protection::Mode;
+use domain::access::policy::Policy;
+use domain::topology::protection::Mode;
 use proto::operator::v1::{Fence, Loss, PromotionTerms};
 use tests::cast::{CARD, CHAN, NG, Person};
 use tests::cluster::{EAST, WEST, refused, until};

@@ -51,14 +51,16 @@ fn the_annex_s_sessions_are_in_its_timetable() {
     let drill = Drill::read(&annex()).unwrap();
     let folder = annex().parent().unwrap().to_path_buf();
     let text = fs::read_to_string(folder.join(&drill.data.timetable)).unwrap();
-    let timetable = domain::calendar::Timetable::parse(&text).unwrap();
+    let timetable = domain::schedule::calendar::Timetable::parse(&text).unwrap();
     for id in [&drill.first_session, &drill.second_session] {
         let session = timetable.sessions.iter().find(|session| session.id == *id);
         assert_eq!(session.unwrap().source.as_deref(), Some(&*drill.source));
     }
     let holidays = fs::read_to_string(folder.join(&drill.data.holidays)).unwrap();
     assert_eq!(
-        domain::calendar::parse_holidays(&holidays).unwrap().len(),
+        domain::schedule::calendar::parse_holidays(&holidays)
+            .unwrap()
+            .len(),
         14
     );
 }

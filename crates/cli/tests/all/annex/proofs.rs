@@ -134,7 +134,7 @@ async fn a_drill_that_records_no_live_tokens_passes_and_reports_the_weaker_i6() 
 
 #[cfg(debug_assertions)]
 mod faults {
-    use domain::planted::{Fault, plant};
+    use domain::apply::planted::{Fault, plant};
 
     use super::*;
 

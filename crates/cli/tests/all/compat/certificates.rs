@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use credential::certificate::{self, Holder};
+use credential::pki::certificate::{self, Holder};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, SanType};
 use tidemark::profile::Profile;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use credential::authority::Validity;
+use credential::pki::authority::Validity;
 use proto::account::v1::Channel;
 use proto::auth::v1::VerifyFactorResponse;
 use proto::auth::v1::begin_initiation_request::Proof;

@@ -7,8 +7,8 @@ use std::process::Command;
 use std::sync::Arc;
 
 use consensus::clock::OffsetClock;
-use domain::calendar::Timetable;
-use domain::policy::Policy;
+use domain::access::policy::Policy;
+use domain::schedule::calendar::Timetable;
 use domain::{Digests, LogId, NodeId, UnixMs};
 use serde::{Deserialize, Serialize};
 use server::node::{Environment, Node};

@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::calendar::{Calendar, Timetable};
-use domain::session::unplanned::{Order, Used};
+use domain::schedule::calendar::{Calendar, Timetable};
+use domain::schedule::session::unplanned::{Order, Used};
 use domain::{Actor, Digest, LogId, NodeId, UnixMs, audit};
 
 use super::super::{Ballot, Promise};

@@ -5,7 +5,7 @@ use super::crash;
 use crate::harness::drill::{Drill, id};
 use crate::harness::until;
 use crate::unplanned::approved;
-use domain::session::{Command, Phase};
+use domain::schedule::session::{Command, Phase};
 use domain::{Digest, LineId};
 
 /// The boundary of session 2 is taken, and node 4 alone of the secondary starts the branch: neither

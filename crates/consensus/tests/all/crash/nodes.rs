@@ -9,9 +9,9 @@ use crate::harness::{Cluster, marking, purged, until};
 use crate::nodes::{address_of, change, found_tail, has_members, ids, say};
 use crate::promotion::{certified, seal, serves, show, six};
 use domain::NodeId;
-use domain::centre::nodes::Change;
-use domain::outcome::Result as Came;
-use domain::protection::Mode;
+use domain::apply::outcome::Result as Came;
+use domain::topology::centre::nodes::Change;
+use domain::topology::protection::Mode;
 
 /// What a wipe removes, in its order; before it the audit is put aside, after it the marker goes.
 const REMOVED: [&str; 6] = [

@@ -4,7 +4,7 @@ use crate::harness::drill::Drill;
 use crate::harness::hindrance::Hindrance;
 use crate::harness::until;
 use crate::unplanned::{approved, order, primary_off, silent};
-use domain::session::unplanned::Order;
+use domain::schedule::session::unplanned::Order;
 
 async fn opens(drill: &Drill, node: u64) -> Order {
     let mut opened = Err(String::new());

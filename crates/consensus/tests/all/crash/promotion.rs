@@ -6,9 +6,9 @@ use crate::harness::{Cluster, marking, until};
 use crate::promotion::{certified, has_mark, seal, seal_of, serves, show, six};
 use consensus::line::Error;
 use domain::NodeId;
-use domain::outcome::Result as Came;
-use domain::promotion::SealId;
-use domain::protection::Mode;
+use domain::apply::outcome::Result as Came;
+use domain::topology::promotion::SealId;
+use domain::topology::protection::Mode;
 
 const MARKS: [u64; 3] = [1, 2, 3];
 

@@ -9,7 +9,7 @@ use crate::harness::hindrance::Hindrance;
 use crate::harness::{asked, until};
 use consensus::line::Error;
 use consensus::store::Disk;
-use domain::session::{Command, Evidence, Phase, Reply};
+use domain::schedule::session::{Command, Evidence, Phase, Reply};
 use domain::{LineId, NodeId};
 
 /// Session 2 has served and somebody was suspended in it.

@@ -5,8 +5,8 @@ use crate::harness::hindrance::Hindrance;
 use crate::harness::{Cluster, asked, marking, until};
 use crate::promotion::six;
 use crate::switchover::start_to;
-use domain::outcome::Result as Came;
-use domain::protection::Mode;
+use domain::apply::outcome::Result as Came;
+use domain::topology::protection::Mode;
 
 async fn begin(cluster: &Cluster) {
     let leader = cluster.wait_leader().await;

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use consensus::Proposal;
-use domain::account::{self, Class, Imported};
-use domain::calendar::{Calendar, Timetable};
-use domain::participant::Participant;
-use domain::session::{Act, Command, Phase, Plan, Reply};
+use domain::apply::outcome;
+use domain::directory::account::{self, Class, Imported};
+use domain::directory::participant::Participant;
+use domain::schedule::calendar::{Calendar, Timetable};
+use domain::schedule::session::{Act, Command, Phase, Plan, Reply};
 use domain::{
     AccountId, Actor, CentreName, Digest, LineId, OperatorId, Outcome, ParticipantId, Rejection,
-    SessionId, UnixMs, outcome,
+    SessionId, UnixMs,
 };
 
 use super::{Cluster, asked, until};

@@ -21,12 +21,12 @@ use consensus::peers::Dialer;
 use consensus::service::Service;
 use consensus::versions::Versions;
 use consensus::{Line, Node, Proposal};
-use domain::account::{self, Imported, import};
-use domain::approval::{Act, Approval, LIFE_MS_MAX, Signed};
-use domain::calendar::Calendar;
-use domain::cluster::{self, Centre, Founding, KeyPin, Operator};
-use domain::participant::Participant;
-use domain::policy::Policy;
+use domain::access::approval::{Act, Approval, LIFE_MS_MAX, Signed};
+use domain::access::policy::Policy;
+use domain::directory::account::{self, Imported, import};
+use domain::directory::participant::Participant;
+use domain::schedule::calendar::Calendar;
+use domain::topology::cluster::{self, Centre, Founding, KeyPin, Operator};
 use domain::{
     Actor, CentreName, ClusterId, Command, LogId, NodeId, OperatorId, ParticipantId, State,
 };
@@ -119,10 +119,10 @@ pub struct Running {
 /// what the fault prevents does not come.
 #[cfg(debug_assertions)]
 pub fn is_seen<F: Future<Output = ()>>(
-    fault: domain::planted::Fault,
+    fault: domain::apply::planted::Fault,
     scenario: impl FnOnce() -> F + std::panic::UnwindSafe,
 ) -> bool {
-    domain::planted::plant(Some(fault));
+    domain::apply::planted::plant(Some(fault));
     WAIT_MS.store(8_000, std::sync::atomic::Ordering::SeqCst);
     std::panic::catch_unwind(|| {
         let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -6,13 +6,13 @@ use super::happened::Happened;
 use super::step::{Admins, Known, begin_set_up, confirm, done, newcomer};
 use super::{PASSWORDS, PEOPLE, options};
 use crate::world::*;
-use domain::account::{self, SetUp};
-use domain::change::Reason;
-use domain::change_request::{self, Act};
-use domain::factor::{CardProof, CodeProof, Method, NewChannel, Verdict};
-use domain::initiation::{Command as Initiate, SecondProof, Setting};
-use domain::login::Proof;
-use domain::token::TokenId;
+use domain::auth::change::Reason;
+use domain::auth::factor::{CardProof, CodeProof, Method, NewChannel, Verdict};
+use domain::auth::initiation::{Command as Initiate, SecondProof, Setting};
+use domain::auth::login::Proof;
+use domain::auth::token::TokenId;
+use domain::directory::account::{self, SetUp};
+use domain::directory::change_request::{self, Act};
 use domain::{CardNumber, Command, ParticipantId, ProcedureId};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseResult;
@@ -86,7 +86,7 @@ pub(super) fn anybody_of_a_shut_firm(
     happened: &Happened,
 ) -> TestCaseResult {
     let firm = world.state.participant(&ParticipantId::parse("A").unwrap());
-    if firm.is_none_or(domain::participant::Participant::active) {
+    if firm.is_none_or(domain::directory::participant::Participant::active) {
         return Ok(());
     }
     for account in world.state.accounts() {

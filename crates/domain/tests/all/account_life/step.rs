@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::happened::Happened;
 use super::{PASSWORDS, PEOPLE, Place, options};
 use crate::world::*;
-use domain::account::{self, Class, Imported, SetUp};
-use domain::change::{self, Reason};
-use domain::change_request::Act;
-use domain::factor::{ChannelKind, CodeProof, Method, NewChannel, Verdict};
-use domain::initiation::{Command as Initiate, SecondProof, Setting};
-use domain::participant::Wanted;
-use domain::portal::LandingOption;
-use domain::token::{Token, TokenId};
+use domain::auth::change::{self, Reason};
+use domain::auth::factor::{ChannelKind, CodeProof, Method, NewChannel, Verdict};
+use domain::auth::initiation::{Command as Initiate, SecondProof, Setting};
+use domain::auth::portal::LandingOption;
+use domain::auth::token::{Token, TokenId};
+use domain::directory::account::{self, Class, Imported, SetUp};
+use domain::directory::change_request::Act;
+use domain::directory::participant::Wanted;
 use domain::{Actor, CardNumber, Command, Digest, LoginId, Outcome, ParticipantId, ProcedureId};
 
 #[derive(Debug, Clone, Copy)]
@@ -128,14 +128,14 @@ pub(super) fn is_admin(who: &str) -> bool {
 }
 
 pub(super) fn done(outcome: &Outcome) -> bool {
-    matches!(outcome.result, domain::outcome::Result::Done(_))
+    matches!(outcome.result, domain::apply::outcome::Result::Done(_))
 }
 
 /// Whether it was the approval that carried the act out.
 fn done_by_two(outcome: &Outcome) -> bool {
     matches!(
         outcome.result,
-        domain::outcome::Result::Done(domain::Answer::Approved { have: 2, need: 2 })
+        domain::apply::outcome::Result::Done(domain::Answer::Approved { have: 2, need: 2 })
     )
 }
 
@@ -502,7 +502,7 @@ fn sets_up(
             seed: sealed(&format!("seed {}", world.log.len())),
         },
     };
-    let step = CodeProof::Step(Some(domain::totp::step(world.now)));
+    let step = CodeProof::Step(Some(domain::auth::totp::step(world.now)));
     let mailed = CodeProof::Mailed { matched: true };
     let shown = if by_mail { mailed } else { step };
     let (setting, proof, password) = match lacks {

@@ -1,8 +1,9 @@
 //! Cards with certificates, and the revocation lists that are about them.
 
-use domain::factor::CardProof;
-use domain::revocation::{Certificate, Issuer, IssuerId, List, Serial};
-use domain::{CardNumber, Command, Digest, UnixMs, cluster};
+use domain::auth::factor::CardProof;
+use domain::auth::revocation::{Certificate, Issuer, IssuerId, List, Serial};
+use domain::topology::cluster;
+use domain::{CardNumber, Command, Digest, UnixMs};
 
 use super::World;
 

@@ -1,6 +1,6 @@
 //! The Saturday with session 2 on a branch, from its opening to its end.
 
-use domain::session::Command as Plan;
+use domain::schedule::session::Command as Plan;
 
 use super::{SATURDAY_2000, SATURDAY_2300, World, session};
 use domain::{Command, NodeId};

@@ -1,14 +1,15 @@
 //! What gives access in the world: imports, step-ups, and what they are for.
 
-use domain::account::import::{self, Part, Row, Terms};
-use domain::account::{self, Class, Imported};
-use domain::change::{self, Act, Reason, StepUpProof};
-use domain::factor::CardProof;
-use domain::outcome::Result as Came;
-use domain::participant::Participant;
-use domain::portal::LandingOption;
-use domain::token::TokenId;
-use domain::{Actor, ChangeRequestId, Command, Digest, Outcome, change_request};
+use domain::apply::outcome::Result as Came;
+use domain::auth::change::{self, Act, Reason, StepUpProof};
+use domain::auth::factor::CardProof;
+use domain::auth::portal::LandingOption;
+use domain::auth::token::TokenId;
+use domain::directory::account::import::{self, Part, Row, Terms};
+use domain::directory::account::{self, Class, Imported};
+use domain::directory::change_request;
+use domain::directory::participant::Participant;
+use domain::{Actor, ChangeRequestId, Command, Digest, Outcome};
 
 use super::{World, front, id, operator, sealed};
 

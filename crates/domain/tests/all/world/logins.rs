@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use domain::factor::{CardProof, Method};
-use domain::login::{self, Proof};
-use domain::portal::LandingOption;
+use domain::auth::factor::{CardProof, Method};
+use domain::auth::login::{self, Proof};
+use domain::auth::portal::LandingOption;
 use domain::{Command, Digest, LoginId, Outcome};
 
 use super::{MINUTE, World, front, id, issued, sealed};
@@ -69,7 +69,7 @@ impl World {
     ) -> Outcome {
         self.at(self.now.plus(MINUTE));
         let (login, begun) = self.open_login(who, option, password, address);
-        if matches!(begun.result, domain::outcome::Result::Rejected(_)) {
+        if matches!(begun.result, domain::apply::outcome::Result::Rejected(_)) {
             return begun;
         }
         let proof = self.factor(who, option.method());

@@ -16,20 +16,22 @@ pub use seed::runner;
 
 use std::collections::BTreeMap;
 
-use domain::account::{Class, Imported};
-use domain::approval::{Act, Approval, Signed};
+use domain::access::approval::{Act, Approval, Signed};
+use domain::access::policy;
+use domain::access::registration::Holder;
+use domain::apply::outcome::Result as Came;
 use domain::audit::Row;
-use domain::calendar::{Calendar, Timetable};
-use domain::cluster::{self, Centre, FrontEnd, KeyPin, Node, Operator};
-use domain::outcome::Result as Came;
-use domain::participant::Participant;
-use domain::portal::Portal;
-use domain::registration::Holder;
-use domain::session::{self, Evidence, Reply};
-use domain::token::TokenId;
+use domain::auth::portal::Portal;
+use domain::auth::revocation;
+use domain::auth::token::TokenId;
+use domain::directory::account::{Class, Imported};
+use domain::directory::participant::Participant;
+use domain::schedule::calendar::{Calendar, Timetable};
+use domain::schedule::session::{self, Evidence, Reply};
+use domain::topology::cluster::{self, Centre, FrontEnd, KeyPin, Node, Operator};
 use domain::{
     AccountId, Actor, Answer, Applied, Command, Digest, Envelope, LineId, LogId, NodeId, Outcome,
-    Rejection, Sealed, State, UnixMs, apply, line, policy, revocation,
+    Rejection, Sealed, State, UnixMs, apply, line,
 };
 
 pub const TIMETABLE: &str = r#"

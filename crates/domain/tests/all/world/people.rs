@@ -1,16 +1,16 @@
 //! What people and administrators do in the world, step by step as an edge would propose it.
 
-use domain::change::{self, Act, Reason, StepUpProof};
-use domain::factor::{CardProof, Channel, CodeProof, Method, NewChannel, Verdict};
-use domain::login::{self, Proof, Subject};
-use domain::outcome::Result as Came;
-use domain::participant::{self, Wanted};
-use domain::portal::LandingOption;
-use domain::token::{TokenId, Which};
-use domain::{
-    Actor, ChangeRequestId, Command, Digest, Outcome, ParticipantId, account, change_request,
-    initiation, request, token, totp,
-};
+use domain::apply::outcome::Result as Came;
+use domain::apply::request;
+use domain::auth::change::{self, Act, Reason, StepUpProof};
+use domain::auth::factor::{CardProof, Channel, CodeProof, Method, NewChannel, Verdict};
+use domain::auth::login::{self, Proof, Subject};
+use domain::auth::portal::LandingOption;
+use domain::auth::token::{TokenId, Which};
+use domain::auth::{initiation, token, totp};
+use domain::directory::participant::{self, Wanted};
+use domain::directory::{account, change_request};
+use domain::{Actor, ChangeRequestId, Command, Digest, Outcome, ParticipantId};
 
 use super::{World, front, id, operator, sealed};
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use domain::notice::{Kind, Notice, NoticeId, Outbox};
+use domain::directory::notice::{Kind, Notice, NoticeId, Outbox};
 use tokio::time::Instant;
 
 /// How many notices are started at a time until a failed mail server works again.

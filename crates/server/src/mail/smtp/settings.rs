@@ -11,8 +11,8 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
+use crate::config::input_file::InputFile;
 use crate::config::{Smtp, SmtpSecurity};
-use crate::input_file::InputFile;
 use crate::mail::Error;
 use crate::mail::address::{ascii_domain, is_qualified};
 

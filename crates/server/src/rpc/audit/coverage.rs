@@ -8,9 +8,9 @@ use domain::audit::Kind;
 use proto::audit::v1::{self as wired, AuditGap, AuditGapKind};
 
 use super::{Source, operators_only, unavailable};
+use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::request::Ask;
-use crate::status::Refusal;
+use crate::edge::request::Ask;
 
 const MAIN: &str = "main";
 

@@ -1,25 +1,25 @@
 //! A trail as a file that anybody can check who has the public key, and the signature of a
-//! trail's end as of now. The form is `credential::export`'s.
+//! trail's end as of now. The form is `credential::evidence::export`'s.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
 use consensus::audit::TrailCatalog;
 use consensus::place;
-use credential::checkpoint::{Checkpoint, Claim, Seen, Trail};
-use credential::export as form;
+use credential::evidence::export as form;
+use credential::keys::checkpoint::{Checkpoint, Claim, Seen, Trail};
 use domain::audit::{Head, Row};
 use domain::{LineRef, UnixMs};
 use futures::{StreamExt, stream};
 use proto::audit::v1::{self as wired, AuditGap, AuditGapKind};
 
 use super::{Parts, ROWS_AT_ONCE, Source, coverage, named, operators_only, page, unavailable};
-use crate::checkpoints;
+use crate::convert;
+use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::reads::{Read, Watch};
-use crate::request::Ask;
-use crate::status::Refusal;
-use crate::wire;
+use crate::edge::read_log::{Read, Watch};
+use crate::edge::request::Ask;
+use crate::tasks::checkpoints;
 
 /// Rows in one part of an export.
 const ROWS_A_PART: usize = 256;
@@ -82,15 +82,15 @@ pub(super) async fn checkpoint(
     edge.note_read(&ask, &edge.serving_line().state(), read)?;
     Ok(wired::GetCheckpointResponse {
         line: match &trail {
-            Trail::Line(line) => Some(wire::line_reference(line)),
+            Trail::Line(line) => Some(convert::line_reference(line)),
             Trail::Reads { .. } => None,
         },
         event_count: head.sequence,
         hash: head.hash.to_string(),
-        time: Some(wire::time(signed.seen.at)),
+        time: Some(convert::time(signed.seen.at)),
         key_id: signed.key,
         public_key: public_key.unwrap_or_default(),
-        checkpoint: domain::encoding::encode(&signed),
+        checkpoint: domain::primitives::encoding::encode(&signed),
     })
 }
 

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use credential::typed::identifier;
 use domain::audit::{Kind, Row};
-use domain::id::{AccountId, ParticipantId, SessionId};
+use domain::primitives::id::{AccountId, ParticipantId, SessionId};
 use domain::{State, UnixMs};
 use proto::audit::v1 as wired;
 
 use super::{Source, not_allowed};
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::request::Ask;
-use crate::rpc::account::Scope;
-use crate::status::{Field, Refusal};
-use crate::wire;
+use crate::edge::request::Ask;
+use crate::rpc::admin::account::Scope;
 
 /// Most kinds in one filter.
 const KINDS_MAX: usize = 64;
@@ -135,7 +135,7 @@ fn time(
 ) -> Result<Option<UnixMs>, Refusal> {
     match at {
         None => Ok(None),
-        Some(at) => wire::read_time(at)
+        Some(at) => convert::read_time(at)
             .map(Some)
             .ok_or_else(|| Refusal::malformed(Field::Other(field), "a time since 1970")),
     }

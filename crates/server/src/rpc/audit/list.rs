@@ -7,11 +7,11 @@ use proto::audit::v1 as wired;
 
 use super::filter::Filter;
 use super::{ROWS_AT_ONCE, Source, coverage, event, operators_only, unavailable};
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::reads::Read;
-use crate::request::Ask;
-use crate::status::{Field, Refusal};
-use crate::wire;
+use crate::edge::read_log::Read;
+use crate::edge::request::Ask;
 
 const PAGE_DEFAULT: usize = 100;
 const PAGE_MAX: usize = 1_000;
@@ -24,7 +24,7 @@ pub(super) async fn list(
     ask: Ask<wired::ListAuditEventsRequest>,
 ) -> Result<wired::ListAuditEventsResponse, Refusal> {
     let body = &ask.body;
-    let size = wire::page_size(body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
+    let size = convert::page_size(body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
     let mut from: u64 = match body.page_token.as_str() {
         "" => 0,
         text => text.parse().map_err(|_| {

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use domain::account::Class;
 use domain::audit::{Kind, Row, Verdict};
-use domain::factor::Method;
-use domain::id::{AccountId, ParticipantId, SessionId};
+use domain::auth::factor::Method;
+use domain::directory::account::Class;
+use domain::primitives::id::{AccountId, ParticipantId, SessionId};
 use proto::audit::v1 as wired;
 
 use super::{ROWS_AT_ONCE, Source, branch, coverage, operators_only};
+use crate::convert;
+use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::reads::Read;
-use crate::request::Ask;
-use crate::status::Refusal;
-use crate::wire;
+use crate::edge::read_log::Read;
+use crate::edge::request::Ask;
 
 type Cell = (SessionId, ParticipantId, AccountId, Class, Method);
 
@@ -85,10 +85,10 @@ fn count(cells: &mut BTreeMap<Cell, wired::Completion>, row: &Row, wanted: &[Str
     );
     let cell = cells.entry(key).or_insert_with(|| wired::Completion {
         session: session.to_string(),
-        participant: wire::participant_name(participant),
-        account: wire::account_name(participant, class, account),
-        account_class: wire::class(class).into(),
-        method: wire::method(method).into(),
+        participant: convert::participant_name(participant),
+        account: convert::account_name(participant, class, account),
+        account_class: convert::class(class).into(),
+        method: convert::method(method).into(),
         ..Default::default()
     });
     if row.kind == Kind::ConnectivityCompleted {

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use consensus::audit::TrailCatalog;
-use domain::id::SessionId;
-use domain::registration::Holder;
+use domain::access::registration::Holder;
+use domain::primitives::id::SessionId;
 use domain::{LineId, LineRef, Rejection, State};
 use futures::{StreamExt, stream};
 use proto::audit::v1::watch_audit_events_response::What;
@@ -16,13 +16,13 @@ use tokio::time::Instant;
 
 use super::filter::Filter;
 use super::{Parts, Source, coverage, event, named, unavailable};
+use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::identity::Caller;
-use crate::look::Word;
-use crate::reads::Watch;
-use crate::request::Ask;
+use crate::edge::operator_read::Word;
+use crate::edge::read_log::Watch;
+use crate::edge::request::Ask;
 use crate::rpc::token;
-use crate::status::{Field, Refusal};
+use crate::transport::identity::Caller;
 
 /// Rows of one trail that are read at once.
 const ROWS_AT_ONCE: u32 = 256;

@@ -9,17 +9,17 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use consensus::{Line, line};
-use domain::id::ParticipantId;
-use domain::token::{Ending, TokenId};
+use domain::auth::token::{Ending, TokenId};
+use domain::primitives::id::ParticipantId;
 use domain::{LineRef, State};
 use futures::{Stream, StreamExt, stream};
 use tokio::time::Instant;
 
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::reads;
-use crate::request::Ask;
-use crate::status::{Field, Refusal};
-use crate::wire;
+use crate::edge::read_log;
+use crate::edge::request::Ask;
 
 /// How often a watch looks again when nothing was applied: a branch may have come or gone.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -58,7 +58,11 @@ impl Position {
     fn of(line: &Line, state: &State) -> Self {
         let reference = line.reference();
         Self {
-            line: format!("{}@{}", wire::line_name(&reference.line), reference.epoch),
+            line: format!(
+                "{}@{}",
+                convert::line_name(&reference.line),
+                reference.epoch
+            ),
             generation: state.header().generation,
             ended: state.tokens().ended(),
         }
@@ -119,7 +123,7 @@ struct Watch {
     edge: Edge,
     ask: Ask<()>,
     position: Position,
-    noted: reads::Watch,
+    noted: read_log::Watch,
     fresh: Fresh,
     beat: Option<Instant>,
 }

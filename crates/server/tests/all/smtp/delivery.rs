@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use credential::authority::Authority;
-use credential::code::{Code, Half};
+use credential::otp::code::{Code, Half};
+use credential::pki::authority::Authority;
 use domain::{ClusterId, LogId, NodeId, State, UnixMs};
 use futures::future::join_all;
 use prometheus_client::registry::Registry;

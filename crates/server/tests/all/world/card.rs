@@ -1,7 +1,7 @@
 //! Card logins in session 1, at the first node.
 
-use credential::authority::Authority;
-use credential::software_card::SoftwareCard;
+use credential::pki::authority::Authority;
+use credential::pki::software_card::SoftwareCard;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{BeginLoginRequest, CardProof, VerifyFactorRequest, VerifyFactorResponse};
@@ -68,9 +68,9 @@ impl World {
         .await
         .into_inner();
         let challenge = begun.card_challenge.unwrap();
-        let signed = credential::card::Challenge {
+        let signed = credential::pki::card::Challenge {
             line: self.nodes[0].lines().main().reference(),
-            portal: domain::portal::Portal::Ccms,
+            portal: domain::auth::portal::Portal::Ccms,
             option: challenge.option,
             user_id: challenge.user_id,
             nonce: challenge.nonce.try_into().unwrap(),

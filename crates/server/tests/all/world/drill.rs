@@ -1,9 +1,9 @@
 //! Session 2 from its opening on, as operators drive it.
 
 use super::{S2, World, at, request_at, until};
-use credential::authority::Issued;
+use credential::pki::authority::Issued;
 use domain::UnixMs;
-use domain::approval::Act;
+use domain::access::approval::Act;
 use proto::operator::v1::clock_service_client::ClockServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
 use proto::operator::v1::{
@@ -68,7 +68,9 @@ pub fn sign(world: &World, who: &Issued, act: &Act) -> proto::approval::v1::Appr
     let place = (state.cluster().unwrap(), state.header().epoch);
     // Any node may be asked: none is behind the founding.
     let statement = act.statement(place, 1, expires_at);
-    let signed = credential::approval::sign(&who.key_pem, &who.certificate_pem, statement).unwrap();
+    let signed =
+        credential::evidence::approval::sign(&who.key_pem, &who.certificate_pem, statement)
+            .unwrap();
     proto::approval::v1::Approval {
         certificate: signed.certificate,
         signature: signed.signature,
@@ -98,8 +100,10 @@ pub async fn approve(world: &World, act: PlanAct) {
             .find(|entry| entry.session.as_ref().unwrap().session == S2)
             .unwrap();
         let approved = match act {
-            PlanAct::Abandon => domain::session::Act::Abandon(S2.parse().unwrap()),
-            PlanAct::Open | PlanAct::Unspecified => domain::session::Act::Open(S2.parse().unwrap()),
+            PlanAct::Abandon => domain::schedule::session::Act::Abandon(S2.parse().unwrap()),
+            PlanAct::Open | PlanAct::Unspecified => {
+                domain::schedule::session::Act::Open(S2.parse().unwrap())
+            }
         };
         let signed = Act::Session(approved, entry.plan_digest.parse().unwrap());
         let approval = ApprovePlanRequest {

@@ -1,10 +1,10 @@
 //! Bringing firms and people in, as two operators do it.
 
 use credential::SystemEntropy;
+use credential::password::phc::Params;
 use credential::password::{Memory, hash};
-use credential::phc::Params;
 use credential::secret::Password;
-use domain::approval::Act;
+use domain::access::approval::Act;
 use proto::admin::v1::import_service_client::ImportServiceClient;
 use proto::admin::v1::{
     AccountRow, ApproveImportRequest, ImportAccountsRequest, ImportAccountsResponse, ParticipantRow,
@@ -32,7 +32,8 @@ impl World {
         let place = (CLUSTER, state.header().epoch);
         let statement = act.statement(place, state.header().applied.index, until);
         let index = statement.index;
-        let signed = credential::approval::sign(&by.key_pem, &by.certificate_pem, statement);
+        let signed =
+            credential::evidence::approval::sign(&by.key_pem, &by.certificate_pem, statement);
         let signed = signed.unwrap();
         Approval {
             certificate: signed.certificate,
@@ -56,7 +57,7 @@ impl World {
             title: "a firm".to_owned(),
         }];
         let parts = [(participants.as_slice(), accounts.as_slice())];
-        let terms = server::import::terms(participants.len(), parts);
+        let terms = server::convert::import::terms(participants.len(), parts);
         let id = || request_at(self.nodes[0].lines().time());
         for by in [&self.kay, &self.lee] {
             let message = ApproveImportRequest {

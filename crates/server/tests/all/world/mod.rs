@@ -13,16 +13,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::clock::OffsetClock;
-use credential::authority::{Authorities, Issued, Validity};
-use credential::certificate::{Holder, Identity};
-use credential::keyring::Keyring;
-use credential::software_card::SoftwareCard;
-use credential::{SystemEntropy, key_file};
-use domain::calendar::{Calendar, Timetable};
-use domain::cluster::{BackEnd, Centre, Founding, FrontEnd, Operator};
-use domain::id::{BackEndId, CardNumber, CentreName, ClusterId, FrontEndId, NodeId, OperatorId};
-use domain::portal::Portal;
-use domain::{UnixMs, policy::Policy};
+use credential::SystemEntropy;
+use credential::keys::key_file;
+use credential::keys::keyring::Keyring;
+use credential::pki::authority::{Authorities, Issued, Validity};
+use credential::pki::certificate::{Holder, Identity};
+use credential::pki::software_card::SoftwareCard;
+use domain::UnixMs;
+use domain::access::policy::Policy;
+use domain::auth::portal::Portal;
+use domain::primitives::id::{
+    BackEndId, CardNumber, CentreName, ClusterId, FrontEndId, NodeId, OperatorId,
+};
+use domain::schedule::calendar::{Calendar, Timetable};
+use domain::topology::cluster::{BackEnd, Centre, Founding, FrontEnd, Operator};
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use proto::operator::v1::{GetStatusRequest, GetStatusResponse};
 use server::Config;
@@ -109,7 +113,7 @@ fn write(folder: &Path, name: &str, text: &str) {
 fn centre(name: &str, node: u64, address: SocketAddr) -> Centre {
     Centre {
         name: CentreName::parse(name).unwrap(),
-        nodes: vec![domain::cluster::Node {
+        nodes: vec![domain::topology::cluster::Node {
             id: NodeId(node),
             address: address.to_string(),
         }],

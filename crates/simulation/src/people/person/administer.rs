@@ -1,6 +1,6 @@
 //! What the firm's delegated administrator does with a token (R47).
 
-use domain::account::Class;
+use domain::directory::account::Class;
 use domain::{AccountId, ParticipantId};
 use proto::admin::v1::SuspendAccountRequest;
 use proto::admin::v1::account_service_client::AccountServiceClient;
@@ -18,7 +18,7 @@ impl Person {
         );
         let message = SuspendAccountRequest {
             request_id: self.id(),
-            name: server::wire::account_name(&firm, Class::User, &user),
+            name: server::convert::account_name(&firm, Class::User, &user),
             reason: "chance".to_owned(),
             client_address: self.address.clone(),
             validate_only: false,

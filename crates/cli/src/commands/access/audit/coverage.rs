@@ -1,0 +1,179 @@
+//! Reports the records that an audit result lacks, in its JSON, on stderr and by the exit code.
+
+use credential::evidence::export::Whole;
+use proto::audit::v1::{AuditCoverage, AuditGap, AuditGapKind, ListAuditEventsRequest};
+use serde::{Serialize, Serializer};
+use serde_json::{Value, json};
+
+use crate::exit::{Exit, Failure};
+use crate::operator::{Operator, told};
+use crate::render::Output;
+
+/// The gaps of a result. In JSON it is the keys `partial` and `gaps`.
+#[derive(Debug, Default)]
+pub(super) struct Coverage {
+    gaps: Vec<AuditGap>,
+    /// The user's limit cut the result short.
+    truncated: bool,
+}
+
+impl From<AuditCoverage> for Coverage {
+    fn from(coverage: AuditCoverage) -> Self {
+        Self {
+            gaps: coverage.gaps,
+            truncated: false,
+        }
+    }
+}
+
+impl Serialize for Coverage {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut document = json!({});
+        self.add_to(&mut document);
+        document.serialize(serializer)
+    }
+}
+
+impl Coverage {
+    /// For a main line's trail whose first record is `first`.
+    fn starting_at(first: u64, restored: bool) -> Self {
+        let Some(last) = first.checked_sub(1) else {
+            return Self::default();
+        };
+        let (kind, cause) = match restored {
+            true => (
+                AuditGapKind::BeforeRestore,
+                "are in the cluster whose backup this cluster was restored from",
+            ),
+            false => (
+                AuditGapKind::Missing,
+                "precede a promotion, and are not included",
+            ),
+        };
+        let gaps = vec![AuditGap {
+            line: "main".to_owned(),
+            kind: kind.into(),
+            first_sequence: 0,
+            end_sequence: Some(first),
+            description: format!("records 0 to {last} of main {cause}"),
+        }];
+        AuditCoverage { gaps }.into()
+    }
+
+    /// The gaps that an export shows by itself.
+    pub(super) fn from_chain(whole: &Whole) -> Self {
+        match whole.starts_late() {
+            true => Self::starting_at(whole.first, whole.restored),
+            false => Self::default(),
+        }
+    }
+
+    /// The gaps of the main line at a 0.1.0 node, which lists its current epoch only.
+    pub(super) async fn probe(node: &Operator) -> Result<Self, Failure> {
+        let message = ListAuditEventsRequest {
+            line: "main".to_owned(),
+            page_size: 1,
+            ..ListAuditEventsRequest::default()
+        };
+        let request = node.request(message, None);
+        let page = told(node.audit().list_audit_events(request).await)?;
+        Ok(page.events.first().map_or_else(Self::default, |first| {
+            Self::starting_at(first.sequence, first.kind == "Restored")
+        }))
+    }
+
+    /// Adds the gaps of another page or node.
+    pub(super) fn merge(&mut self, other: Self) {
+        for gap in other.gaps {
+            if !self.gaps.contains(&gap) {
+                self.gaps.push(gap);
+            }
+        }
+    }
+
+    /// Notes that the user's limit cut the result short.
+    pub(super) fn truncate(&mut self) {
+        self.truncated = true;
+    }
+
+    pub(super) fn is_partial(&self) -> bool {
+        self.truncated || !self.gaps.is_empty()
+    }
+
+    pub(super) fn is_fenced(&self) -> bool {
+        self.has(AuditGapKind::AfterFencing)
+    }
+
+    fn has(&self, kind: AuditGapKind) -> bool {
+        self.gaps.iter().any(|gap| gap.kind() == kind)
+    }
+
+    /// Adds `partial` and `gaps` to a JSON object.
+    pub(super) fn add_to(&self, document: &mut Value) {
+        let gap = |gap: &AuditGap| {
+            let kind = match gap.kind() {
+                AuditGapKind::Missing | AuditGapKind::Unspecified => "missing",
+                AuditGapKind::BeforeRestore => "before-restore",
+                AuditGapKind::AfterFencing => "after-fencing",
+                AuditGapKind::Dropped => "dropped",
+            };
+            json!({
+                "kind": kind, "first": gap.first_sequence, "end": gap.end_sequence,
+                "description": gap.description,
+            })
+        };
+        if let Some(fields) = document.as_object_mut() {
+            fields.insert("partial".to_owned(), self.is_partial().into());
+            fields.insert("gaps".to_owned(), self.gaps.iter().map(gap).collect());
+        }
+    }
+
+    /// One line for each gap.
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        self.gaps.iter().map(|gap| match gap.kind() {
+            AuditGapKind::Dropped => gap.description.clone(),
+            AuditGapKind::Unspecified
+            | AuditGapKind::Missing
+            | AuditGapKind::BeforeRestore
+            | AuditGapKind::AfterFencing => format!("partial: {}", gap.description),
+        })
+    }
+
+    /// Fails if another node could return more. No node has the records from before a restore.
+    pub(super) fn verdict(&self) -> Result<(), Failure> {
+        let next = if self.has(AuditGapKind::Missing) {
+            "try again, or use another node with --node; tidemark doctor shows which nodes lack a trail"
+        } else if self.is_fenced() {
+            "use a node of the new primary with --node"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(Exit::Loss, "the result is partial").next(next))
+    }
+
+    /// Prints the notes and returns the verdict.
+    pub(super) fn report(&self, output: Output) -> Result<(), Failure> {
+        self.notes().for_each(|note| output.talk(&note));
+        self.verdict()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_records_that_another_node_can_have_change_the_exit_code() {
+        let outcome = |coverage: Coverage| {
+            let exit = coverage.verdict().err().map(|failure| failure.exit);
+            (coverage.is_partial(), exit)
+        };
+        assert_eq!(outcome(Coverage::starting_at(0, false)), (false, None));
+        assert_eq!(outcome(Coverage::starting_at(9, true)), (true, None));
+        let promoted = Coverage::starting_at(9, false);
+        assert_eq!(outcome(promoted), (true, Some(Exit::Loss)));
+        let mut limited = Coverage::default();
+        limited.truncate();
+        assert_eq!(outcome(limited), (true, None));
+    }
+}

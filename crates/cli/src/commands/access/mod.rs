@@ -1,0 +1,7 @@
+//! Commands for callers, the policy and the audit.
+
+pub mod audit;
+pub mod caller;
+pub mod log;
+pub mod policy;
+pub mod script;

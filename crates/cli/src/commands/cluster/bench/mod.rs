@@ -1,0 +1,176 @@
+//! `bench`: a load is offered, and what came of it is shown.
+
+pub mod args;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use proto::token::v1::Freshness;
+
+use crate::bench::{
+    Arrivals, Change, Crowd, Hashing, Initiation, Introspection, Login, Measured, Mixed, Plan,
+    Work, offer, plot,
+};
+use crate::commands::cluster::bench::args::{Bench, Hashing as Threads, Run};
+use crate::exit::{Exit, Failure};
+use crate::profile::Profile;
+use crate::render::{Output, Table};
+
+/// Most people whose tokens are asked about.
+const TOKENS: usize = 64;
+/// What arrivals are drawn from.
+const SEED: u64 = 1;
+
+/// Measures.
+///
+/// # Errors
+/// What went wrong, with its exit code; 6 if a call had no good answer.
+pub async fn run(flags: &Bench, output: Output) -> Result<(), Failure> {
+    match flags {
+        Bench::Hashing(flags) => hashing(flags, output).await,
+        Bench::Change(run) => {
+            let crowd = crowd(run, 0, output).await?;
+            let work = Change::new(&crowd, run.clients).await?;
+            measure("change", work, run, output).await
+        }
+        Bench::Introspection(flags) => {
+            let run = &flags.run;
+            let freshness = match flags.local {
+                true => Freshness::Local,
+                false => Freshness::Linearizable,
+            };
+            let people = run.clients.min(TOKENS);
+            let crowd = crowd(run, people, output).await?;
+            let work = Introspection::new(&crowd, people, freshness).await?;
+            measure("introspection", work, run, output).await
+        }
+        Bench::Login(run) => {
+            let crowd = crowd(run, run.people, output).await?;
+            measure("login", Login::new(&crowd), run, output).await
+        }
+        Bench::Initiation(run) => {
+            let crowd = crowd(run, 0, output).await?;
+            let work = Initiation::new(&crowd, run.people).await?;
+            measure("initiation", work, run, output).await
+        }
+        Bench::Mixed(run) => {
+            let crowd = crowd(run, run.people, output).await?;
+            let tokens = run.clients.min(TOKENS).min(run.people);
+            let work = Mixed {
+                introspection: Introspection::new(&crowd, tokens, Freshness::Linearizable).await?,
+                login: Login::new(&crowd),
+                change: Change::new(&crowd, run.clients).await?,
+                calls: AtomicUsize::new(0),
+            };
+            measure("mixed", work, run, output).await
+        }
+    }
+}
+
+async fn crowd(run: &Run, people: usize, output: Output) -> Result<Arc<Crowd>, Failure> {
+    let crowd = Arc::new(Crowd::of(&Profile::read(&run.profile)?, &run.nodes).await?);
+    output.talk(&format!(
+        "participant {} is made for this, and stays",
+        crowd.firm()
+    ));
+    crowd.gather(people, output).await?;
+    Ok(crowd)
+}
+
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+async fn hashing(flags: &Threads, output: Output) -> Result<(), Failure> {
+    let threads = flags.threads.unwrap_or_else(cores);
+    let plan = Plan {
+        clients: threads,
+        arrivals: Arrivals::Closed,
+        warm_up: flags.time.warm_up,
+        lasts: flags.time.lasts,
+        seed: SEED,
+    };
+    let work = Arc::new(Hashing::new(threads)?);
+    show("hashing", &[offer(&work, plan).await], output)
+}
+
+async fn measure<W: Work>(
+    scenario: &str,
+    work: W,
+    run: &Run,
+    output: Output,
+) -> Result<(), Failure> {
+    let arrivals = match run.rate.as_slice() {
+        [] => vec![Arrivals::Closed],
+        rates if run.poisson => rates.iter().copied().map(Arrivals::Poisson).collect(),
+        rates => rates.iter().copied().map(Arrivals::Constant).collect(),
+    };
+    let work = Arc::new(work);
+    let mut runs = Vec::new();
+    for arrivals in arrivals {
+        let plan = Plan {
+            clients: run.clients,
+            arrivals,
+            warm_up: run.time.warm_up,
+            lasts: run.time.lasts,
+            seed: SEED,
+        };
+        runs.push(offer(&work, plan).await);
+    }
+    if let Some(folder) = &run.charts {
+        for path in plot::write(folder, scenario, &runs)? {
+            output.talk(&format!("chart: {}", path.display()));
+        }
+    }
+    show(scenario, &runs, output)
+}
+
+fn show(scenario: &str, runs: &[Measured], output: Output) -> Result<(), Failure> {
+    let document = serde_json::json!({ "scenario": scenario, "cores": cores(), "runs": runs });
+    output.data(&document, || {
+        let mut table = Table::new(&[
+            "ASKED/S",
+            "ANSWERED/S",
+            "MEDIAN",
+            "P90",
+            "P99",
+            "P99.9",
+            "WORST",
+            "GAP",
+            "FAILED",
+        ]);
+        let ms = |time: f64| format!("{time:.1} ms");
+        for run in runs {
+            let asked = run.asked_a_second;
+            table.row([
+                asked.map_or_else(|| "-".to_owned(), |rate| format!("{rate}")),
+                format!("{:.1}", run.answered_a_second),
+                ms(run.median_ms),
+                ms(run.p90_ms),
+                ms(run.p99_ms),
+                ms(run.p999_ms),
+                ms(run.worst_ms),
+                ms(run.longest_gap_ms),
+                run.lacking().to_string(),
+            ]);
+        }
+        table.text()
+    })?;
+    let lacking: u64 = runs.iter().map(Measured::lacking).sum();
+    if lacking == 0 {
+        return Ok(());
+    }
+    let why: Vec<String> = runs
+        .iter()
+        .flat_map(|run| &run.failed)
+        .map(|(why, count)| format!("{count} {why}"))
+        .collect();
+    let never: u64 = runs.iter().map(|run| run.never_began).sum();
+    Err(Failure::new(
+        Exit::Loss,
+        format!(
+            "{lacking} calls had no good answer: {}; {never} were never made",
+            why.join(", ")
+        ),
+    ))
+}

@@ -1,0 +1,10 @@
+//! Commands that monitor and operate a cluster.
+
+pub mod backup;
+pub mod bench;
+pub mod centre;
+pub mod clock;
+pub mod doctor;
+pub mod key;
+pub mod node;
+pub mod status;

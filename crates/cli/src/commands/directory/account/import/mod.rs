@@ -1,0 +1,501 @@
+//! `account import`: a file of any length, in as many entries as it takes.
+//!
+//! Every row is checked before anything is signed, and all bad ones are told at once: those that
+//! are wrong by themselves, and those that a node finds wrong. Two operators approve the files as
+//! a whole, by the digest of their rows; the second one's command then imports them. Each part has
+//! a request id made from the command's, so that a command that was cut off is repeated with the
+//! same id and goes on where it was. Where that id is too old, the rows that are not there yet are
+//! another import.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use domain::directory::account::import::{PARTS_MAX, Terms};
+use futures::{StreamExt as _, stream};
+use proto::admin::v1::{
+    AccountRow, ApproveImportRequest, ApproveImportResponse, ImportAccountsRequest,
+    ImportAccountsResponse, ParticipantRow,
+};
+use uuid::Uuid;
+
+mod check;
+
+use check::Checked;
+
+use crate::commands::already;
+use crate::commands::directory::account::args::Import;
+use crate::exit::{Exit, Failure};
+use crate::import::spreadsheet::Source;
+use crate::import::{self, ImportFiles, ROWS_MAX, Rows};
+use crate::operator::Operator;
+use crate::render::Output;
+
+/// Parts that are under way at once: while one waits for the disks, the next is read.
+const IN_FLIGHT: usize = 8;
+/// How often progress is told: after each so many parts.
+const TOLD_EVERY: usize = 10;
+
+pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
+    already(&flags.change, whole(flags, output).await, output)
+}
+
+/// Reads both files and prints the notes on them.
+fn read_files(flags: &Import, output: Output) -> Result<ImportFiles, Failure> {
+    let accounts = Source {
+        path: &flags.accounts,
+        encoding: flags.encoding,
+        sheet: flags.sheet.as_deref(),
+    };
+    let participants = flags.participants.as_deref().map(|path| Source {
+        path,
+        encoding: flags.encoding,
+        sheet: flags.participants_sheet.as_deref(),
+    });
+    let mut files = ImportFiles::read(accounts, participants)?;
+    for note in &files.notes {
+        output.talk(note);
+    }
+    fit_into_one_import(&mut files.rows, PARTS_MAX)?;
+    Ok(files)
+}
+
+/// Each part repeats the participants that it names, so grouping accounts by participant saves
+/// parts. It changes the signed digest, so it is done only for files that do not fit otherwise.
+fn fit_into_one_import(rows: &mut Rows, parts_max: usize) -> Result<(), Failure> {
+    if parts(rows).len() <= parts_max {
+        return Ok(());
+    }
+    rows.accounts.sort_unstable_by(|one, other| {
+        (&one.participant_id, one.line).cmp(&(&other.participant_id, other.line))
+    });
+    if parts(rows).len() <= parts_max {
+        return Ok(());
+    }
+    let what = format!("too many rows: an import holds {parts_max} entries of {ROWS_MAX} rows");
+    Err(Failure::pre_check(what).next("split the files into several imports"))
+}
+
+async fn whole(flags: &Import, output: Output) -> Result<(), Failure> {
+    let ImportFiles {
+        mut rows,
+        problems,
+        notes,
+    } = read_files(flags, output)?;
+    // A repeated command finds its own rows there; they were checked the first time.
+    let checks = flags.change.dry_run || flags.change.request_id.is_none();
+    if !checks && !problems.is_empty() {
+        return Err(import::refused(&problems));
+    }
+    // What the files tell by themselves is told where no node can say more, too.
+    let told = |failure: Failure| {
+        if problems.is_empty() {
+            return failure;
+        }
+        output.talk(&format!("no node looked at the other rows: {failure}"));
+        import::refused(&problems)
+    };
+    let node = Operator::connect(&flags.connection);
+    let node = node.await.map_err(told)?;
+    let id = node.request_id(&flags.change);
+    let mut importer = Importer {
+        node: &node,
+        flags,
+        output,
+        id,
+        import: String::new(),
+    };
+    if checks {
+        let checked = importer.check(&rows, &parts(&rows)).await;
+        let mut checked = checked.map_err(told)?;
+        checked.problems.extend(problems);
+        checked.problems.sort();
+        if flags.change.dry_run || !checked.problems.is_empty() {
+            return importer.report(&checked, &notes);
+        }
+        if !checked.imported.is_empty() {
+            rows.accounts
+                .retain(|row| !checked.imported.contains(&row.line));
+            importer.skips(checked.imported.len(), rows.accounts.len());
+            if rows.accounts.is_empty() && checked.participants == 0 {
+                return Err(Failure::new(Exit::Already, "all of it is there already"));
+            }
+        }
+    }
+    let parts = parts(&rows);
+    let terms = server::convert::import::terms(
+        rows.participants.len(),
+        parts
+            .iter()
+            .map(|part| (part.participants.as_slice(), part.accounts)),
+    );
+    importer.import = terms.id().to_string();
+    let approved = importer.approve(&terms).await?;
+    if approved.approval_count < approved.needed_count {
+        return importer.waits(&approved);
+    }
+    importer.import(&parts).await
+}
+
+/// The rows of one entry: some accounts, and the participants that they name.
+#[derive(Debug, Clone, Default, PartialEq)]
+struct Part<'a> {
+    participants: Vec<ParticipantRow>,
+    /// Borrowed, because a copy of a million rows would double the memory.
+    accounts: &'a [AccountRow],
+}
+
+/// Parts that stand by themselves, each small enough for one entry.
+fn parts(rows: &Rows) -> Vec<Part<'_>> {
+    let firms: BTreeMap<&str, &ParticipantRow> = rows
+        .participants
+        .iter()
+        .map(|row| (row.participant_id.as_str(), row))
+        .collect();
+    let mut parts = Vec::new();
+    let mut part = Part::default();
+    let mut named: BTreeSet<&str> = BTreeSet::new();
+    let mut ever_named: BTreeSet<&str> = BTreeSet::new();
+    for (index, row) in rows.accounts.iter().enumerate() {
+        // With its participant, a row takes two places.
+        if part.participants.len() + part.accounts.len() + 2 > ROWS_MAX {
+            parts.push(std::mem::take(&mut part));
+            named.clear();
+        }
+        let firm = firms.get(row.participant_id.as_str());
+        if let Some(firm) = firm.filter(|_| named.insert(&row.participant_id)) {
+            ever_named.insert(&row.participant_id);
+            part.participants.push((*firm).clone());
+        }
+        let first = index - part.accounts.len();
+        part.accounts = rows.accounts.get(first..=index).unwrap_or_default();
+    }
+    for row in &rows.participants {
+        if ever_named.contains(row.participant_id.as_str()) {
+            continue;
+        }
+        if part.participants.len() + part.accounts.len() >= ROWS_MAX {
+            parts.push(std::mem::take(&mut part));
+        }
+        part.participants.push(row.clone());
+    }
+    if part != Part::default() {
+        parts.push(part);
+    }
+    parts
+}
+
+/// The request id of a part: its time is the command's, the rest is made from both. The command's
+/// own is the approval's.
+pub(super) fn part_id(id: Uuid, part: usize) -> Uuid {
+    let number = u64::try_from(part).unwrap_or(u64::MAX).to_be_bytes();
+    let digest = domain::Digest::of("tidemark import", &[id.as_bytes(), &number]);
+    let mut bytes = *id.as_bytes();
+    // The first six bytes are the time; version and variant are set again below.
+    for (byte, from) in bytes.iter_mut().skip(6).zip(digest.0) {
+        *byte = from;
+    }
+    uuid::Builder::from_bytes(bytes)
+        .with_version(uuid::Version::SortRand)
+        .with_variant(uuid::Variant::RFC4122)
+        .into_uuid()
+}
+
+struct Importer<'c> {
+    node: &'c Operator,
+    flags: &'c Import,
+    output: Output,
+    id: Uuid,
+    /// Names what operators approve.
+    import: String,
+}
+
+impl Importer<'_> {
+    /// Shows what is signed, signs it and says so.
+    async fn approve(&self, terms: &Terms) -> Result<ApproveImportResponse, Failure> {
+        let seen = self.node.seen().await?;
+        let message = ApproveImportRequest {
+            request_id: self.id.to_string(),
+            participant_count: terms.participants,
+            account_count: terms.accounts,
+            part_digests: terms.parts.iter().map(|part| part.0.to_vec()).collect(),
+            approval: Some(self.node.sign(&terms.act(), &seen, self.output)?),
+        };
+        let ask = |request| {
+            let mut client = self.node.import();
+            async move { client.approve_import(request).await }
+        };
+        let change = &self.flags.change;
+        self.node.change(self.id, change, message, ask).await
+    }
+
+    /// Another operator is to approve first.
+    fn waits(&self, approved: &ApproveImportResponse) -> Result<(), Failure> {
+        let (have, need) = (approved.approval_count, approved.needed_count);
+        self.output.talk(&format!(
+            "{have} of {need} operators have approved; nothing is imported until another approves \
+             the same files within 30 minutes, with --as"
+        ));
+        let document = serde_json::json!({
+            "dry_run": false, "approvals": have, "needed": need, "done": false,
+            "import": self.import, "participants": 0, "accounts": 0, "problems": [],
+        });
+        self.output
+            .data(&document, || "nothing was imported yet".to_owned())
+    }
+
+    async fn send(
+        &self,
+        part: &Part<'_>,
+        index: usize,
+        id: Uuid,
+        dry: bool,
+    ) -> Result<ImportAccountsResponse, Failure> {
+        let message = ImportAccountsRequest {
+            request_id: id.to_string(),
+            participants: part.participants.clone(),
+            accounts: part.accounts.to_vec(),
+            dry_run: dry,
+            import_digest: self.import.clone(),
+            part: u32::try_from(index).unwrap_or(u32::MAX),
+        };
+        let ask = |request| {
+            let mut client = self.node.import();
+            async move { client.import_accounts(request).await }
+        };
+        // Who repeats the command repeats all its parts.
+        let change = &self.flags.change;
+        self.node.change(self.id, change, message, ask).await
+    }
+
+    fn skips(&self, skipped: usize, left: usize) {
+        self.output.talk(&format!(
+            "{skipped} accounts are there already, just as the file says; the other {left} are an \
+             import of their own"
+        ));
+    }
+
+    /// What the check found: of a dry run, or of an import that is not begun.
+    fn report(&self, checked: &Checked, notes: &[String]) -> Result<(), Failure> {
+        if self.flags.change.dry_run {
+            let problems: Vec<String> = checked.problems.iter().map(ToString::to_string).collect();
+            let document = serde_json::json!({
+                "dry_run": true,
+                "participants": checked.participants,
+                "accounts": checked.accounts,
+                "skipped": checked.imported.len(),
+                "problems": problems,
+                "notes": notes,
+            });
+            self.output.data(&document, || {
+                format!(
+                    "{} participants and {} accounts would be imported",
+                    checked.participants, checked.accounts
+                )
+            })?;
+        }
+        if checked.problems.is_empty() {
+            return Ok(());
+        }
+        Err(import::refused(&checked.problems))
+    }
+
+    async fn import(&self, parts: &[Part<'_>]) -> Result<(), Failure> {
+        let all: usize = parts.iter().map(|part| part.accounts.len()).sum();
+        if parts.len() > 1 {
+            // Told first: whoever is cut off has nothing else to go on with.
+            self.output.talk(&format!(
+                "{all} accounts in {} entries under the request id {}",
+                parts.len(),
+                self.id
+            ));
+        }
+        let (mut participants, mut accounts, mut done) = (0_u32, 0_u32, 0);
+        let mut answered = 0;
+        let stop = AtomicBool::new(false);
+        let mut failed = None;
+        let mut answers = stream::iter(parts.iter().enumerate())
+            .map(|(index, part)| {
+                let stop = &stop;
+                async move {
+                    // What is under way when one fails is waited for; nothing more is begun.
+                    if stop.load(Ordering::Relaxed) {
+                        return None;
+                    }
+                    let id = part_id(self.id, index);
+                    let answer = self.send(part, index, id, false).await;
+                    if answer.is_err() {
+                        stop.store(true, Ordering::Relaxed);
+                    }
+                    Some((part.accounts.len(), answer))
+                }
+            })
+            .buffer_unordered(IN_FLIGHT);
+        while let Some(answer) = answers.next().await {
+            match answer {
+                None => {}
+                Some((count, Ok(answer))) => {
+                    participants = participants.saturating_add(answer.participant_count);
+                    accounts = accounts.saturating_add(answer.account_count);
+                    done += count;
+                    self.progress(answered, parts.len(), &format!("{done} of {all} accounts"));
+                    answered += 1;
+                }
+                Some((_, Err(failure))) => failed = worse(failed, failure),
+            }
+        }
+        if let Some(failure) = failed {
+            return Err(self.cut_off(failure, done));
+        }
+        let document = serde_json::json!({
+            "dry_run": false,
+            "done": true,
+            "import": self.import,
+            "participants": participants,
+            "accounts": accounts,
+            "entries": parts.len(),
+            "problems": [],
+        });
+        self.output.data(&document, || {
+            format!("{participants} participants and {accounts} accounts imported")
+        })
+    }
+
+    /// How far it is with one part more than `before`, for people; the last one is always told.
+    fn progress(&self, before: usize, parts: usize, text: &str) {
+        let last = before + 1 == parts;
+        if parts > 1 && (last || (before + 1).is_multiple_of(TOLD_EVERY)) {
+            self.output.talk(text);
+        }
+    }
+
+    /// Parts that were imported stay, so that the whole is neither done nor undone.
+    fn cut_off(&self, failure: Failure, done: usize) -> Failure {
+        if done == 0 {
+            return failure;
+        }
+        let exit = match failure.exit {
+            Exit::Unknown => Exit::Unknown,
+            Exit::Done
+            | Exit::Internal
+            | Exit::Usage
+            | Exit::PreCheck
+            | Exit::Refused
+            | Exit::Loss
+            | Exit::Mismatch
+            | Exit::Already => Exit::Loss,
+        };
+        Failure {
+            exit,
+            what: format!(
+                "{done} accounts are imported, of the others no answer says so: {}",
+                failure.what
+            ),
+            next: Some(format!(
+                "repeat the command with --request-id {} within 10 minutes: it goes on from there; \
+                 later, with --skip-imported",
+                self.id
+            )),
+            reason: failure.reason,
+        }
+    }
+}
+
+/// Of two failures the one that says more: an unknown outcome outweighs a refusal.
+fn worse(former: Option<Failure>, failure: Failure) -> Option<Failure> {
+    match former {
+        Some(former) if former.exit == Exit::Unknown || failure.exit != Exit::Unknown => {
+            Some(former)
+        }
+        Some(_) | None => Some(failure),
+    }
+}
+
+#[cfg(test)]
+#[allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test may fail loudly"
+)]
+mod tests {
+    use super::*;
+
+    fn rows(firms: usize, accounts: usize) -> Rows {
+        Rows {
+            participants: (0..firms)
+                .map(|firm| ParticipantRow {
+                    line: 0,
+                    participant_id: format!("C{firm}"),
+                    title: "A firm".to_owned(),
+                })
+                .collect(),
+            accounts: (0..accounts)
+                .map(|account| AccountRow {
+                    user_id: format!("U{account}"),
+                    participant_id: format!("C{}", account % firms.max(1)),
+                    ..AccountRow::default()
+                })
+                .collect(),
+        }
+    }
+
+    #[test]
+    fn every_row_is_in_one_part_and_each_part_stands_by_itself() {
+        let rows = rows(700, 3 * ROWS_MAX);
+        let parts = parts(&rows);
+        let mut ids = BTreeSet::new();
+        for part in &parts {
+            assert!(part.participants.len() + part.accounts.len() <= ROWS_MAX);
+            let firms: BTreeSet<&str> = part
+                .participants
+                .iter()
+                .map(|row| row.participant_id.as_str())
+                .collect();
+            assert_eq!(firms.len(), part.participants.len());
+            for row in part.accounts {
+                assert!(firms.contains(row.participant_id.as_str()));
+                assert!(ids.insert(row.user_id.clone()));
+            }
+        }
+        assert_eq!(ids.len(), rows.accounts.len());
+    }
+
+    #[test]
+    fn participants_without_accounts_are_imported_too() {
+        let rows = rows(ROWS_MAX + 1, 0);
+        let parts = parts(&rows);
+        let counts: Vec<usize> = parts.iter().map(|part| part.participants.len()).collect();
+        assert_eq!(counts, [ROWS_MAX, 1]);
+    }
+
+    #[test]
+    fn accounts_are_grouped_by_participant_only_if_they_do_not_fit_otherwise() {
+        let mixed = rows(400, 1_500);
+        let mut kept = mixed.clone();
+        fit_into_one_import(&mut kept, 7).unwrap();
+        assert_eq!(kept.accounts, mixed.accounts);
+        assert!(parts(&mixed).len() > 4);
+        let mut grouped = mixed.clone();
+        fit_into_one_import(&mut grouped, 4).unwrap();
+        assert_eq!(parts(&grouped).len(), 4);
+        assert!(fit_into_one_import(&mut grouped, 3).is_err());
+    }
+
+    #[test]
+    fn a_small_file_is_one_entry_beside_its_approval() {
+        assert_eq!(parts(&rows(3, 11)).len(), 1);
+        let id = Uuid::now_v7();
+        assert_ne!(part_id(id, 0), id);
+    }
+
+    #[test]
+    fn the_ids_of_parts_are_the_same_when_the_command_is_repeated() {
+        let id = Uuid::now_v7();
+        let ids: Vec<Uuid> = (0..50).map(|part| part_id(id, part)).collect();
+        assert_eq!(ids.iter().collect::<BTreeSet<_>>().len(), 50);
+        for (part, made) in ids.iter().enumerate() {
+            assert_eq!(*made, part_id(id, part));
+            assert_eq!(made.get_version_num(), 7);
+            assert_eq!(made.as_bytes()[..6], id.as_bytes()[..6]);
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! `revocation show` and `revocation set`: the revocation lists of smartcards (S36), one for each
+//! authority and distribution point.
+
+pub mod args;
+
+use proto::operator::v1::{
+    GetRevocationListRequest, RevocationList, SetRevocationListOnBranchRequest,
+    SetRevocationListRequest,
+};
+use server::config::input_file::InputFile;
+
+use crate::commands::already;
+use crate::commands::directory::revocation::args::{Revocation, Set, Show};
+use crate::drill::words;
+use crate::exit::{Exit, Failure, file_failure};
+use crate::operator::{Operator, told};
+use crate::render::{Output, Table};
+
+/// Shows the lists, or sets one.
+///
+/// # Errors
+/// What went wrong, with its exit code.
+pub async fn run(flags: &Revocation, output: Output) -> Result<(), Failure> {
+    match flags {
+        Revocation::Show(flags) => show(flags, output).await,
+        Revocation::Set(flags) => already(&flags.change, set(flags, output).await, output),
+    }
+}
+
+/// The CRL number. A node of release 0.1.0 sends no text.
+pub(super) fn number(list: &RevocationList) -> String {
+    match list.number_text.as_str() {
+        "" => list.number.to_string(),
+        text => text.to_owned(),
+    }
+}
+
+/// The issuer, and the partition if there is one.
+pub(super) fn title(list: &RevocationList) -> String {
+    match list.partition.as_str() {
+        "" => list.issuer.clone(),
+        partition => format!("{} [{partition}]", list.issuer),
+    }
+}
+
+fn document(list: &RevocationList) -> serde_json::Value {
+    serde_json::json!({
+        "issuer": list.issuer,
+        "anchored": list.anchored,
+        "number": list.number,
+        "number_text": number(list),
+        "partition": list.partition,
+        "superseded": list.superseded,
+        "this_update": words::local(list.this_update_time.as_ref()),
+        "next_update": words::local(list.next_update_time.as_ref()),
+        "usable_until": words::local(list.usable_until_time.as_ref()),
+        "revoked": list.revoked_count,
+    })
+}
+
+fn text(list: &RevocationList) -> String {
+    let note = if !list.anchored {
+        "\nof no card anchor of this node, which believes none of its cards"
+    } else if list.superseded {
+        "\nsuperseded by a list with another scope; its entries stay revoked"
+    } else {
+        ""
+    };
+    format!(
+        "{}\nnumber {}: {} revoked\nmade         {}\nnext update  {}\nusable until {}{note}",
+        title(list),
+        number(list),
+        list.revoked_count,
+        words::local(list.this_update_time.as_ref()),
+        words::local(list.next_update_time.as_ref()),
+        words::local(list.usable_until_time.as_ref()),
+    )
+}
+
+fn table(lists: &[RevocationList], issuers_without: &[String]) -> Table {
+    let mut table = Table::new(&[
+        "ISSUER",
+        "ANCHORED",
+        "NUMBER",
+        "REVOKED",
+        "THIS UPDATE",
+        "NEXT UPDATE",
+        "USABLE UNTIL",
+    ]);
+    for list in lists {
+        table.row([
+            list.issuer.clone(),
+            if list.anchored { "yes" } else { "no" }.to_owned(),
+            list.number.to_string(),
+            list.revoked_count.to_string(),
+            words::local(list.this_update_time.as_ref()),
+            words::local(list.next_update_time.as_ref()),
+            words::local(list.usable_until_time.as_ref()),
+        ]);
+    }
+    for issuer in issuers_without {
+        table.row([issuer.as_str(), "yes", "-", "-", "-", "-", "-"]);
+    }
+    table
+}
+
+async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
+    let node = Operator::connect(&flags.connection).await?;
+    let request = node.request(GetRevocationListRequest {}, None);
+    let answer = told(node.revocation_list().get_revocation_list(request).await)?;
+    if output.csv() {
+        return output.rows(&table(&answer.revocation_lists, &answer.issuers_without));
+    }
+    let lists = answer.revocation_lists.iter();
+    let data = serde_json::json!({
+        "required": answer.required,
+        "revocation_lists": lists.clone().map(document).collect::<Vec<_>>(),
+        "without": answer.issuers_without,
+    });
+    let none = if answer.required {
+        "no revocation list was set: its smartcards are refused until one is"
+    } else {
+        "no revocation list was set"
+    };
+    let without = answer.issuers_without.iter();
+    let without = without.map(|issuer| format!("{issuer}\n{none}"));
+    let texts: Vec<String> = lists.map(text).chain(without).collect();
+    output.data(&data, || texts.join("\n\n"))
+}
+
+/// Sets the list on the main line, and on the branch of a session that is open: two commands, each
+/// told by itself, since nothing flows from line to line.
+async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
+    let list = InputFile::RevocationList
+        .read_bytes(&flags.list)
+        .map_err(|error| file_failure("read", &flags.list, &error))?;
+    let node = Operator::connect(&flags.connection).await?;
+    let id = node.request_id(&flags.change);
+    let message = SetRevocationListRequest {
+        request_id: id.to_string(),
+        list: list.clone(),
+        dry_run: flags.change.dry_run,
+    };
+    let ask = |request| {
+        let mut client = node.revocation_list();
+        async move { client.set_revocation_list(request).await }
+    };
+    let on_main = node.change(id, &flags.change, message, ask).await;
+    let message = SetRevocationListOnBranchRequest {
+        request_id: id.to_string(),
+        list,
+        dry_run: flags.change.dry_run,
+    };
+    // A main line that cannot be reached, or has the list already, keeps it from no branch.
+    let serving = Operator::serving(&flags.connection).await?;
+    let ask = |request| {
+        let mut client = serving.revocation_list();
+        async move { client.set_revocation_list_on_branch(request).await }
+    };
+    let on_branch = serving.change(id, &flags.change, message, ask).await;
+    if flags.change.dry_run {
+        output.talk("dry run: nothing was changed");
+    }
+    let on_branch = match on_branch {
+        Err(failure) if failure.reason.as_deref() == Some("BRANCH_ONLY") => None,
+        told => Some(told),
+    };
+    if let Some(told) = &on_branch {
+        let said = |what: &Result<(), &Failure>| match what {
+            Ok(()) => "set".to_owned(),
+            Err(failure) => failure.what.clone(),
+        };
+        let main = on_main.as_ref().map(|_| ());
+        let branch = told.as_ref().map(|_| ());
+        output.talk(&format!("main line: {}", said(&main)));
+        output.talk(&format!("branch: {}", said(&branch)));
+    }
+    let list = match (on_main, on_branch) {
+        (Err(failure), Some(Ok(answer))) if failure.exit == Exit::Already => answer.revocation_list,
+        (Err(failure), Some(Ok(_)) | None) => return Err(failure),
+        (Ok(_) | Err(_), Some(Err(failure))) => return Err(failure),
+        (Ok(answer), Some(Ok(_)) | None) => answer.revocation_list,
+    };
+    let data = serde_json::json!({
+        "dry_run": flags.change.dry_run,
+        "revocation_list": list.as_ref().map(document),
+    });
+    let text = list.as_ref().map_or_else(|| "-".to_owned(), text);
+    output.data(&data, || text)
+}

@@ -1,0 +1,6 @@
+//! Commands that create and start a cluster.
+
+pub mod certificate;
+pub mod demo;
+pub mod init;
+pub mod serve;

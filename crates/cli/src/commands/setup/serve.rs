@@ -1,0 +1,151 @@
+//! `serve`: one node as a process, until it is told to stop.
+
+use std::path::Path;
+use std::time::Duration;
+
+use server::Config;
+use server::node::{Fault, Node};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::Instant;
+
+use crate::args::cluster::Serve;
+use crate::exit::Failure;
+use crate::logging;
+use crate::render::Output;
+
+/// How long what is left of a node that has stopped may hold its folder.
+const FREED_WITHIN: Duration = Duration::from_secs(30);
+/// How long a shutdown may take before the process exits anyway.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// Runs a node.
+///
+/// # Errors
+/// If it cannot start: the file or address that is at fault.
+pub async fn run(flags: &Serve, output: Output) -> Result<(), Failure> {
+    logging::enter_daemon_mode();
+    // Before the start, which can take long: by default SIGHUP ends the process.
+    let mut hangups = listen_for(SignalKind::hangup())?;
+    let mut node = start(&flags.config).await?;
+    while let Next::Again = Box::pin(serve(node, &mut hangups, output)).await? {
+        node = start_again(&flags.config).await?;
+    }
+    Ok(())
+}
+
+/// What follows once a node has stopped.
+enum Next {
+    Nothing,
+    /// It starts under its new id.
+    Again,
+}
+
+async fn serve(node: Node, hangups: &mut Signal, output: Output) -> Result<Next, Failure> {
+    let addresses = node.addresses();
+    let pages = [("health", addresses.health), ("metrics", addresses.metrics)];
+    let pages = pages.iter().filter_map(|(name, at)| Some((name, (*at)?)));
+    let pages: Vec<String> = pages.map(|(name, at)| format!(", {name} {at}")).collect();
+    output.talk(&format!(
+        "serving: front {}, back {}, operator {}, peer {}{}",
+        addresses.front,
+        addresses.back,
+        addresses.operator,
+        addresses.peer,
+        pages.concat()
+    ));
+    let ended = tokio::select! {
+        asked = stopped() => asked.map(|()| Next::Nothing),
+        () = reload_on_hangup(&node, hangups, output) => Ok(Next::Nothing),
+        fault = node.failed() => match fault {
+            Fault::AnotherLife(_) => {
+                output.talk(&fault.to_string());
+                Ok(Next::Again)
+            }
+            // A node that does nothing must not look as if it ran: whoever watches it starts it anew.
+            Fault::Line { .. } | Fault::Founding | Fault::Keys(_) | Fault::Task(_) | Fault::RolledBack(_) => {
+                Err(failure(&fault))
+            }
+        },
+    };
+    output.talk("stopping");
+    if tokio::time::timeout(STOP_TIMEOUT, node.stop())
+        .await
+        .is_err()
+    {
+        // Everything acknowledged is on disk, so exiting here loses nothing.
+        let stuck = format!("the node did not stop within {} s", STOP_TIMEOUT.as_secs());
+        return ended.and(Err(Failure::internal(stuck)));
+    }
+    ended
+}
+
+/// Reloads certificates at each SIGHUP, for as long as the runtime delivers signals.
+async fn reload_on_hangup(node: &Node, hangups: &mut Signal, output: Output) {
+    while hangups.recv().await.is_some() {
+        match node.reload_certificates().await {
+            Ok(()) => output.talk("reloaded the certificate and the trust anchors"),
+            Err(error) => tracing::error!(
+                "reload failed, the previous certificate and trust anchors stay in use: {error}"
+            ),
+        }
+    }
+}
+
+fn failure(fault: &Fault) -> Failure {
+    let next = match fault {
+        Fault::Line { .. } => {
+            "start the node again; if it ends so again and names no later program, restore it from \
+             its peers"
+        }
+        Fault::AnotherLife(_) | Fault::Task(_) => "start the node again",
+        Fault::RolledBack(_) => "follow docs/runbooks/nodes.md, \"A node runs on an older copy\"",
+        Fault::Founding => "start the node with the founding file that tidemark init wrote",
+        Fault::Keys(_) => "put the key file of another node in its place, and start again",
+    };
+    Failure::internal(fault.to_string()).next(next)
+}
+
+/// Starts the node of a configuration file.
+pub(crate) async fn start(path: &Path) -> Result<Node, Failure> {
+    let config = read(path)?;
+    Box::pin(Node::start(config)).await.map_err(not_started)
+}
+
+/// Starts it once more in this process, in which tasks of the former one may still hold the folder.
+async fn start_again(path: &Path) -> Result<Node, Failure> {
+    let deadline = Instant::now() + FREED_WITHIN;
+    loop {
+        match Box::pin(Node::start(read(path)?)).await {
+            Err(error) if error.is_in_use() && Instant::now() < deadline => {
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+            started => return started.map_err(not_started),
+        }
+    }
+}
+
+fn read(path: &Path) -> Result<Config, Failure> {
+    Config::read(path).map_err(|error| Failure::pre_check(error.to_string()))
+}
+
+fn not_started(error: server::node::Error) -> Failure {
+    Failure::pre_check(format!("the node does not start: {error}"))
+}
+
+fn listen_for(kind: SignalKind) -> Result<Signal, Failure> {
+    signal(kind).map_err(|error| Failure::internal(format!("cannot handle signals: {error}")))
+}
+
+/// Returns when the process is asked to stop.
+pub(crate) async fn stopped() -> Result<(), Failure> {
+    let (mut terminate, mut interrupt) = (
+        listen_for(SignalKind::terminate())?,
+        listen_for(SignalKind::interrupt())?,
+    );
+    tokio::select! {
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
+    Ok(())
+}

@@ -1,0 +1,326 @@
+//! Reads and validates the participants and accounts of an import.
+//!
+//! Every bad row is listed with its line. Conflicts with the cluster's state, such as ids that
+//! exist already, are left to a node.
+
+pub mod spreadsheet;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+
+use credential::password::Verifier;
+use credential::typed;
+use domain::{AccountId, CardNumber, ParticipantId};
+use proto::account::v1::AccountClass;
+use proto::admin::v1::{AccountRow, ParticipantRow};
+
+use crate::exit::Failure;
+use crate::import::spreadsheet::{Column, Layout, ReadError, Record, Source};
+
+#[cfg(test)]
+mod tests;
+
+/// Most rows in one log entry of an import.
+pub const ROWS_MAX: usize = domain::directory::account::IMPORT_ROWS_MAX;
+/// Most problems that are listed.
+pub const PROBLEMS_MAX: usize = 10_000;
+
+const fn column(name: &'static str, aliases: &'static [&'static str], required: bool) -> Column {
+    Column {
+        name,
+        aliases,
+        required,
+        keywords: &[],
+    }
+}
+
+const PARTICIPANT: Column = column("participant", &["participantid"], true);
+const ID: Column = column("id", &["userid"], true);
+const CLASS: Column = Column {
+    keywords: &["user", "da"],
+    ..column("class", &[], true)
+};
+
+const PARTICIPANTS: Layout<2> = Layout {
+    name: "participants",
+    sheet_flag: "--participants-sheet",
+    columns: [PARTICIPANT, column("name", &["participantname"], true)],
+    excluded_by: &[ID, CLASS],
+};
+
+const ACCOUNTS: Layout<7> = Layout {
+    name: "accounts",
+    sheet_flag: "--sheet",
+    columns: [
+        PARTICIPANT,
+        ID,
+        CLASS,
+        column("name", &[], true),
+        column("email", &["emailaddress"], false),
+        column("card", &["cardnumber"], false),
+        column("card_password_phc", &["cardpasswordhash"], false),
+    ],
+    excluded_by: &[],
+};
+
+/// The rows of both files.
+#[derive(Debug, Clone, Default)]
+pub struct Rows {
+    /// Participants.
+    pub participants: Vec<ParticipantRow>,
+    /// Accounts.
+    pub accounts: Vec<AccountRow>,
+}
+
+/// A fault in one row.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Problem {
+    /// The file.
+    pub path: PathBuf,
+    /// The line, from 1.
+    pub line: u32,
+    /// The column and its fault.
+    pub text: String,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { path, line, text } = self;
+        write!(f, "{}:{line}: {text}", path.display())
+    }
+}
+
+/// The contents of both files, with the valid rows apart from the problems.
+#[derive(Debug, Clone, Default)]
+pub struct ImportFiles {
+    /// The valid rows. A participant with a bad row is included by its id, so that its accounts
+    /// are not reported too.
+    pub rows: Rows,
+    /// The faults of the other rows, at most [`PROBLEMS_MAX`].
+    pub problems: Vec<Problem>,
+    /// Notes on rows, columns and sheets that were skipped.
+    pub notes: Vec<String>,
+}
+
+/// Reads both files, if all their rows are valid.
+///
+/// # Errors
+/// Every bad row of both, with its line.
+pub fn read(accounts: &Path, participants: Option<&Path>) -> Result<Rows, Failure> {
+    let files = ImportFiles::read(Source::new(accounts), participants.map(Source::new))?;
+    match files.problems.as_slice() {
+        [] => Ok(files.rows),
+        problems => Err(refused(problems)),
+    }
+}
+
+/// The failure that lists bad rows.
+#[must_use]
+pub fn refused(problems: &[Problem]) -> Failure {
+    let listed = problems.iter().take(PROBLEMS_MAX);
+    let mut lines: Vec<String> = listed.map(ToString::to_string).collect();
+    if problems.len() >= PROBLEMS_MAX {
+        lines.push(format!("only the first {PROBLEMS_MAX} problems are listed"));
+    }
+    Failure::pre_check(format!("nothing was imported:\n  {}", lines.join("\n  ")))
+        .next("correct the rows; the whole file can be imported again")
+}
+
+impl ImportFiles {
+    /// Reads both files.
+    ///
+    /// # Errors
+    /// If a file as a whole cannot be read, is too large or is ambiguous.
+    pub fn read(accounts: Source<'_>, participants: Option<Source<'_>>) -> Result<Self, Failure> {
+        let mut files = Self::default();
+        if let Some(source) = participants {
+            files.read_participants(source)?;
+        }
+        files.read_accounts(accounts)?;
+        Ok(files)
+    }
+
+    fn report(&mut self, path: &Path, line: u32, text: String) {
+        if self.problems.len() < PROBLEMS_MAX {
+            let path = path.to_owned();
+            self.problems.push(Problem { path, line, text });
+        }
+    }
+
+    fn read_participants(&mut self, source: Source<'_>) -> Result<(), Failure> {
+        let mut ids = BTreeSet::<ParticipantId>::new();
+        let mut unreadable = Vec::new();
+        let notes = source.read(&PARTICIPANTS, &mut |record| {
+            let line = record.line;
+            let [id, name] = record.values.map(Option::unwrap_or_default);
+            if let Some(problem) = record.problem {
+                self.report(source.path, line, problem);
+                unreadable.extend(parse_id::<ParticipantId>(&id).map(|id| (line, id)));
+                return Ok(());
+            }
+            match parse_unique_id(&id, &mut ids) {
+                Ok(id) => self.rows.participants.push(ParticipantRow {
+                    line,
+                    participant_id: id.to_string(),
+                    title: typed::name(&name),
+                }),
+                Err(error) => self.report(source.path, line, format!("participant: {error}")),
+            }
+            Ok(())
+        })?;
+        self.notes.extend(notes);
+        let rows = self.rows.participants.iter();
+        self.notes.extend(encoding_note(
+            source,
+            rows.map(|row| (row.line, &row.title)),
+        ));
+        for (line, id) in unreadable {
+            if ids.insert(id.clone()) {
+                self.rows.participants.push(ParticipantRow {
+                    line,
+                    participant_id: id.to_string(),
+                    title: id.to_string(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn read_accounts(&mut self, source: Source<'_>) -> Result<(), Failure> {
+        let mut validator = AccountValidator::default();
+        let notes = source.read(&ACCOUNTS, &mut |record| {
+            check_card_columns(&record)?;
+            let line = record.line;
+            match validator.validate(record) {
+                Ok(row) => self.rows.accounts.push(row),
+                Err(problems) => {
+                    for text in problems {
+                        self.report(source.path, line, text);
+                    }
+                }
+            }
+            Ok(())
+        })?;
+        self.notes.extend(notes);
+        let rows = self.rows.accounts.iter();
+        self.notes.extend(encoding_note(
+            source,
+            rows.map(|row| (row.line, &row.title)),
+        ));
+        Ok(())
+    }
+}
+
+/// A wrong `--encoding` often decodes without an error, so the user is shown a name to check.
+fn encoding_note<'a>(
+    source: Source<'_>,
+    mut names: impl Iterator<Item = (u32, &'a String)>,
+) -> Option<String> {
+    source.encoding?;
+    let (line, name) = names.find(|(_, name)| !name.is_ascii())?;
+    let path = source.path.display();
+    Some(format!(
+        "{path}: the name on line {line} reads \"{name}\"; if that is wrong, change --encoding"
+    ))
+}
+
+/// Reports a missing half of the card's two columns once, and not for every row.
+fn check_card_columns(record: &Record<7>) -> Result<(), ReadError> {
+    let (found, missing) = match &record.values {
+        [.., Some(card), None] if !card.is_empty() => ("card", "card_password_phc"),
+        [.., None, Some(hash)] if !hash.is_empty() => ("card_password_phc", "card"),
+        _ => return Ok(()),
+    };
+    Err(ReadError::new(
+        format!("column {found} has a value, but the header has no column {missing}"),
+        "add the column, or remove both to import the accounts without cards",
+    )
+    .at(record.line))
+}
+
+/// Validates account rows, and remembers their ids and cards to find duplicates.
+#[derive(Default)]
+struct AccountValidator {
+    ids: BTreeSet<AccountId>,
+    cards: BTreeSet<CardNumber>,
+}
+
+impl AccountValidator {
+    fn validate(&mut self, record: Record<7>) -> Result<AccountRow, Vec<String>> {
+        if let Some(problem) = record.problem {
+            return Err(vec![problem]);
+        }
+        let [participant, id, class, name, email, card, hash] =
+            record.values.map(Option::unwrap_or_default);
+        let mut row = AccountRow {
+            line: record.line,
+            title: typed::name(&name),
+            email,
+            card_verifier: hash,
+            ..AccountRow::default()
+        };
+        let mut problems = Vec::new();
+        match typed::identifier(&class).to_ascii_lowercase().as_str() {
+            "user" => row.set_account_class(AccountClass::User),
+            "da" => row.set_account_class(AccountClass::DelegatedAdmin),
+            _ => problems.push(format!("class: \"{class}\" is neither user nor da")),
+        }
+        match parse_id::<ParticipantId>(&participant) {
+            Ok(participant) => row.participant_id = participant.to_string(),
+            Err(error) => problems.push(format!("participant: {error}")),
+        }
+        match parse_unique_id(&id, &mut self.ids) {
+            Ok(id) => row.user_id = id.to_string(),
+            Err(error) => problems.push(format!("id: {error}")),
+        }
+        server::mail::address::validate_cell(&row.email)
+            .unwrap_or_else(|problem| problems.push(problem));
+        if card.is_empty() != row.card_verifier.is_empty() {
+            problems.push("card and card_password_phc go together".to_owned());
+        }
+        if !card.is_empty() {
+            match parse_unique_id(&card, &mut self.cards) {
+                Ok(card) => row.card_number = card.to_string(),
+                Err(error) => problems.push(format!("card: {error}")),
+            }
+        }
+        if !row.card_verifier.is_empty()
+            && let Err(error) = Verifier::parse(&row.card_verifier)
+        {
+            problems.push(format!("card_password_phc: {error}"));
+        }
+        if problems.is_empty() {
+            Ok(row)
+        } else {
+            Err(problems)
+        }
+    }
+}
+
+fn parse_id<T: FromStr<Err: fmt::Display>>(text: &str) -> Result<T, String> {
+    if is_scientific_notation(text) {
+        return Err(format!(
+            "\"{text}\" is a number that a spreadsheet has rounded; format the column as Text and enter it again"
+        ));
+    }
+    let parsed = text.parse().or_else(|_| typed::identifier(text).parse());
+    parsed.map_err(|error: T::Err| error.to_string())
+}
+
+fn parse_unique_id<T>(text: &str, known: &mut BTreeSet<T>) -> Result<T, String>
+where
+    T: FromStr<Err: fmt::Display> + fmt::Display + Ord + Clone,
+{
+    let id: T = parse_id(text)?;
+    if !known.insert(id.clone()) {
+        return Err(format!("{id} is there twice"));
+    }
+    Ok(id)
+}
+
+/// Whether the text is like `1.23457E+15`, as spreadsheets save a long number.
+fn is_scientific_notation(text: &str) -> bool {
+    text.contains('+') && text.replace(',', ".").parse::<f64>().is_ok() && !text.starts_with('+')
+}

@@ -1,0 +1,145 @@
+//! Password hashes made by other systems: bcrypt, PBKDF2, salted SHA and Argon2 variants.
+//!
+//! They are only verified, never created, and the first login replaces them (S21). Anyone can make
+//! a node verify one by naming its user id, so each kind has a cost limit.
+
+use std::num::NonZeroU32;
+
+use argon2::{Algorithm, Argon2, Version};
+use data_encoding::HEXLOWER;
+use ring::{digest, pbkdf2};
+use subtle::ConstantTimeEq;
+use zeroize::Zeroizing;
+
+use crate::password::phc::{Params, TEXT_BYTES_MAX};
+use crate::password::{self, Memory};
+
+mod parse;
+#[cfg(test)]
+mod tests;
+
+/// Highest bcrypt cost.
+pub const BCRYPT_COST_MAX: u32 = 14;
+/// Most PBKDF2 iterations.
+pub const PBKDF2_ITERATIONS_MAX: u32 = 2_000_000;
+/// Most Argon2 memory, in KiB.
+pub const ARGON2_MEMORY_KIB_MAX: u32 = 256 * 1024;
+/// Most Argon2 passes.
+pub const ARGON2_PASSES_MAX: u32 = 16;
+/// Most Argon2 lanes.
+pub const ARGON2_LANES_MAX: u32 = 16;
+/// Most Argon2 memory times passes, in KiB.
+pub const ARGON2_WORK_KIB_MAX: u32 = 1024 * 1024;
+
+/// bcrypt ignores the rest of a longer password.
+const BCRYPT_KEY_BYTES: usize = 72;
+
+/// Why a password hash is refused. Never quotes the text, which may be a password in clear.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum HashError {
+    /// Longer than any supported hash.
+    #[error("a password hash has at most {TEXT_BYTES_MAX} characters")]
+    TooLong,
+    /// An unknown scheme, or no hash at all.
+    #[error(
+        "not a supported password hash (argon2id, argon2i, argon2d, bcrypt, PBKDF2 or {{SSHA}}); \
+         a password in clear is never accepted"
+    )]
+    UnknownScheme,
+    /// A known scheme whose fields cannot be read.
+    #[error("the {0} hash is incomplete or damaged; export it again")]
+    Damaged(&'static str),
+    /// A cost parameter above its limit.
+    #[error("{parameter} is {found}, above the limit of {limit}; issue a new password instead")]
+    TooCostly {
+        /// The parameter's name.
+        parameter: &'static str,
+        /// Its value.
+        found: u64,
+        /// The highest accepted value.
+        limit: u32,
+    },
+}
+
+/// A parsed hash within the cost limits.
+pub(crate) struct ForeignHash {
+    scheme: Scheme,
+    salt: Vec<u8>,
+    hash: Zeroizing<Vec<u8>>,
+}
+
+enum Scheme {
+    Argon2(Algorithm, Version, argon2::Params),
+    Bcrypt {
+        cost: u32,
+        /// Django's `bcrypt_sha256` hashes the hexadecimal SHA-256 of the password.
+        prehashed: bool,
+    },
+    Pbkdf2(pbkdf2::Algorithm, NonZeroU32),
+    SaltedDigest(&'static digest::Algorithm),
+}
+
+impl ForeignHash {
+    /// The Argon2 work of one check, in KiB. Other schemes count as none: their speed relative to
+    /// Argon2 depends on the processor.
+    pub(crate) fn argon2_work_kib(&self) -> u64 {
+        match &self.scheme {
+            Scheme::Argon2(_, _, params) => u64::from(params.m_cost()) * u64::from(params.t_cost()),
+            Scheme::Bcrypt { .. } | Scheme::Pbkdf2(..) | Scheme::SaltedDigest(_) => 0,
+        }
+    }
+
+    /// Compares in constant time.
+    pub(crate) fn matches(
+        &self,
+        password: &[u8],
+        memory: &mut Memory,
+    ) -> Result<bool, password::Error> {
+        let mut derived = Zeroizing::new(vec![0; self.hash.len()]);
+        match &self.scheme {
+            Scheme::Argon2(algorithm, version, params) => {
+                let argon2 = Argon2::new(*algorithm, *version, params.clone());
+                // A thread keeps its own memory for good, so a large hash gets a temporary one.
+                let mut temporary = Memory::default();
+                let is_large = params.m_cost() > Params::STANDARD.memory_kib();
+                let memory = if is_large { &mut temporary } else { memory };
+                memory.run(&argon2, password, &self.salt, &mut derived)?;
+            }
+            Scheme::Bcrypt { cost, prehashed } => {
+                let key = bcrypt_key(password, *prehashed);
+                let mut salt = [0; 16];
+                fill(&mut salt, &self.salt);
+                fill(&mut derived, &bcrypt::bcrypt(*cost, salt, &key));
+            }
+            Scheme::Pbkdf2(algorithm, iterations) => {
+                pbkdf2::derive(*algorithm, *iterations, &self.salt, password, &mut derived);
+            }
+            Scheme::SaltedDigest(algorithm) => {
+                let mut context = digest::Context::new(algorithm);
+                context.update(password);
+                context.update(&self.salt);
+                fill(&mut derived, context.finish().as_ref());
+            }
+        }
+        Ok(derived.ct_eq(&self.hash).into())
+    }
+}
+
+/// The password with a terminating NUL, cut to bcrypt's key length.
+fn bcrypt_key(password: &[u8], prehashed: bool) -> Zeroizing<Vec<u8>> {
+    let hex = prehashed.then(|| {
+        let hash = digest::digest(&digest::SHA256, password);
+        Zeroizing::new(HEXLOWER.encode(hash.as_ref()))
+    });
+    let password = hex.as_ref().map_or(password, |hex| hex.as_bytes());
+    let mut key = Zeroizing::new(Vec::with_capacity(BCRYPT_KEY_BYTES));
+    key.extend(password.iter().copied().chain([0]).take(BCRYPT_KEY_BYTES));
+    key
+}
+
+/// Copies as many leading bytes as fit.
+fn fill(target: &mut [u8], source: &[u8]) {
+    for (to, from) in target.iter_mut().zip(source) {
+        *to = *from;
+    }
+}

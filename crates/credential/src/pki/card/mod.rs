@@ -1,0 +1,241 @@
+//! Smartcard logins: what a card signs, and whether a signature proves a card (S35, S36).
+//!
+//! The card signs a structure of its own, so that no signature made for another use passes, and
+//! none made for one login, line, portal or cluster passes in another. Trust anchors are
+//! configuration, never input. Whose card it is, that nothing of its chain was revoked, and that a
+//! nonce counts once, is `domain`'s.
+
+mod anchors;
+mod identity;
+#[cfg(test)]
+mod issued_tests;
+
+use x509_cert::der::asn1::ObjectIdentifier;
+
+use domain::auth::card::CardRejection;
+use domain::auth::portal::Portal;
+use domain::auth::revocation::Certificate;
+use domain::line::{LineId, LineRef};
+use domain::primitives::id::CardNumber;
+use domain::{Digest, UnixMs};
+
+pub use anchors::Anchors;
+pub use identity::CardIdentity;
+
+use crate::pki::certificate;
+use crate::pki::x509::certificate::{KeyUsage, ParsedCertificate};
+use crate::pki::x509::path::{CertificatePath, PathBuilder};
+use crate::pki::x509::signature::SignatureError;
+use crate::statement::Statement;
+
+/// Bytes of a challenge's nonce (S36 asks for 8 at least).
+pub const NONCE_BYTES: usize = 16;
+/// Most certificates in a chain, the card's own included.
+pub const CHAIN_MAX: usize = 8;
+/// Most bytes of a signature.
+pub const SIGNATURE_BYTES_MAX: usize = 1024;
+
+const PURPOSE: &str = "tidemark card login v1";
+
+const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
+const SMARTCARD_LOGON: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.4.1.311.20.2.2");
+const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
+
+/// What a card signs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Challenge {
+    /// Cluster, line and epoch of the login.
+    pub line: LineRef,
+    /// The portal.
+    pub portal: Portal,
+    /// The landing option's id, or the act that a step-up is for.
+    pub option: String,
+    /// The user id, normalised.
+    pub user_id: String,
+    /// Random, and good for one login.
+    pub nonce: [u8; NONCE_BYTES],
+    /// When it ends.
+    pub expires_at: UnixMs,
+}
+
+impl Challenge {
+    /// The bytes to sign: `tidemark card login v1`, a zero byte, then each field with its length
+    /// as eight bytes, big endian, before it. Numbers are eight bytes, big endian. The line is
+    /// `main`, or `branch`, session and genesis.
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let statement = Statement::new(PURPOSE).bytes(&self.line.cluster.0);
+        let statement = match &self.line.line {
+            LineId::Main => statement.text("main"),
+            LineId::Branch { session, genesis } => statement
+                .text("branch")
+                .text(session.as_str())
+                .bytes(&genesis.0),
+        };
+        let portal = match self.portal {
+            Portal::Ccms => "ccms",
+            Portal::Dms => "dms",
+        };
+        statement
+            .number(self.line.epoch)
+            .text(portal)
+            .text(&self.option)
+            .text(&self.user_id)
+            .bytes(&self.nonce)
+            .number(self.expires_at.0)
+            .finish()
+    }
+}
+
+/// Why a card was rejected. Only the audit gets the reason; the caller never does.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// No certificates, or more than a chain has.
+    #[error("the chain must have 1 to {CHAIN_MAX} certificates")]
+    ChainLength,
+    /// A certificate cannot be read.
+    #[error(transparent)]
+    Certificate(#[from] certificate::Error),
+    /// There is no valid path from a configured anchor.
+    #[error(transparent)]
+    Chain(CardRejection),
+    /// The certificate may not sign.
+    #[error("the card's certificate is not for digital signatures")]
+    KeyUsage,
+    /// The certificate is not a card's.
+    #[error("the card's certificate is neither for client authentication nor smartcard logon")]
+    ExtendedKeyUsage,
+    /// The certificate has no identity of the configured kind, or several.
+    #[error("the certificate has no single identity that is a card number")]
+    Number,
+    /// The challenge has ended.
+    #[error("the challenge has expired")]
+    Expired,
+    /// The signature is not over this challenge by this card.
+    #[error("the signature does not fit the challenge and the card's key")]
+    Signature,
+}
+
+impl Error {
+    /// The reason that the audit records.
+    #[must_use]
+    pub fn reason(&self) -> CardRejection {
+        match self {
+            Self::ChainLength => CardRejection::ChainLength,
+            Self::Certificate(_) => CardRejection::Malformed,
+            Self::Chain(reason) => *reason,
+            Self::KeyUsage => CardRejection::KeyUsage,
+            Self::ExtendedKeyUsage => CardRejection::ExtendedKeyUsage,
+            Self::Number => CardRejection::NoIdentity,
+            Self::Expired => CardRejection::ChallengeExpired,
+            Self::Signature => CardRejection::Signature,
+        }
+    }
+}
+
+/// A card that proved itself.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Proved {
+    /// The identity in its certificate.
+    pub number: CardNumber,
+    /// Its certificate, and those of the authorities between it and the anchor: whoever relies on
+    /// the card looks them up on revocation lists.
+    pub chain: Vec<Certificate>,
+    /// The SHA-256 of its certificate, for the audit.
+    pub certificate: Digest,
+}
+
+/// As [`verify_as`], for a card that is identified by its subject's serial number.
+///
+/// # Errors
+/// As [`verify_as`].
+pub fn verify(
+    anchors: &Anchors,
+    chain: &[impl AsRef<[u8]>],
+    challenge: &Challenge,
+    signature: &[u8],
+    now: UnixMs,
+) -> Result<Proved, Error> {
+    verify_as(
+        CardIdentity::default(),
+        anchors,
+        chain,
+        challenge,
+        signature,
+        now,
+    )
+}
+
+/// Validates the card's path, usage and signature, and reads its identity.
+///
+/// `chain` is in DER: the card's certificate, then the intermediates in any order. `now` is the
+/// cluster's time.
+///
+/// # Errors
+/// [`Error`] for the first check that fails.
+pub fn verify_as(
+    identity: CardIdentity,
+    anchors: &Anchors,
+    chain: &[impl AsRef<[u8]>],
+    challenge: &Challenge,
+    signature: &[u8],
+    now: UnixMs,
+) -> Result<Proved, Error> {
+    if now >= challenge.expires_at {
+        return Err(Error::Expired);
+    }
+    if signature.len() > SIGNATURE_BYTES_MAX {
+        return Err(Error::Signature);
+    }
+    let Some((der, others)) = chain.split_first().filter(|_| chain.len() <= CHAIN_MAX) else {
+        return Err(Error::ChainLength);
+    };
+    let card = ParsedCertificate::parse(der.as_ref()).ok_or(certificate::Error::Unreadable)?;
+    let others = others.iter().map(AsRef::as_ref);
+    let intermediates: Vec<_> = others.filter_map(ParsedCertificate::parse).collect();
+    let builder = PathBuilder {
+        anchors: anchors.certificates(),
+        intermediates: &intermediates,
+    };
+    let path = builder
+        .find(&card, |path| {
+            path.validate(now).and_then(|()| check_issuer_usage(path))
+        })
+        .map_err(Error::Chain)?;
+    check_usage(&card)?;
+    let number = identity.number(&card).ok_or(Error::Number)?;
+    let signed = card.key.verify_any(&challenge.to_bytes(), signature);
+    signed.map_err(|error| match error {
+        SignatureError::Unsupported => Error::Chain(CardRejection::UnsupportedAlgorithm),
+        SignatureError::Invalid => Error::Signature,
+    })?;
+    Ok(Proved {
+        number,
+        chain: path.for_revocation().map_err(Error::Chain)?,
+        certificate: crate::digest_of(ring::digest::digest(&ring::digest::SHA256, der.as_ref())),
+    })
+}
+
+/// A card must state both its key usage and its extended key usage.
+fn check_usage(card: &ParsedCertificate) -> Result<(), Error> {
+    if card.key_usage(KeyUsage::DigitalSignature) != Some(true) {
+        return Err(Error::KeyUsage);
+    }
+    if card.extended_key_usage(&[CLIENT_AUTH, SMARTCARD_LOGON]) != Some(true) {
+        return Err(Error::ExtendedKeyUsage);
+    }
+    if card.is_authority() {
+        return Err(Error::Chain(CardRejection::AuthorityAsCard));
+    }
+    Ok(())
+}
+
+/// An intermediate need not state an extended key usage. One that does must permit logins.
+fn check_issuer_usage(path: &CertificatePath<'_>) -> Result<(), CardRejection> {
+    let purposes = [CLIENT_AUTH, SMARTCARD_LOGON, ANY_PURPOSE];
+    let mut intermediates = path.certificates.iter().skip(1);
+    if intermediates.any(|one| one.extended_key_usage(&purposes) == Some(false)) {
+        return Err(CardRejection::ExtendedKeyUsage);
+    }
+    Ok(())
+}

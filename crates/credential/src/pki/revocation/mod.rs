@@ -1,0 +1,290 @@
+//! Reads a card authority's revocation list (RFC 5280 §5) and verifies who signed it.
+//!
+//! Complete and partitioned lists are accepted. Delta and indirect lists are refused, even where
+//! the extension that marks them is not critical: they would pass for complete lists.
+
+mod body;
+
+use std::borrow::Cow;
+
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
+
+use domain::auth::card::CardRejection;
+use domain::auth::revocation::{Issuer, IssuerId, List, REVOKED_MAX};
+
+use self::body::ListBody;
+use crate::pki::card::{self, Anchors, CHAIN_MAX};
+use crate::pki::x509::certificate::{KeyUsage, ParsedCertificate};
+use crate::pki::x509::path::{CertificatePath, PathBuilder};
+use crate::pki::x509::signature::{SignatureError, SignedData};
+
+/// Most bytes of a list's file.
+pub const LIST_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// Why a list is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// It exceeds a limit.
+    #[error(
+        "the list has more than {LIST_BYTES_MAX} bytes or {REVOKED_MAX} entries; ask the authority \
+         for partitioned lists"
+    )]
+    TooLarge,
+    /// It is not a revocation list.
+    #[error("the file is not a revocation list in DER or PEM")]
+    Unreadable,
+    /// The file holds more than one list.
+    #[error("the file holds several revocation lists; set each from a file of its own")]
+    SeveralLists,
+    /// An anchor cannot be read.
+    #[error(transparent)]
+    Certificate(#[from] card::Error),
+    /// No trusted authority signed it.
+    #[error(
+        "the list is not signed by a configured card anchor; if an intermediate authority signed \
+         it, append the certificates from that authority up to the anchor to the list, in PEM"
+    )]
+    Signature,
+    /// Its signature cannot be checked.
+    #[error("the list's signature algorithm, or its issuer's key, is not supported")]
+    UnsupportedAlgorithm,
+    /// Its signer may not sign lists.
+    #[error("the key usage of the issuer's certificate does not include cRLSign")]
+    KeyUsage,
+    /// Its age or its end is unknown.
+    #[error(
+        "the list needs a CRL number of at most 20 octets, and a nextUpdate after its thisUpdate"
+    )]
+    NumberOrTime,
+    /// It lists only changes.
+    #[error("this is a delta list; set the authority's full list instead")]
+    Delta,
+    /// It is about certificates that its signer did not issue.
+    #[error(
+        "this is an indirect list or one of attribute certificates; set the card issuer's own list"
+    )]
+    Indirect,
+    /// It has a critical extension that is not processed.
+    #[error("the list has the unsupported critical extension {0}")]
+    CriticalExtension(String),
+}
+
+/// Reads a list in DER or PEM, and verifies that one of the anchors (PEM) signed it, or an
+/// authority below one. In that case the PEM file also holds the intermediates, in any order.
+///
+/// A list applies only to certificates issued with the key that signed it, so it cannot harm other
+/// authorities' cards. The dates and constraints of the intermediates are therefore not checked
+/// here; they are checked when a card presents them.
+///
+/// # Errors
+/// [`Error`].
+pub fn read(file: &[u8], anchors_pem: &str) -> Result<List, Error> {
+    if file.len() > LIST_BYTES_MAX {
+        return Err(Error::TooLarge);
+    }
+    let (der, intermediates) = split_file(file)?;
+    read_der(&der, &Anchors::from_pem(anchors_pem)?, &intermediates)
+}
+
+pub(crate) fn read_der(
+    der: &[u8],
+    anchors: &Anchors,
+    intermediates: &[ParsedCertificate],
+) -> Result<List, Error> {
+    let signed = SignedData::parse(der).ok_or(Error::Unreadable)?;
+    let body = ListBody::parse(signed.body).ok_or(Error::Unreadable)?;
+    let builder = PathBuilder {
+        anchors: anchors.certificates(),
+        intermediates,
+    };
+    let (issuer, anchor) = find_signer(&signed, &body, &builder)?;
+    body.into_list(issuer, anchor)
+}
+
+/// The list in DER, and as many of the file's certificates as a chain can have.
+fn split_file(file: &[u8]) -> Result<(Cow<'_, [u8]>, Vec<ParsedCertificate>), Error> {
+    if SignedData::parse(file).is_some() {
+        return Ok((Cow::Borrowed(file), Vec::new()));
+    }
+    // Windows tools start a text file with a byte order mark.
+    let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
+    let mut lists = CertificateRevocationListDer::pem_slice_iter(file);
+    let list = lists.next().and_then(Result::ok).ok_or(Error::Unreadable)?;
+    if lists.next().is_some_and(|second| second.is_ok()) {
+        return Err(Error::SeveralLists);
+    }
+    let mut intermediates = Vec::new();
+    for der in CertificateDer::pem_slice_iter(file).take(CHAIN_MAX) {
+        intermediates.extend(ParsedCertificate::parse(
+            &der.map_err(|_| Error::Unreadable)?,
+        ));
+    }
+    Ok((Cow::Owned(list.to_vec()), intermediates))
+}
+
+/// The authority that signed the list, and the anchor above it.
+fn find_signer<'a>(
+    signed: &SignedData<'_>,
+    body: &ListBody<'_>,
+    builder: &PathBuilder<'a>,
+) -> Result<(Issuer, IssuerId), Error> {
+    let all_authorities = |path: &CertificatePath<'a>| {
+        let all = path.certificates.iter().all(|one| one.is_authority());
+        all.then_some(()).ok_or(CardRejection::NotAnAuthority)
+    };
+    let anchors = builder.anchors.iter().map(|anchor| (anchor, true));
+    let intermediates = builder.intermediates.iter().map(|one| (one, false));
+    let mut named: Vec<_> = anchors
+        .chain(intermediates)
+        .filter(|(signer, _)| signer.subject.matches(&body.issuer))
+        .collect();
+    // Identical names are preferred, as in a card's path.
+    named.sort_by_key(|(signer, _)| signer.subject.raw != body.issuer.raw);
+    let mut error = Error::Signature;
+    for (signer, is_anchor) in named {
+        let anchor = match is_anchor {
+            true => Ok(signer),
+            false => builder
+                .find(signer, all_authorities)
+                .map(|path| path.anchor),
+        };
+        let Ok(anchor) = anchor else { continue };
+        match signed.verify_list(&signer.key) {
+            Ok(()) if signer.key_usage(KeyUsage::ListSigning) == Some(false) => {
+                error = Error::KeyUsage
+            }
+            Ok(()) => return Ok((signer.as_issuer.clone(), anchor.as_issuer.id)),
+            Err(SignatureError::Unsupported) => error = Error::UnsupportedAlgorithm,
+            Err(SignatureError::Invalid) => {}
+        }
+    }
+    Err(error)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+mod tests {
+    use proptest::prelude::*;
+
+    use domain::UnixMs;
+    use domain::auth::revocation::Serial;
+
+    use super::*;
+    use crate::pki::authority::{Authority, Validity};
+
+    /// 2020 to 2040.
+    const VALIDITY: Validity = Validity {
+        not_before: UnixMs(1_577_836_800_000),
+        not_after: UnixMs(2_208_988_800_000),
+    };
+    /// 10 June 2023, and a day later.
+    const DAY: Validity = Validity {
+        not_before: UnixMs(1_686_391_200_000),
+        not_after: UnixMs(1_686_477_600_000),
+    };
+
+    fn serial(bytes: &[u8]) -> Serial {
+        Serial::from_bytes(bytes).unwrap()
+    }
+
+    #[test]
+    fn a_list_says_its_number_its_times_and_what_was_revoked() {
+        let authority = Authority::create("test card CA", VALIDITY).unwrap();
+        let revoked = [serial(&[9, 9]), serial(&[1]), serial(&[9, 9])];
+        let pem = authority.revoke(7, &revoked, DAY).unwrap();
+        let list = read(pem.as_bytes(), authority.certificate_pem()).unwrap();
+        assert!(list.issuer.name.contains("test card CA"), "{}", list.issuer);
+        assert_eq!(list.anchor, list.issuer.id);
+        assert_eq!(list.number, 7);
+        assert_eq!(list.this_update, DAY.not_before);
+        assert_eq!(list.next_update, DAY.not_after);
+        assert_eq!(list.serials, [serial(&[1]), serial(&[9, 9])]);
+    }
+
+    #[test]
+    fn only_a_configured_anchor_s_list_is_believed() {
+        let authority = Authority::create("test card CA", VALIDITY).unwrap();
+        let same_name = Authority::create("test card CA", VALIDITY).unwrap();
+        let pem = same_name.revoke(7, &[], DAY).unwrap();
+        let refused = read(pem.as_bytes(), authority.certificate_pem());
+        assert_eq!(refused, Err(Error::Signature));
+        let both = format!(
+            "{}{}",
+            authority.certificate_pem(),
+            same_name.certificate_pem()
+        );
+        read(pem.as_bytes(), &both).unwrap();
+    }
+
+    #[test]
+    fn the_list_of_an_authority_below_an_anchor_is_believed_with_what_is_between() {
+        let root = Authority::create_root("test root CA", VALIDITY).unwrap();
+        let middle = root.create_below("test middle CA", VALIDITY).unwrap();
+        let issuing = middle.create_below("test card CA", VALIDITY).unwrap();
+        let pem = issuing.revoke(7, &[serial(&[5])], DAY).unwrap();
+        let anchors = root.certificate_pem();
+        let (own, above) = (issuing.certificate_pem(), middle.certificate_pem());
+        for [before, after] in [[own, above], [above, own]] {
+            let file = format!("{before}{pem}{after}");
+            let list = read(file.as_bytes(), anchors).unwrap();
+            assert!(list.issuer.name.contains("test card CA"), "{}", list.issuer);
+            assert!(card::Anchors::from_pem(anchors).unwrap().has(list.anchor));
+            assert_ne!(list.issuer.id, list.anchor);
+            assert_eq!(list.serials, [serial(&[5])]);
+        }
+        let stranger = Authority::create("test root CA", VALIDITY).unwrap();
+        let whole = format!("{pem}{own}{above}");
+        for (file, anchors) in [
+            (&pem, anchors),
+            (&format!("{pem}{own}"), anchors),
+            (&format!("{pem}{above}"), anchors),
+            (&whole, stranger.certificate_pem()),
+        ] {
+            assert_eq!(read(file.as_bytes(), anchors), Err(Error::Signature));
+        }
+    }
+
+    #[test]
+    fn what_is_no_list_is_refused() {
+        let authority = Authority::create("test card CA", VALIDITY).unwrap();
+        let anchors = authority.certificate_pem();
+        for text in [
+            "",
+            "-----BEGIN X509 CRL-----\nMA==\n-----END X509 CRL-----\n",
+            anchors,
+        ] {
+            let refused = read(text.as_bytes(), anchors);
+            assert_eq!(refused, Err(Error::Unreadable), "{text}");
+        }
+        let large = vec![0x30; LIST_BYTES_MAX + 1];
+        assert_eq!(read(&large, anchors), Err(Error::TooLarge));
+    }
+
+    #[test]
+    fn a_file_with_two_lists_is_refused_rather_than_read_in_part() {
+        let authority = Authority::create("test card CA", VALIDITY).unwrap();
+        let lists = [1, 2].map(|number| authority.revoke(number, &[], DAY).unwrap());
+        let refused = read(lists.concat().as_bytes(), authority.certificate_pem());
+        assert_eq!(refused, Err(Error::SeveralLists));
+    }
+
+    proptest! {
+        #[test]
+        fn an_altered_list_says_what_was_signed_or_is_refused(at in 0_usize..300, bit in 0_u8..8) {
+            let authority = Authority::create("test card CA", VALIDITY).unwrap();
+            let pem = authority.revoke(7, &[serial(&[5])], DAY).unwrap();
+            let der = rustls_pki_types::CertificateRevocationListDer::from_pem_slice(pem.as_bytes());
+            let mut der = der.unwrap().as_ref().to_vec();
+            let before = read(&der, authority.certificate_pem()).unwrap();
+            let at = at % der.len();
+            if let Some(byte) = der.get_mut(at) {
+                *byte ^= 1 << bit;
+            }
+            // What stands outside the signed part may change its spelling.
+            if let Ok(after) = read(&der, authority.certificate_pem()) {
+                prop_assert_eq!(after, before);
+            }
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! A caller goes for good: two operators agree that nobody is called by its id again.
+//!
+//! Deliberately absent: the deletion of who may still call. Access is taken away first, at once and
+//! by one operator, which also keeps as many operators as approvals take.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Holder, may_set, reason_fits};
+use crate::access::approval::{self, Act};
+use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::{Context, Effect};
+use crate::audit::{Event, Kind};
+use crate::primitives::time::UnixMs;
+use crate::state::State;
+
+/// That a caller's id is used up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deleted {
+    /// When.
+    pub at: UnixMs,
+    /// The operators' statements.
+    pub approvals: approval::By,
+    /// Why.
+    pub reason: String,
+}
+
+/// What a deletion that waits for another operator is about.
+#[must_use]
+pub fn about(holder: &Holder) -> String {
+    format!("delete {holder}")
+}
+
+/// Notes an operator's approval; with the last one that it takes, the id is used up.
+pub(super) fn delete(
+    state: &mut State,
+    context: &Context<'_>,
+    holder: &Holder,
+    reason: &str,
+) -> Effect {
+    let said = format!("delete {holder}: {reason}");
+    let event = Event::new(Kind::RegistrationApproved).detail(said.clone());
+    let judged = may_set(state, context)
+        .and_then(|()| reason_fits(reason))
+        .and_then(|()| judge(state, holder));
+    if let Err(rejection) = judged {
+        return Effect::rejected(rejection, event);
+    }
+    let act = Act::DeleteCaller(holder.clone());
+    let counted = match approval::note(state, context, about(holder), act) {
+        Ok(counted) => counted,
+        Err(rejection) => return Effect::rejected(rejection, event),
+    };
+    let (have, need) = (counted.have, counted.need);
+    let mut effect = Effect::done(Answer::Approved { have, need }, event);
+    if have >= need {
+        let deleted = Deleted {
+            at: context.now,
+            approvals: counted.by,
+            reason: reason.to_owned(),
+        };
+        state
+            .registrations
+            .change(holder, |known| known.deleted = Some(deleted));
+        let done = Event::new(Kind::CallerDeleted)
+            .detail(said)
+            .approved(counted.act);
+        effect.events.push(done);
+    }
+    effect
+}
+
+fn judge(state: &State, holder: &Holder) -> Result<(), Rejection> {
+    match state.registrations.get(holder) {
+        None => Err(Rejection::NoSuchCaller),
+        Some(known) if known.deleted.is_some() => Err(Rejection::AlreadySo),
+        Some(known) if known.retired.is_none() => Err(Rejection::CallerNotRetired),
+        Some(_) => Ok(()),
+    }
+}

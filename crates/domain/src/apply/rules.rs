@@ -1,0 +1,65 @@
+//! Rules versions: which behaviour of `apply` a line follows, and which commands need which.
+//!
+//! Nodes of two releases replicate one log during an upgrade, and old entries must replay to the
+//! same digests. So `apply` follows the version in the state, and a command that an older node
+//! could not decode, or would apply differently, is refused until the version has been raised.
+
+use crate::apply::envelope::Command;
+use crate::apply::outcome::Rejection;
+use crate::state::State;
+use crate::topology::cluster;
+
+/// The rules of release 0.1.0.
+pub const V1: u32 = 1;
+/// Adds timetable changes for open sessions, weekend rules, early TOTP codes and the clock repair.
+pub const V2: u32 = 2;
+
+impl Command {
+    /// The lowest rules version under which this command may enter a log.
+    #[must_use]
+    pub fn rules_needed(&self) -> u32 {
+        let needs_v2 = match self {
+            Self::Signed(signed) => return signed.command.rules_needed(),
+            Self::Cluster(command) => matches!(command, cluster::Command::RepairClock(_)),
+            Self::SetCalendar(calendar) => calendar.needs_rules_v2(),
+            Self::SetPolicy { policy, .. } => policy.totp_early_ms > 0,
+            Self::Session(_)
+            | Self::Account(_)
+            | Self::Participant(_)
+            | Self::ChangeRequest(_)
+            | Self::Migration(_)
+            | Self::SetRevocationList(_)
+            | Self::Login(_)
+            | Self::Token(_)
+            | Self::Initiation(_)
+            | Self::Change(_)
+            | Self::Notice(_)
+            | Self::Registration(_)
+            | Self::Script(_)
+            | Self::Keys(_)
+            | Self::Protection(_)
+            | Self::Centre(_)
+            | Self::Promote(_) => false,
+        };
+        let needs_v2 = needs_v2 || crate::auth::card::needs_rules_v2(self);
+        if needs_v2 { V2 } else { V1 }
+    }
+}
+
+impl State {
+    /// Whether this line applies entries by `version` or a later one.
+    #[must_use]
+    pub fn has_rules(&self, version: u32) -> bool {
+        self.header.rules_version >= version
+    }
+
+    /// Checks that this line applies entries by `version` or a later one.
+    ///
+    /// # Errors
+    /// `UpgradeIncomplete` if it does not.
+    pub fn require_rules(&self, version: u32) -> Result<(), Rejection> {
+        self.has_rules(version)
+            .then_some(())
+            .ok_or(Rejection::UpgradeIncomplete { needed: version })
+    }
+}

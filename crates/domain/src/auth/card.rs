@@ -1,0 +1,173 @@
+//! Whether a smartcard proves an account, and the reason for the audit when it does not.
+//!
+//! The caller never sees the reason: every rejected card gets the same response (S23).
+
+use serde::{Deserialize, Serialize};
+
+pub use crate::primitives::card_number::{CardNumber, MalformedCardNumber};
+
+use crate::apply::envelope::Command;
+use crate::apply::rules;
+use crate::audit::Event;
+use crate::auth::change::{self, StepUpProof};
+use crate::auth::factor::CardProof;
+use crate::auth::initiation::{self, SecondProof};
+use crate::auth::login::{self, Proof};
+use crate::auth::revocation;
+use crate::directory::account::{self, Account, Imported};
+use crate::directory::change_request::{self, Act};
+use crate::primitives::time::UnixMs;
+use crate::state::State;
+
+/// Why a card was rejected. The texts go into audit records, so they must not change, and they
+/// hold nothing that the caller chose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[allow(missing_docs, reason = "each variant's message documents it")]
+pub enum CardRejection {
+    #[error("no card signed the current challenge")]
+    NoProof,
+    #[error("the challenge has expired")]
+    ChallengeExpired,
+    #[error("the chain is empty or has too many certificates")]
+    ChainLength,
+    #[error("a certificate is malformed")]
+    Malformed,
+    #[error("unknown issuer: the chain does not lead to a card trust anchor")]
+    UnknownIssuer,
+    #[error("a certificate's signature is invalid")]
+    CertificateSignature,
+    #[error("a key or signature algorithm is not supported")]
+    UnsupportedAlgorithm,
+    #[error("the certificate is not yet valid")]
+    NotYetValid,
+    #[error("the certificate has expired")]
+    Expired,
+    #[error("an intermediate certificate has expired or is not yet valid")]
+    AuthorityValidity,
+    #[error("an issuer is not permitted to sign certificates")]
+    NotAnAuthority,
+    #[error("a path length constraint is exceeded")]
+    PathLength,
+    #[error("a name constraint is violated")]
+    NameConstraint,
+    #[error("a certificate policy constraint is violated")]
+    Policy,
+    #[error("a certificate has an unsupported critical extension")]
+    CriticalExtension,
+    #[error("the key usage does not include digital signatures")]
+    KeyUsage,
+    #[error("the extended key usage permits neither client authentication nor smartcard logon")]
+    ExtendedKeyUsage,
+    #[error("the certificate is a CA certificate")]
+    AuthorityAsCard,
+    #[error("the certificate has no single usable identity of the kind that card_identity names")]
+    NoIdentity,
+    #[error("the signature over the challenge is invalid")]
+    Signature,
+    #[error("the certificate is revoked")]
+    Revoked,
+    #[error("an intermediate certificate is revoked")]
+    AuthorityRevoked,
+    #[error("a revocation list is missing or overdue")]
+    RevocationListOverdue,
+    #[error("it is another account's card")]
+    OtherAccount,
+    #[error("the card is not registered to any account")]
+    NotRegistered,
+}
+
+/// Checks that the card is not revoked and is the account's. The edge checked revocation too, but a
+/// list may have been set since.
+///
+/// # Errors
+/// The reason for the audit.
+pub fn check_holder(
+    state: &State,
+    account: &Account,
+    shown: Option<&CardProof>,
+) -> Result<(), CardRejection> {
+    let shown = shown.ok_or(CardRejection::NoProof)?;
+    revocation::check_chain(state, &shown.chain)?;
+    let own = account.card.as_ref();
+    if own.is_some_and(|card| card.number == shown.number) {
+        return Ok(());
+    }
+    Err(match state.account_of_card(&shown.number) {
+        Some(_) => CardRejection::OtherAccount,
+        None => CardRejection::NotRegistered,
+    })
+}
+
+/// As [`check_holder`], and checks that the card's revocation lists are current.
+///
+/// # Errors
+/// The reason for the audit.
+pub fn check(
+    state: &State,
+    account: &Account,
+    shown: Option<&CardProof>,
+    now: UnixMs,
+) -> Result<(), CardRejection> {
+    check_holder(state, account, shown)?;
+    match revocation::overdue(state, shown, now) {
+        Some(_) => Err(CardRejection::RevocationListOverdue),
+        None => Ok(()),
+    }
+}
+
+/// Adds the reason to an audit event. Rules 1 recorded none.
+pub(crate) fn with_reason(state: &State, event: Event, reason: Option<CardRejection>) -> Event {
+    match reason.filter(|_| state.has_rules(rules::V2)) {
+        Some(reason) => event.detail(format!("card rejected: {reason}")),
+        None => event,
+    }
+}
+
+/// Whether a command holds card data that release 0.1.0 would refuse to decode, or would ignore.
+pub(crate) fn needs_rules_v2(command: &Command) -> bool {
+    let in_proof = |shown: &Option<CardProof>| {
+        shown.as_ref().is_some_and(|shown| {
+            shown.number.needs_rules_v2() || shown.chain.iter().any(|one| one.coverage.is_some())
+        })
+    };
+    let in_account = |account: &Imported| {
+        let card = account.card.as_ref();
+        card.is_some_and(|(number, _)| number.needs_rules_v2())
+    };
+    #[allow(clippy::wildcard_enum_match_arm, reason = "few commands hold a card")]
+    match command {
+        Command::SetRevocationList(list) => list.needs_rules_v2(),
+        Command::Account(account::Command::Import { accounts, .. }) => {
+            accounts.iter().any(in_account)
+        }
+        Command::ChangeRequest(change_request::Command::Make { act, .. }) => {
+            matches!(act, Act::RegisterCard { number, .. } if number.needs_rules_v2())
+                || act.new_account().is_some_and(in_account)
+        }
+        Command::Login(login::Command::Verify {
+            proof: Proof::Card(shown),
+            ..
+        })
+        | Command::Initiation(initiation::Command::Begin {
+            second: SecondProof::CardSignature(shown),
+            ..
+        })
+        | Command::Change(change::Command::VerifyStepUp {
+            proof: StepUpProof::Card(shown),
+            ..
+        }) => in_proof(shown),
+        Command::Login(login::Command::Verify {
+            proof: Proof::RejectedCard(_),
+            ..
+        })
+        | Command::Initiation(initiation::Command::Begin {
+            second: SecondProof::RejectedCard(_),
+            ..
+        })
+        | Command::Change(change::Command::VerifyStepUp {
+            proof: StepUpProof::RejectedCard(_),
+            ..
+        }) => true,
+        _ => false,
+    }
+}

@@ -1,0 +1,13 @@
+//! Authentication: logins, factors, 2FA set-up, password changes and tokens.
+
+pub mod attempts;
+pub mod card;
+pub mod change;
+pub mod factor;
+pub mod initiation;
+pub mod login;
+pub mod migration;
+pub mod portal;
+pub mod revocation;
+pub mod token;
+pub mod totp;

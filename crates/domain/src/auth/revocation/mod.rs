@@ -1,0 +1,357 @@
+//! Revocation lists of smartcards (S36), one for each issuer and partition. The edge has verified
+//! their signatures against the configured anchors.
+//!
+//! Every list of an issuer revokes, whichever partition it covers. Partitions decide only which
+//! lists must be current for a certificate. A list stays after its authority has been removed from
+//! the anchors: otherwise its revoked cards would be valid again if the anchor came back.
+
+mod partition;
+mod update;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub use partition::{
+    CertificateScope, Coverage, DistributionPoint, POINT_NAMES_MAX, Partition, ReasonSet,
+};
+pub(crate) use update::set;
+
+use crate::access::policy::Policy;
+use crate::apply::envelope::Command;
+use crate::apply::outcome::Rejection;
+use crate::auth::card::CardRejection;
+use crate::auth::factor::CardProof;
+use crate::line::Carry;
+use crate::primitives::digest::Digest;
+use crate::primitives::table::Record;
+use crate::primitives::time::UnixMs;
+use crate::schedule::session::{self, Whose};
+use crate::state::State;
+
+/// Most lists on a line, those of former authorities included.
+pub const LISTS_MAX: usize = 4_096;
+/// Most entries of one list.
+pub const REVOKED_MAX: usize = 250_000;
+/// Most entries of all lists of a line. Every node keeps them in memory.
+pub const LINE_REVOKED_MAX: usize = 2_000_000;
+/// Most encoded bytes of one list, and of all lists set on a branch: those go into its evidence,
+/// which is one log entry.
+pub const BRANCH_BYTES_MAX: usize = 6_000_000;
+/// Most lists on a line under rules 1.
+pub const LISTS_MAX_V1: usize = 64;
+/// Most entries of one list, and of all lists set on a branch, under rules 1.
+pub const REVOKED_MAX_V1: usize = 20_000;
+/// Most bytes of a certificate's serial number (RFC 5280 §4.1.2.2 allows 20).
+pub const SERIAL_BYTES_MAX: usize = 32;
+/// Most letters of an authority's name or a partition's label.
+pub const NAME_LETTERS_MAX: usize = 120;
+
+/// A certificate's serial number, big endian, without leading zeros.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Serial(#[serde(with = "serde_bytes")] pub Vec<u8>);
+
+impl Serial {
+    /// A serial number from its bytes, big endian; none if there are more than any has.
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
+        let bytes = bytes.get(zeros..)?;
+        (bytes.len() <= SERIAL_BYTES_MAX).then(|| Self(bytes.to_vec()))
+    }
+
+    /// The bytes, big endian, without leading zeros.
+    #[must_use]
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// Names an authority: the digest of its subject and its key, as certificates have them. One that
+/// goes on with another key is another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct IssuerId(pub Digest);
+
+/// An authority that issues cards, or certificates of such authorities.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Issuer {
+    /// Which.
+    pub id: IssuerId,
+    /// Its subject, for people.
+    pub name: String,
+}
+
+impl fmt::Display for Issuer {
+    /// Two keys of one name differ: `CN=card CA (9f3c…88)`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({})", self.name, self.id.0.short())
+    }
+}
+
+/// A certificate that a card showed: its own, or that of an authority below the anchor.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certificate {
+    /// Who issued it.
+    pub issuer: IssuerId,
+    /// Its serial number.
+    pub serial: Serial,
+    /// Selects the partitions that cover it. Absent under rules 1, which has no partitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub coverage: Option<Coverage>,
+}
+
+impl Certificate {
+    /// Checks that current lists cover this certificate for every reason. `lists` are its issuer's.
+    ///
+    /// # Errors
+    /// `RevocationsOverdue` if they do not, and either a covering list is overdue beyond the
+    /// policy's grace or the policy requires lists.
+    pub fn check_lists_current<'a>(
+        &self,
+        lists: impl Iterator<Item = &'a List>,
+        policy: &Policy,
+        now: UnixMs,
+    ) -> Result<(), Rejection> {
+        let (current, overdue): (Vec<_>, Vec<_>) =
+            lists.partition(|list| now < list.usable_until(policy));
+        let reasons = current.iter().map(|list| list.reasons_for(self));
+        let covered = reasons.fold(ReasonSet::NONE, ReasonSet::union);
+        let missed = overdue
+            .iter()
+            .filter(|list| !covered.contains(list.reasons_for(self)));
+        let since = missed.map(|list| list.next_update).max();
+        if since.is_some() || (policy.revocation_list_required && covered != ReasonSet::ALL) {
+            return Err(Rejection::RevocationsOverdue { since });
+        }
+        Ok(())
+    }
+}
+
+/// A certificate revocation list.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct List {
+    /// Whose certificates it is about.
+    pub issuer: Issuer,
+    /// The anchor that vouched for the issuer: mostly the issuer itself.
+    pub anchor: IssuerId,
+    /// Its CRL number, or `u64::MAX` if that needs `long_number`.
+    pub number: u64,
+    /// When it was made.
+    pub this_update: UnixMs,
+    /// When the next one is due at the latest.
+    pub next_update: UnixMs,
+    /// The revoked serial numbers, sorted.
+    pub serials: Vec<Serial>,
+    /// Its CRL number, if that exceeds 64 bits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub long_number: Option<Serial>,
+    /// The certificates that it covers, unless it covers all of its issuer's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition: Option<Partition>,
+}
+
+/// Identifies a list across its versions: issuer and partition.
+type ListKey = (IssuerId, Option<Digest>);
+
+impl List {
+    /// The time from which the certificates that it covers are refused without a newer list.
+    #[must_use]
+    pub fn usable_until(&self, policy: &Policy) -> UnixMs {
+        self.next_update.plus(policy.revocation_grace_ms)
+    }
+
+    /// Whether it lists the certificate.
+    #[must_use]
+    pub fn revokes(&self, certificate: &Certificate) -> bool {
+        self.issuer.id == certificate.issuer
+            && self.serials.binary_search(&certificate.serial).is_ok()
+    }
+
+    /// Its issuer and partition, for operators.
+    #[must_use]
+    pub fn title(&self) -> String {
+        match &self.partition {
+            Some(partition) => format!("{} [{}]", self.issuer, partition.label),
+            None => self.issuer.to_string(),
+        }
+    }
+
+    /// Its CRL number in decimal.
+    #[must_use]
+    pub fn number_text(&self) -> String {
+        let Some(Serial(bytes)) = &self.long_number else {
+            return self.number.to_string();
+        };
+        // Least significant digit first.
+        let mut digits: Vec<u32> = Vec::new();
+        for byte in bytes {
+            let mut carry = u32::from(*byte);
+            for digit in &mut digits {
+                carry += *digit * 256;
+                *digit = carry % 10;
+                carry /= 10;
+            }
+            while carry > 0 {
+                digits.push(carry % 10);
+                carry /= 10;
+            }
+        }
+        digits.iter().rev().map(u32::to_string).collect()
+    }
+
+    /// Whether it is overdue only because its authority has changed how it partitions its lists.
+    /// It still revokes, but operators cannot renew it and need no warning.
+    #[must_use]
+    pub fn is_superseded(&self, state: &State, now: UnixMs) -> bool {
+        self.next_update <= now
+            && of_issuer(state, self.issuer.id).any(|other| {
+                let partition = other.partition.as_ref();
+                now < other.next_update
+                    && other.this_update > self.this_update
+                    && partition.is_none_or(|new| new.continues(self.partition.as_ref()))
+            })
+    }
+
+    /// The line's list of the same issuer and partition.
+    pub(crate) fn counterpart<'a>(&self, state: &'a State) -> Option<&'a Self> {
+        state.revocations.get(&self.key()).map(|kept| &kept.list)
+    }
+
+    pub(crate) fn is_newer_than(&self, other: &Self) -> bool {
+        fn order(list: &List) -> (u64, usize, &[u8]) {
+            let long = list.long_number.as_ref().map_or(&[][..], Serial::as_bytes);
+            (list.number, long.len(), long)
+        }
+        order(self) > order(other)
+    }
+
+    pub(crate) fn needs_rules_v2(&self) -> bool {
+        self.partition.is_some()
+            || self.long_number.is_some()
+            || self.serials.len() > REVOKED_MAX_V1
+    }
+
+    fn key(&self) -> ListKey {
+        (self.issuer.id, self.partition.as_ref().map(Partition::id))
+    }
+
+    fn reasons_for(&self, certificate: &Certificate) -> ReasonSet {
+        match (&self.partition, &certificate.coverage) {
+            (None, _) => ReasonSet::ALL,
+            (Some(partition), Some(coverage)) => partition.reasons_for(coverage),
+            (Some(_), None) => ReasonSet::NONE,
+        }
+    }
+
+    /// An upper bound on its encoded size.
+    fn encoded_size(&self) -> usize {
+        const FIXED_FIELDS: usize = 384;
+        const BYTES_HEADER: usize = 2;
+        let serials = self.serials.iter();
+        let serials: usize = serials.map(|serial| BYTES_HEADER + serial.0.len()).sum();
+        let partition = self.partition.as_ref().map_or(0, |partition| {
+            partition.label.len() + partition.names.len() * (BYTES_HEADER + size_of::<Digest>())
+        });
+        FIXED_FIELDS + self.issuer.name.len() + partition + serials
+    }
+}
+
+/// A list as a line holds it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Kept {
+    /// The list.
+    pub list: List,
+    /// A list that was set on a branch is discarded with it. One that the branch began with is the
+    /// main line's.
+    pub carry: Carry,
+}
+
+impl Record for Kept {
+    type Key = (IssuerId, Option<Digest>);
+    const TABLE: &'static str = "revocations";
+    fn key(&self) -> ListKey {
+        self.list.key()
+    }
+}
+
+/// The bytes of revocation lists in a command, by which it may exceed the usual size limit.
+#[must_use]
+pub fn bytes_in(command: &Command) -> usize {
+    let bytes = if let Command::Signed(signed) = command {
+        bytes_in(&signed.command)
+    } else if let Command::SetRevocationList(list) = command {
+        list.encoded_size()
+    } else if let Command::Session(session::Command::RollOver { evidence, .. }) = command {
+        evidence.revocations.iter().map(List::encoded_size).sum()
+    } else {
+        0
+    };
+    bytes.min(BRANCH_BYTES_MAX)
+}
+
+/// The line's lists of one issuer. A complete list comes before the partitions.
+pub fn of_issuer(state: &State, issuer: IssuerId) -> impl Iterator<Item = &List> {
+    let from = state.revocations.iter_from(&(issuer, None));
+    from.map(|kept| &kept.list)
+        .take_while(move |list| list.issuer.id == issuer)
+}
+
+/// Checks that some certificates of this issuer can be accepted at `now`.
+///
+/// # Errors
+/// `RevocationsOverdue` if none of its lists is current, and either its complete list is overdue
+/// or the policy requires lists.
+pub fn admit(state: &State, issuer: &IssuerId, now: UnixMs) -> Result<(), Rejection> {
+    let policy = state.policy();
+    if of_issuer(state, *issuer).any(|list| now < list.usable_until(policy)) {
+        return Ok(());
+    }
+    let first = state.revocation_list(issuer);
+    if policy.revocation_list_required || first.is_some_and(|list| list.partition.is_none()) {
+        let since = first.map(|list| list.next_update);
+        return Err(Rejection::RevocationsOverdue { since });
+    }
+    Ok(())
+}
+
+/// Checks that no certificate of a card's chain is revoked: by a list of the line, or by a list of
+/// a discarded branch that still waits for an operator's answer.
+///
+/// # Errors
+/// `Revoked` or `AuthorityRevoked`.
+pub fn check_chain(state: &State, chain: &[Certificate]) -> Result<(), CardRejection> {
+    let revoked = chain.iter().position(|shown| {
+        let mut lists = of_issuer(state, shown.issuer).chain(held(state));
+        lists.any(|list| list.revokes(shown))
+    });
+    match revoked {
+        None => Ok(()),
+        Some(0) => Err(CardRejection::Revoked),
+        Some(_) => Err(CardRejection::AuthorityRevoked),
+    }
+}
+
+/// The rejection for a card whose chain has a certificate without current lists.
+pub(crate) fn overdue(state: &State, shown: Option<&CardProof>, now: UnixMs) -> Option<Rejection> {
+    let mut chain = shown.into_iter().flat_map(|shown| &shown.chain);
+    chain.find_map(|shown| {
+        let lists = of_issuer(state, shown.issuer);
+        shown.check_lists_current(lists, state.policy(), now).err()
+    })
+}
+
+/// The lists of branches that a rollover which ran by itself had to hold.
+fn held(state: &State) -> impl Iterator<Item = &List> {
+    let hold = state.holds.get(&Whose::Cards);
+    let sessions = hold.into_iter().flat_map(|hold| &hold.items);
+    sessions
+        .filter_map(|(session, _)| state.plan(session)?.sealed.as_ref()?.evidence.as_ref())
+        .flat_map(|evidence| &evidence.revocations)
+}
+
+/// The lists that were set on this branch; none on the main line.
+pub fn of_branch(state: &State) -> impl Iterator<Item = &List> {
+    let kept = state.revocations.iter();
+    let own = kept.filter(|kept| kept.carry == Carry::DiscardedAtRollover);
+    own.map(|kept| &kept.list)
+}

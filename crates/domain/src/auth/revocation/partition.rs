@@ -1,0 +1,108 @@
+//! Partitioned revocation lists: which certificates a list covers (RFC 5280 §5.2.5, §6.3.3).
+
+use serde::{Deserialize, Serialize};
+
+use crate::primitives::digest::Digest;
+use crate::primitives::encoding;
+
+/// Most names of one distribution point, and most distribution point names of one certificate.
+pub const POINT_NAMES_MAX: usize = 32;
+
+/// A set of revocation reasons. Bit `n` is bit `n` of RFC 5280's `ReasonFlags`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReasonSet(pub u16);
+
+impl ReasonSet {
+    /// No reason.
+    pub const NONE: Self = Self(0);
+    /// Every reason. Bit 0 is unused.
+    pub const ALL: Self = Self(0x1fe);
+
+    pub(super) fn contains(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
+
+    pub(super) fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}
+
+/// The kind of certificate that a list covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CertificateScope {
+    /// Both kinds.
+    All,
+    /// Cards only.
+    EndEntities,
+    /// Intermediate authorities only.
+    Authorities,
+}
+
+/// The part of an issuer's certificates that a list covers: its `issuingDistributionPoint`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Partition {
+    /// Digests of the distribution point's names, sorted. Empty means every distribution point.
+    pub names: Vec<Digest>,
+    /// The kind of certificate.
+    pub scope: CertificateScope,
+    /// The reasons for revocation.
+    pub reasons: ReasonSet,
+    /// A description for operators. It is not part of the partition's identity.
+    pub label: String,
+}
+
+/// One name in a certificate's `cRLDistributionPoints`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DistributionPoint {
+    /// The digest of the name.
+    pub name: Digest,
+    /// The reasons for which the certificate refers to it.
+    pub reasons: ReasonSet,
+}
+
+/// The facts of a certificate that decide which partitions cover it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coverage {
+    /// Whether it is a CA certificate.
+    pub is_authority: bool,
+    /// Its distribution points, including the implicit one that its issuer's name denotes.
+    pub points: Vec<DistributionPoint>,
+}
+
+impl Partition {
+    /// Distinguishes the partitions of one issuer.
+    pub(super) fn id(&self) -> Digest {
+        let identity = encoding::encode(&(&self.names, self.scope, self.reasons));
+        Digest::of("tidemark revocation partition", &[&identity])
+    }
+
+    /// The reasons for which this partition would list the certificate.
+    pub(super) fn reasons_for(&self, certificate: &Coverage) -> ReasonSet {
+        let in_scope = match self.scope {
+            CertificateScope::All => true,
+            CertificateScope::EndEntities => !certificate.is_authority,
+            CertificateScope::Authorities => certificate.is_authority,
+        };
+        if !in_scope {
+            return ReasonSet::NONE;
+        }
+        if self.names.is_empty() {
+            return self.reasons;
+        }
+        let points = certificate.points.iter();
+        let named = points.filter(|point| self.names.contains(&point.name));
+        let referred = named.fold(ReasonSet::NONE, |all, point| all.union(point.reasons));
+        ReasonSet(referred.0 & self.reasons.0)
+    }
+
+    /// Whether this partition continues `other`, or all certificates if that is `None`: the
+    /// authority has added a name to a distribution point, or has split its complete list.
+    pub(super) fn continues(&self, other: Option<&Self>) -> bool {
+        let Some(other) = other else {
+            return self.scope != CertificateScope::Authorities && self.reasons == ReasonSet::ALL;
+        };
+        (self.scope == CertificateScope::All || self.scope == other.scope)
+            && self.reasons.contains(other.reasons)
+            && (self.names.is_empty() || other.names.iter().any(|name| self.names.contains(name)))
+    }
+}

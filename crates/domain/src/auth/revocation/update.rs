@@ -1,0 +1,143 @@
+//! Applies `SetRevocationList`: a newer list replaces the one of the same issuer and partition.
+
+use super::{
+    BRANCH_BYTES_MAX, Kept, LINE_REVOKED_MAX, LISTS_MAX, LISTS_MAX_V1, List, NAME_LETTERS_MAX,
+    POINT_NAMES_MAX, REVOKED_MAX, REVOKED_MAX_V1, SERIAL_BYTES_MAX, Serial, of_branch,
+};
+use crate::apply::envelope::Actor;
+use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules;
+use crate::apply::{Context, Effect};
+use crate::audit::{Event, Kind, Repeat};
+use crate::line::Carry;
+use crate::primitives::time::UnixMs;
+use crate::state::State;
+
+/// Sets a list. It takes access away, as a suspension does, so a paused main line accepts it too.
+/// So does a branch, whose lists are discarded with it and must be repeated (LOGIN.md,
+/// "Administration").
+pub(crate) fn set(state: &mut State, context: &Context<'_>, list: &List) -> Effect {
+    let detail = format!(
+        "number {} of {}, {} revoked, next update {}",
+        list.number_text(),
+        list.title(),
+        list.serials.len(),
+        list.next_update
+    );
+    let event = Event::new(Kind::RevocationListSet).detail(detail);
+    if let Err(rejection) = may_set(state, context, list) {
+        return Effect::rejected(rejection, event);
+    }
+    let carry = state.header.line.carry();
+    state.revocations.set(Kept {
+        list: list.clone(),
+        carry,
+    });
+    let repeat = (carry == Carry::DiscardedAtRollover).then_some(Repeat::RevocationList);
+    Effect::done(Answer::Nothing, event.repeat(repeat))
+}
+
+fn may_set(state: &State, context: &Context<'_>, list: &List) -> Result<(), Rejection> {
+    if !matches!(context.actor, Actor::Operator(_)) {
+        return Err(Rejection::NotAllowed);
+    }
+    match list.counterpart(state) {
+        Some(held) if held == list => return Err(Rejection::AlreadySo),
+        Some(held) if !list.is_newer_than(held) => {
+            return Err(Rejection::RevocationListOlder {
+                number: held.number,
+            });
+        }
+        Some(_) | None => {}
+    }
+    let problems = problems(state, context.now, list);
+    if problems.is_empty() {
+        return Ok(());
+    }
+    Err(Rejection::BadValues(problems))
+}
+
+/// Request records store these texts, so those that rules 1 can produce must not change.
+fn problems(state: &State, now: UnixMs, list: &List) -> Vec<String> {
+    let v2 = state.has_rules(rules::V2);
+    let mut problems = Vec::new();
+    if list.next_update <= list.this_update || list.usable_until(state.policy()) <= now {
+        problems.push(format!("its next update was due at {}", list.next_update));
+    }
+    if now.plus(state.policy().clock_skew_ms) < list.this_update {
+        problems.push(format!("it is of a time to come: {}", list.this_update));
+    }
+    let lists_max = if v2 { LISTS_MAX } else { LISTS_MAX_V1 };
+    if list.counterpart(state).is_none() && state.revocations.len() >= lists_max {
+        problems.push(match v2 {
+            true => format!("the line already holds {LISTS_MAX} lists, which is the limit"),
+            false => format!(
+                "lists of {LISTS_MAX_V1} authorities are held, and there is no room for another's"
+            ),
+        });
+    }
+    let sorted = list.serials.is_sorted_by(|one, next| one < next);
+    let canonical =
+        |serial: &Serial| serial.0.len() <= SERIAL_BYTES_MAX && serial.0.first() != Some(&0);
+    if !sorted || !list.serials.iter().chain(&list.long_number).all(canonical) {
+        problems.push(format!(
+            "its serial numbers have at most {SERIAL_BYTES_MAX} bytes, and are in order"
+        ));
+    }
+    problems.extend(match v2 {
+        true => size_problem(state, list),
+        false => size_problem_v1(state, list),
+    });
+    if list.issuer.name.chars().count() > NAME_LETTERS_MAX {
+        problems.push(format!(
+            "its issuer's name has at most {NAME_LETTERS_MAX} letters"
+        ));
+    }
+    if list.partition.as_ref().is_some_and(|partition| {
+        partition.names.len() > POINT_NAMES_MAX
+            || partition.label.chars().count() > NAME_LETTERS_MAX
+    }) {
+        problems.push(format!(
+            "its distribution point has more than {POINT_NAMES_MAX} names, or too long a label"
+        ));
+    }
+    problems
+}
+
+fn size_problem_v1(state: &State, list: &List) -> Option<String> {
+    let others = of_branch(state).filter(|other| other.issuer.id != list.issuer.id);
+    let others: usize = others.map(|other| other.serials.len()).sum();
+    (list.serials.len() + others > REVOKED_MAX_V1).then(|| {
+        format!(
+            "it revokes at most {REVOKED_MAX_V1} certificates, on a branch together with the \
+             others that were set there"
+        )
+    })
+}
+
+fn size_problem(state: &State, list: &List) -> Option<String> {
+    let key = list.key();
+    let stays = |other: &&List| other.key() != key;
+    let (count, bytes) = (list.serials.len(), list.encoded_size());
+    if count > REVOKED_MAX || bytes > BRANCH_BYTES_MAX {
+        return Some(format!(
+            "it has {count} entries in {bytes} bytes, and the limits are {REVOKED_MAX} entries and \
+             {BRANCH_BYTES_MAX} bytes; ask the authority for partitioned lists"
+        ));
+    }
+    let on_branch: usize = of_branch(state).filter(stays).map(List::encoded_size).sum();
+    if bytes + on_branch > BRANCH_BYTES_MAX {
+        return Some(format!(
+            "the lists set on this branch would exceed {BRANCH_BYTES_MAX} bytes; set it on the \
+             main line, whose revocations apply on the branch too"
+        ));
+    }
+    let others = state.revocations().filter(stays);
+    let on_line: usize = others.map(|other| other.serials.len()).sum();
+    (count + on_line > LINE_REVOKED_MAX).then(|| {
+        format!(
+            "all lists together would exceed {LINE_REVOKED_MAX} entries; ask the authorities for \
+             lists without expired certificates"
+        )
+    })
+}

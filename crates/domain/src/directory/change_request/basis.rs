@@ -1,0 +1,56 @@
+//! Whether a request is still about the account that its maker saw: it may wait for days.
+//!
+//! Deliberately absent: the account as a whole. Its person logs in and changes passwords meanwhile,
+//! and one request that is carried out does not undo the others.
+
+use super::{Act, ChangeRequest};
+use crate::primitives::digest::Digest;
+use crate::primitives::encoding::encode;
+use crate::primitives::id::AccountId;
+use crate::state::State;
+
+/// Names what the act changes, as it is now; none for an account that is not there yet.
+pub(super) fn of(state: &State, account: &AccountId, act: &Act) -> Option<Digest> {
+    let account = state.account(account)?;
+    let part = match act {
+        Act::Create(_) => return None,
+        Act::Resume => encode(&account.status),
+        Act::Unlock(method) => {
+            let attempts = account.attempts.get(method);
+            encode(&attempts.and_then(|attempts| attempts.unlocked_at))
+        }
+        Act::SetEmail(_) => {
+            let email = account.email.as_ref();
+            encode(&email.map(|email| (&email.address, email.since)))
+        }
+        Act::RegisterCard { .. } => encode(&account.card.as_ref().map(|card| &card.number)),
+        Act::ResetPassword | Act::ResetChannel | Act::ResetBoth => {
+            let otp = account.otp.as_ref();
+            encode(&otp.map(|otp| (otp.initiated_at, otp.changed_at)))
+        }
+        Act::Delete => encode(&account.title),
+        Act::AllowMethod(method) => encode(&account.methods.get(*method)),
+    };
+    Some(Digest::of("tidemark change request basis", &[&part]))
+}
+
+/// Whether what the request changes has changed since it was made, or access was taken from the
+/// account: who asked before knew nothing of that.
+pub(super) fn outdated(state: &State, request: &ChangeRequest) -> bool {
+    let account = state.account(&request.account);
+    let taken_at = account.and_then(|account| account.taken_at);
+    let taken = match request.act {
+        Act::Create(_) | Act::Delete => false,
+        Act::Resume
+        | Act::Unlock(_)
+        | Act::SetEmail(_)
+        | Act::RegisterCard { .. }
+        | Act::ResetPassword
+        | Act::ResetChannel
+        | Act::ResetBoth
+        | Act::AllowMethod(_) => taken_at.is_some_and(|at| request.made_at < at),
+    };
+    // A request of an earlier version names none.
+    let is = of(state, &request.account, &request.act);
+    taken || (request.basis.is_some() && request.basis != is)
+}

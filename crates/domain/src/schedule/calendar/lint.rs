@@ -1,0 +1,364 @@
+//! What is wrong with a calendar, or soon will be.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::timetable::Problem;
+use super::{Calendar, Day, HOLIDAYS_MAX, LINKS_MAX, Purpose, SESSIONS_MAX, Session, WeeklyRule};
+use crate::UnixMs;
+use crate::primitives::id::{CentreName, SessionId};
+use crate::state::State;
+use crate::topology::centre::Centres;
+
+/// Most sessions that one finding names.
+const NAMED_MAX: usize = 10;
+
+/// How bad a finding is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Severity {
+    /// Somebody should look at it.
+    Warning,
+    /// The service will not do what is expected of it.
+    Error,
+}
+
+/// One thing that somebody should know about the calendar.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    /// How bad it is.
+    pub severity: Severity,
+    /// Stable name, for scripts.
+    pub code: String,
+    /// What it is and what to do, for people.
+    pub what: String,
+}
+
+impl Finding {
+    fn new(severity: Severity, code: &str, what: String) -> Self {
+        Self {
+            severity,
+            code: code.to_owned(),
+            what,
+        }
+    }
+}
+
+impl Calendar {
+    /// What no calendar may have, whatever the time: sessions that overlap (one centre serves at
+    /// a time, R18), close before they open or share an id; links that share one. A calendar with a problem is refused.
+    #[must_use]
+    pub fn problems(&self) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        let mut add = |at: String, what: String| problems.push(Problem::new(at, what));
+        if self.timetable.len() > SESSIONS_MAX {
+            let what = format!("{} sessions; at most {SESSIONS_MAX}", self.timetable.len());
+            add("the timetable".to_owned(), what);
+        }
+        if self.holidays.len() > HOLIDAYS_MAX {
+            let what = format!("{} holidays; at most {HOLIDAYS_MAX}", self.holidays.len());
+            add("the holidays".to_owned(), what);
+        }
+        if self.links.len() > LINKS_MAX {
+            let what = format!("{} links; at most {LINKS_MAX}", self.links.len());
+            add("the links".to_owned(), what);
+        }
+        let mut links = BTreeSet::new();
+        for link in &self.links {
+            if !links.insert(&link.id) {
+                let at = format!("link {}", link.id);
+                add(at, "another link has this id".to_owned());
+            }
+        }
+        let mut ids = BTreeSet::new();
+        for session in &self.timetable {
+            let at = || format!("session {}", session.id);
+            if session.closes <= session.opens {
+                let what = format!("closes before it opens: {}", session.window());
+                add(at(), what);
+            }
+            if Day::of(session.opens) != Some(session.day)
+                || Day::of(session.closes.minus(1)) != Some(session.day)
+            {
+                add(
+                    at(),
+                    format!("does not lie within its day, {}", session.day),
+                );
+            }
+            if !ids.insert(&session.id) {
+                add(at(), "another session has this id".to_owned());
+            }
+        }
+        for (earlier, later) in overlapping(&self.timetable) {
+            add(
+                format!("session {}", later.id),
+                format!(
+                    "overlaps session {}: {} and {}",
+                    earlier.id,
+                    earlier.window(),
+                    later.window()
+                ),
+            );
+        }
+        let mut rules = BTreeSet::new();
+        for (index, rule) in self.weekly.iter().enumerate() {
+            let at = || format!("weekly rule {}", rule.id);
+            if rule.closes <= rule.opens {
+                let what = format!("closes before it opens: {}–{}", rule.opens, rule.closes);
+                add(at(), what);
+            }
+            // The date is 11 characters with its hyphen.
+            if rule.id.as_str().len() + 11 > crate::primitives::id::NAME_BYTES_MAX {
+                add(
+                    at(),
+                    "the id is too long to take a date behind it".to_owned(),
+                );
+            }
+            if !rules.insert(&rule.id) {
+                add(at(), "another weekly rule has this id".to_owned());
+            }
+            for other in self.weekly.iter().take(index) {
+                if rule.overlaps(other) {
+                    add(at(), format!("overlaps weekly rule {}", other.id));
+                }
+            }
+            if ids.iter().any(|id| {
+                id.as_str()
+                    .strip_prefix(rule.id.as_str())
+                    .and_then(|rest| rest.strip_prefix('-'))
+                    .and_then(|rest| match rest.split_once('.') {
+                        None => rest.parse::<Day>().ok(),
+                        // A later part of a weekly session, on a day that keeps its weekly rules.
+                        Some((day, _)) => day
+                            .parse()
+                            .ok()
+                            .filter(|day| !self.days_named.contains(day)),
+                    })
+                    .is_some()
+            }) {
+                add(
+                    at(),
+                    "a session has an id that this rule would give".to_owned(),
+                );
+            }
+        }
+        problems
+    }
+
+    /// What somebody should know at `now`, worst first.
+    #[must_use]
+    pub fn lint(&self, now: UnixMs, primary: &CentreName) -> Vec<Finding> {
+        let mut findings: Vec<Finding> = self
+            .problems()
+            .into_iter()
+            .map(|problem| Finding::new(Severity::Error, "INVALID", problem.to_string()))
+            .collect();
+        let Some(today) = Day::of(now) else {
+            return findings;
+        };
+        let mut add =
+            |severity, code: &str, what| findings.push(Finding::new(severity, code, what));
+        match self.next_business_day(today) {
+            None => add(
+                Severity::Error,
+                "NO_BUSINESS_DAY",
+                "no business day in the next 400 days: check the holidays file".to_owned(),
+            ),
+            Some(next) => {
+                if self.sessions_on(next, primary).is_empty() {
+                    add(
+                        Severity::Error,
+                        "NO_SESSION_PLANNED",
+                        format!(
+                            "no session is planned for the next business day, {}: \
+                             add it to the timetable, or a weekly rule that covers it",
+                            next.long()
+                        ),
+                    );
+                }
+                let known_until = self.holidays.last().map(|day| day.year());
+                if known_until.is_none_or(|year| year < next.year()) {
+                    add(
+                        Severity::Warning,
+                        "HOLIDAYS_MISSING",
+                        format!("no holiday of {} is known: load its holidays", next.year()),
+                    );
+                }
+            }
+        }
+        if self.weekly.is_empty() {
+            add(
+                Severity::Warning,
+                "NO_WEEKLY_RULE",
+                "there is no weekly rule: each business day needs an entry in the timetable"
+                    .to_owned(),
+            );
+        }
+        if !self.weekend_rules && self.weekly.iter().any(WeeklyRule::names_weekend) {
+            add(
+                Severity::Warning,
+                "WEEKEND_IGNORED",
+                "a weekly rule names Saturday or Sunday, but an earlier version set it and \
+                 ignores those days: set the timetable again"
+                    .to_owned(),
+            );
+        }
+        let days: BTreeSet<Day> = self.timetable.iter().map(|session| session.day).collect();
+        for day in days
+            .range(today..)
+            .filter(|day| self.is_business_day(**day))
+        {
+            if let Some((code, what)) = self.lost_business_hours(*day, primary) {
+                add(Severity::Warning, code, what);
+            }
+        }
+        for session in self.timetable.iter().filter(|session| session.opens > now) {
+            if self.holidays.contains(&session.day) {
+                add(
+                    Severity::Warning,
+                    "SESSION_ON_HOLIDAY",
+                    format!(
+                        "session {} is on a holiday, {}",
+                        session.id,
+                        session.day.long()
+                    ),
+                );
+            }
+            if session.source.is_none() {
+                add(
+                    Severity::Warning,
+                    "NO_SOURCE",
+                    format!("session {} has no source reference", session.id),
+                );
+            }
+        }
+        findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+        findings
+    }
+
+    /// Describes the weekly business hours that tests and drills take away on a business day.
+    fn lost_business_hours(
+        &self,
+        day: Day,
+        primary: &CentreName,
+    ) -> Option<(&'static str, String)> {
+        let rules = self.weekly.iter();
+        let usual: Vec<Session> = rules
+            .filter(|rule| rule.weekdays.contains(&day.weekday()))
+            .filter_map(|rule| rule.session_on(day, primary))
+            .collect();
+        let (business, tests): (Vec<Session>, Vec<Session>) = self
+            .sessions_on(day, primary)
+            .into_iter()
+            .partition(|session| session.purpose == Purpose::Business);
+        if business.is_empty() && !usual.is_empty() {
+            let what = format!(
+                "{} is a business day, but has no business session",
+                day.long()
+            );
+            return Some(("NO_BUSINESS_SESSION", what));
+        }
+        let cuts = |test: &&Session| usual.iter().any(|session| session.overlaps(test));
+        let test = tests
+            .iter()
+            .find(cuts)
+            .filter(|_| !self.days_named.contains(&day))?;
+        let what = format!(
+            "session {} is within business hours, so business is closed on {}",
+            test.id,
+            test.window()
+        );
+        Some(("BUSINESS_HOURS_CUT", what))
+    }
+}
+
+impl State {
+    /// What somebody should know of this calendar at `now`, with the centres as they are; worst
+    /// first.
+    #[must_use]
+    pub fn lint(&self, calendar: &Calendar, now: UnixMs) -> Vec<Finding> {
+        let Some(centres) = self.centres() else {
+            return Vec::new();
+        };
+        let mut findings = calendar.lint(now, &centres.primary.name);
+        // What has begun stands where it does.
+        let coming = calendar.timetable.iter();
+        let coming = coming.filter(|one| one.closes > now && self.plan(&one.id).is_none());
+        let coming: Vec<&Session> = coming.collect();
+        // A timetable that is not in force yet is looked at with the roles as they are.
+        let has_turned = centres.timetable_of.is_some() && *calendar == *self.calendar;
+        for centre in centres.all() {
+            let here = coming.iter().filter(|one| one.centre == centre.name);
+            if centre.nodes.is_empty() {
+                let rules = calendar.weekly.iter();
+                let rules = rules.filter(|rule| rule.centre.as_ref() == Some(&centre.name));
+                let all = here.map(|one| &one.id).chain(rules.map(|rule| &rule.id));
+                findings.extend(named(all).map(|all| nowhere(centres, &centre.name, &all)));
+            } else if has_turned {
+                // Ordinary business has gone with the role.
+                let tests = here.filter(|one| one.purpose != Purpose::Business);
+                let tests = named(tests.map(|one| &one.id));
+                findings.extend(tests.map(|tests| turned(centres, &centre.name, &tests)));
+            }
+        }
+        findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+        findings
+    }
+}
+
+/// Their names in one text; none of none.
+fn named<'a>(sessions: impl Iterator<Item = &'a SessionId>) -> Option<String> {
+    let mut names: Vec<&str> = sessions.map(SessionId::as_str).collect();
+    let more = names.len().saturating_sub(NAMED_MAX);
+    names.truncate(NAMED_MAX);
+    let text = names.join(", ");
+    match (names.is_empty(), more) {
+        (true, _) => None,
+        (false, 0) => Some(text),
+        (false, more) => Some(format!("{text} and {more} more")),
+    }
+}
+
+/// Sessions that cannot open, since their centre has no nodes.
+fn nowhere(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
+    let primary = &centres.primary.name;
+    let what = format!(
+        "{sessions}: to be held at {centre}, which has no nodes, so that nobody can log in then; \
+         hold it at the primary: tidemark calendar move --from {centre} --to {primary}"
+    );
+    Finding::new(Severity::Error, "CENTRE_WITHOUT_NODES", what)
+}
+
+/// Sessions that became another kind when the primary's role moved.
+fn turned(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
+    let is_now = if *centre == centres.primary.name {
+        "the primary now: what is changed then is kept"
+    } else {
+        "the secondary now: two operators have to open it, and what is changed then is forgotten"
+    };
+    let what = format!(
+        "{sessions}: to be held at {centre}, {is_now}; if that is not meant, tidemark calendar move, \
+         else set the timetable again as it is"
+    );
+    Finding::new(Severity::Warning, "ROLE_HAS_MOVED", what)
+}
+
+/// Pairs of sessions that share a moment, the earlier first. The list is short by its limit.
+fn overlapping(sessions: &[Session]) -> Vec<(&Session, &Session)> {
+    let mut by_opening: Vec<&Session> = sessions.iter().collect();
+    by_opening.sort_by_key(|session| session.opens);
+    let mut pairs = Vec::new();
+    let mut longest: Option<&Session> = None;
+    for session in by_opening {
+        if let Some(earlier) = longest
+            && earlier.overlaps(session)
+        {
+            pairs.push((earlier, session));
+        }
+        if longest.is_none_or(|longest| session.closes > longest.closes) {
+            longest = Some(session);
+        }
+    }
+    pairs
+}

@@ -1,0 +1,52 @@
+//! The command that replaces the calendar.
+
+use super::Calendar;
+use crate::UnixMs;
+use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules;
+use crate::apply::{Context, Effect};
+use crate::audit::{Event, Kind};
+use crate::schedule::session;
+use crate::state::{Held, State};
+use crate::topology::centre::Centres;
+use crate::topology::cluster;
+
+impl State {
+    /// The changes in `calendar` that cannot apply to sessions that have already opened.
+    #[must_use]
+    pub fn calendar_refusals(&self, calendar: &Calendar, now: UnixMs) -> Vec<String> {
+        let tried = session::reschedule(&mut self.clone(), calendar, now);
+        tried.err().unwrap_or_default()
+    }
+}
+
+pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar) -> Effect {
+    let event = Event::new(Kind::CalendarSet);
+    if let Err(rejection) = cluster::may_set(state, context) {
+        return Effect::rejected(rejection, event);
+    }
+    let problems = state
+        .founding()
+        .map(|founding| founding.problems_of(calendar))
+        .unwrap_or_default();
+    if !problems.is_empty() {
+        return Effect::rejected(Rejection::BadValues(problems), event);
+    }
+    if state.has_rules(rules::V2)
+        && let Err(problems) = session::reschedule(state, calendar, context.now)
+    {
+        return Effect::rejected(Rejection::BadValues(problems), event);
+    }
+    state.calendar = Held::new(calendar.clone());
+    // Whoever sets it sees which centre is the primary.
+    if let Some(centres) = state.centres()
+        && centres.timetable_of.is_some()
+    {
+        let centres = Centres {
+            timetable_of: None,
+            ..centres.clone()
+        };
+        state.centres = Some(Held::new(centres));
+    }
+    Effect::done(Answer::Nothing, event)
+}

@@ -1,0 +1,177 @@
+//! Applies a new timetable to sessions that have already opened, or refuses it.
+//!
+//! A plan holds its own copy of the session. Under rules version 1 that copy never changed, so a
+//! new closing time was accepted and ignored.
+
+use super::{Phase, Plan};
+use crate::primitives::id::CentreName;
+use crate::primitives::time::UnixMs;
+use crate::schedule::calendar::{Calendar, Session};
+use crate::state::State;
+
+/// Brings the plans in line with `calendar`, which is about to replace the state's.
+///
+/// # Errors
+/// The changes that cannot apply. The state is then unchanged.
+pub(crate) fn reschedule(
+    state: &mut State,
+    calendar: &Calendar,
+    now: UnixMs,
+) -> Result<(), Vec<String>> {
+    let Some(primary) = state.primary().map(|primary| primary.name.clone()) else {
+        return Ok(());
+    };
+    let change = TimetableChange {
+        state,
+        calendar,
+        primary,
+        now,
+    };
+    let mut updates = Vec::new();
+    let mut problems = Vec::new();
+    for plan in state.plans() {
+        let is_open = state.header.current.as_ref() == Some(&plan.session.id);
+        let update = if is_open {
+            change.for_open(plan)
+        } else {
+            change.for_finished(plan)
+        };
+        match update {
+            Ok(update) => updates.extend(update.map(|update| (plan.clone(), update))),
+            Err(problem) => problems.push(format!("session {}: {problem}", plan.session.id)),
+        }
+    }
+    if !problems.is_empty() {
+        return Err(problems);
+    }
+    // A plan is removed before the open session can take its id.
+    updates.sort_by_key(|(_, update)| matches!(update, PlanUpdate::Continue(_)));
+    for (plan, update) in updates {
+        update.apply(state, plan, now);
+    }
+    Ok(())
+}
+
+enum PlanUpdate {
+    /// The open session continues with these terms, possibly under another id.
+    Continue(Box<Session>),
+    /// The closed session's plan is removed, so that the timetable starts it again.
+    Reopen,
+}
+
+impl PlanUpdate {
+    fn apply(self, state: &mut State, mut plan: Plan, now: UnixMs) {
+        match self {
+            Self::Reopen => drop(state.plans.remove(&plan.session.id)),
+            Self::Continue(session) if session.id == plan.session.id => {
+                plan.session = *session;
+                state.plans.set(plan);
+            }
+            // Not a `Close`, which would end every token.
+            Self::Continue(session) => {
+                state.header.current = Some(session.id.clone());
+                state.plans.set(Plan {
+                    session: *session,
+                    opened_at: now,
+                    started_at: Some(now),
+                    ..plan.clone()
+                });
+                plan.phase = Phase::Closed;
+                plan.closed_at = Some(now);
+                plan.session.closes = plan.session.closes.min(now);
+                state.plans.set(plan);
+            }
+        }
+    }
+}
+
+struct TimetableChange<'a> {
+    state: &'a State,
+    calendar: &'a Calendar,
+    primary: CentreName,
+    now: UnixMs,
+}
+
+impl TimetableChange<'_> {
+    /// The plan's session in the old timetable and in the new one.
+    fn versions(&self, plan: &Plan) -> [Option<Session>; 2] {
+        [&*self.state.calendar, self.calendar]
+            .map(|calendar| calendar.session(&plan.session.id, &self.primary))
+    }
+
+    fn for_open(&self, plan: &Plan) -> Result<Option<PlanUpdate>, String> {
+        let [old, new] = self.versions(plan);
+        let new = match new {
+            Some(new) => new,
+            None => match self.successor(plan) {
+                Some(successor) => successor,
+                // It is about to close anyway, or an earlier version removed it.
+                None if plan.session.closes <= self.now || old.is_none() => return Ok(None),
+                None => {
+                    return Err("it is open, and the new timetable removes it; give it an \
+                                earlier closing time, or run `tidemark session close` first"
+                        .to_owned());
+                }
+            },
+        };
+        if new.centre != self.primary && old.is_none_or(|old| old.centre != new.centre) {
+            return Err(format!(
+                "it is open at {}, and cannot move to {}; run `tidemark session close` first",
+                self.primary, new.centre
+            ));
+        }
+        if new.opens > self.now {
+            return Err(format!(
+                "it is already open, so it cannot open at {}; keep today's opening time with a \
+                 [[day]] entry, or set the timetable after that time",
+                new.opens
+            ));
+        }
+        Ok((new != plan.session).then(|| PlanUpdate::Continue(Box::new(new))))
+    }
+
+    /// The session that takes the place of an open one under another id, as a `[[day]]` entry does
+    /// for a weekly rule's.
+    fn successor(&self, plan: &Plan) -> Option<Session> {
+        plan.boundary.is_none().then_some(())?;
+        let sessions = self.calendar.sessions_on(plan.session.day, &self.primary);
+        sessions.into_iter().rfind(|session| {
+            session.centre == self.primary
+                && session.opens <= self.now
+                && session.overlaps(&plan.session)
+                && self.state.plan(&session.id).is_none_or(|earlier| {
+                    earlier.boundary.is_none() && earlier.closed_at >= Some(earlier.session.closes)
+                })
+        })
+    }
+
+    fn for_finished(&self, plan: &Plan) -> Result<Option<PlanUpdate>, String> {
+        let [old, Some(new)] = self.versions(plan) else {
+            return Ok(None);
+        };
+        let same_times = |other: &Session| (other.opens, other.closes) == (new.opens, new.closes);
+        let ran_to_its_end = plan.closed_at >= Some(plan.session.closes);
+        if new.closes <= self.now || old.as_ref().is_some_and(same_times) {
+            Ok(None)
+        } else if plan.boundary.is_none() && ran_to_its_end {
+            Ok(Some(PlanUpdate::Reopen))
+        } else if same_times(&plan.session)
+            || (plan.boundary.is_none() && new.closes <= plan.session.closes)
+        {
+            // Nothing asks for more service than the session had when it was closed.
+            Ok(None)
+        } else if plan.boundary.is_some() {
+            Err(
+                "it has been opened at the secondary, so its times are fixed; give the new \
+                 session another id"
+                    .to_owned(),
+            )
+        } else {
+            Err(
+                "an operator closed it, so it does not open again; add a session with another \
+                 id"
+                .to_owned(),
+            )
+        }
+    }
+}

@@ -1,0 +1,381 @@
+//! After the close: the rollover, its answers, what is held, and the session that is given up.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::agreed::{approved, may, operator};
+use super::plan::{Moved, is_majority, moved, need, plan_of};
+use super::{
+    Act, Evidence, Hold, MustRepeat, Phase, Plan, REASON_BYTES_MAX, Reply, Sealing, Whose,
+};
+use crate::access::script::Deed;
+use crate::apply::Context;
+use crate::apply::envelope::Actor;
+use crate::apply::outcome::Rejection;
+use crate::apply::planted::{self, Fault};
+use crate::apply::rules;
+use crate::audit::Repeat;
+use crate::auth::factor::{Method, Otp, Password, Reset};
+use crate::auth::migration::Switch;
+use crate::directory::notice::forgotten::Telling;
+use crate::line;
+use crate::primitives::id::{NodeId, SessionId};
+use crate::primitives::time::UnixMs;
+use crate::state::State;
+
+/// Why a session has no branch any more after a promotion.
+pub(crate) const DROPPED: &str = "dropped by a promotion";
+
+pub(super) fn roll_over(
+    state: &mut State,
+    context: &Context<'_>,
+    id: &SessionId,
+    evidence: &Evidence,
+    replies: &BTreeMap<u64, Reply>,
+    gap_accepted: Option<&String>,
+) -> Moved {
+    may(state, context, id, Deed::RollOver)?;
+    let plan = plan_of(state, id)?.clone();
+    let sealed = plan
+        .sealed
+        .as_ref()
+        .map(|sealing| sealing.evidence.is_some());
+    if plan.phase == Phase::RolledOver || sealed == Some(true) {
+        return Err(Rejection::AlreadySo);
+    }
+    // Evidence of a session that was given up may be found later, and is attached.
+    need(&plan, &[Phase::Closed, Phase::Abandoned])?;
+    check_evidence(state, context, &plan, evidence)?;
+    check_answers(&evidence.must_repeat, replies)?;
+    if gap_accepted.is_some_and(|gap| gap.is_empty() || gap.len() > REASON_BYTES_MAX) {
+        let problem = format!("a gap is accepted in 1 to {REASON_BYTES_MAX} bytes");
+        return Err(Rejection::BadValues(vec![problem]));
+    }
+    let of = (evidence, plan.opened_at);
+    let held = check_replies(state, context, of, &evidence.must_repeat, replies)?;
+    for item in evidence
+        .must_repeat
+        .iter()
+        .filter(|item| held.contains(&item.sequence))
+    {
+        hold(state, id, &item.of, item.sequence);
+    }
+    // Why it was given up is kept.
+    let before = plan.sealed.as_ref();
+    let before = before.and_then(|sealing| sealing.gap_accepted.clone());
+    let sealing = Sealing {
+        evidence: Some(evidence.clone()),
+        replies: replies.clone(),
+        held,
+        at: context.now,
+        log: context.at,
+        gap_accepted: gap_accepted.cloned().or(before),
+        telling: (evidence.accounts > 0).then(Telling::default),
+    };
+    if plan.phase == Phase::Abandoned {
+        // A branch may have served for a moment after it was dropped, and never past its times.
+        let served_until = closing_time(state, context, evidence).min(plan.session.closes);
+        line::raise_totp_floor(state, served_until);
+        state.plans.set(Plan {
+            sealed: Some(sealing),
+            ..plan
+        });
+        return moved(id, Phase::Abandoned);
+    }
+    if planted::is(Fault::RolloverLosesInitiations) {
+        let accounts: Vec<_> = state.accounts().cloned().collect();
+        for mut account in accounts {
+            account.otp = None;
+            state.put_account(account);
+        }
+    }
+    let closed_at = closing_time(state, context, evidence);
+    end_plan(state, context, plan, Phase::RolledOver, sealing, closed_at);
+    moved(id, Phase::RolledOver)
+}
+
+/// When the branch closed. If it closed at a wrong time that the main line has since been repaired
+/// from, that time must not raise the TOTP floor again.
+fn closing_time(state: &State, context: &Context<'_>, evidence: &Evidence) -> UnixMs {
+    let wrong_until = state.header.clock_repaired_from;
+    let wrong_until = wrong_until.map(|from| from.plus(state.policy.clock_jump_ms));
+    if Some(evidence.closed_at) <= wrong_until {
+        evidence.closed_at.min(context.now)
+    } else {
+        evidence.closed_at
+    }
+}
+
+/// Whether the evidence is of the plan's own branch.
+fn check_evidence(
+    state: &State,
+    context: &Context<'_>,
+    plan: &Plan,
+    evidence: &Evidence,
+) -> Result<(), Rejection> {
+    let fits = plan.boundary.as_ref().is_some_and(|boundary| {
+        boundary.at == evidence.boundary && boundary.digest == Some(evidence.genesis)
+    });
+    // Its time raises the floor under codes: one far ahead would shut everybody out.
+    let latest = context.now.plus(state.policy.clock_jump_ms);
+    let closed_at = closing_time(state, context, evidence);
+    if !fits || evidence.session != plan.session.id || closed_at > latest {
+        return Err(Rejection::EvidenceDiffers);
+    }
+    Ok(())
+}
+
+/// Whether each answer is to an item, and has a reason of a length that is kept. It does not look
+/// at what was repeated: a bad answer is told before anything is done for a good one.
+fn check_answers(items: &[MustRepeat], replies: &BTreeMap<u64, Reply>) -> Result<(), Rejection> {
+    let known: BTreeSet<u64> = items.iter().map(|item| item.sequence).collect();
+    for (item, reply) in replies {
+        if !known.contains(item) {
+            let problem = format!("there is no item {item} to answer");
+            return Err(Rejection::BadValues(vec![problem]));
+        }
+        match reply {
+            Reply::Waived { reason } if reason.is_empty() || reason.len() > REASON_BYTES_MAX => {
+                let problem =
+                    format!("item {item} is waived for a reason of 1 to {REASON_BYTES_MAX} bytes");
+                return Err(Rejection::BadValues(vec![problem]));
+            }
+            Reply::Waived { .. } | Reply::Repeated => {}
+        }
+    }
+    Ok(())
+}
+
+/// The items that nobody answered: an operator must answer all, a rollover that runs by itself
+/// holds them. That something was not repeated is said last, when nothing else is wrong.
+fn check_replies(
+    state: &State,
+    context: &Context<'_>,
+    of: (&Evidence, UnixMs),
+    items: &[MustRepeat],
+    replies: &BTreeMap<u64, Reply>,
+) -> Result<BTreeSet<u64>, Rejection> {
+    let unanswered: BTreeSet<u64> = items
+        .iter()
+        .map(|item| item.sequence)
+        .filter(|item| !replies.contains_key(item))
+        .collect();
+    match context.actor {
+        Actor::Operator(_) | Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Script(_)
+            if !unanswered.is_empty() =>
+        {
+            return Err(Rejection::Unanswered(unanswered.into_iter().collect()));
+        }
+        Actor::Operator(_)
+        | Actor::FrontEnd(_)
+        | Actor::BackEnd(_)
+        | Actor::Node(_)
+        | Actor::Script(_) => {}
+    }
+    let untrue = items.iter().find(|item| {
+        replies.get(&item.sequence) == Some(&Reply::Repeated) && !stands(state, of, item)
+    });
+    match untrue {
+        Some(item) => Err(Rejection::NotRepeated {
+            item: item.sequence,
+        }),
+        None => Ok(unanswered),
+    }
+}
+
+/// Whether what the item took away on the branch is taken away on this line too, or was replaced
+/// here since the branch began. The evidence comes with the time at which its session was opened.
+#[must_use]
+pub fn stands(state: &State, (evidence, since): (&Evidence, UnixMs), item: &MustRepeat) -> bool {
+    let account = match &item.of {
+        Whose::Account(id) => state.account(id),
+        Whose::Participant(id) => {
+            return state.firm(id).is_none_or(|firm| !firm.active());
+        }
+        Whose::Cards => {
+            return evidence.revocations.iter().all(|list| {
+                let own = list.counterpart(state);
+                own.is_some_and(|own| !list.is_newer_than(own))
+            });
+        }
+    };
+    let Some(account) = account.filter(|account| account.active() && !state.gone(account)) else {
+        return true;
+    };
+    let method = item.method.unwrap_or(Method::Otp);
+    let set_since = |password: &Password| password.set_at > since;
+    let initiated_since = |otp: &Otp| otp.initiated_at > since;
+    match item.kind {
+        // Of an account that is neither suspended nor gone; the others were judged above.
+        Repeat::Suspension
+        | Repeat::Deletion
+        | Repeat::ParticipantSuspension
+        | Repeat::RevocationList => false,
+        Repeat::MethodDisabled => account.methods.get(method) != Switch::On,
+        Repeat::CardRevocation => account
+            .card
+            .as_ref()
+            .is_none_or(|card| card.password.set_at > since),
+        Repeat::OtpRevocation => account.otp.as_deref().is_none_or(initiated_since),
+        // One that was reset lets nobody in.
+        Repeat::ChannelCompromised | Repeat::ChannelReset => account
+            .otp
+            .as_ref()
+            .is_none_or(|otp| initiated_since(otp) || otp.reset == Some(Reset::Channel)),
+        Repeat::PasswordCompromised | Repeat::PasswordReset => {
+            account.password(method).is_none_or(set_since)
+        }
+        Repeat::EmailCompromised => account
+            .email
+            .as_ref()
+            .is_none_or(|email| email.since > since),
+    }
+}
+
+fn hold(state: &mut State, session: &SessionId, of: &Whose, item: u64) {
+    let mut hold = state.holds.get(of).cloned().unwrap_or_else(|| Hold {
+        of: of.clone(),
+        items: BTreeSet::new(),
+    });
+    hold.items.insert((session.clone(), item));
+    state.holds.set(hold);
+}
+
+/// Ends the plan of a secondary session: its fence goes, and the next business day is set.
+fn end_plan(
+    state: &mut State,
+    context: &Context<'_>,
+    mut plan: Plan,
+    phase: Phase,
+    sealing: Sealing,
+    latest: UnixMs,
+) {
+    let business_follows = state.has_rules(rules::V2)
+        && (state.primary())
+            .and_then(|primary| state.calendar.business_after(&plan.session, &primary.name))
+            .is_some();
+    let day = if business_follows {
+        Some(plan.session.day)
+    } else {
+        state.calendar.next_business_day(plan.session.day)
+    };
+    let id = plan.session.id.clone();
+    state.approvals.remove(&Act::Open(id.clone()));
+    state.approvals.remove(&Act::Abandon(id.clone()));
+    plan.phase = phase;
+    plan.sealed = Some(sealing);
+    state.plans.set(plan);
+    // One that was opened without the primary may not fence it: then its own session goes on.
+    if state.header.fence.as_ref() == Some(&id) {
+        state.header.fence = None;
+        state.header.current = None;
+    }
+    state.header.business_day = state.header.business_day.max(day);
+    state.header.line_since = context.now;
+    line::end_short_lived(state, latest);
+}
+
+/// Ends the plan of a secondary session whose branch is not there, and cannot be.
+pub(crate) fn give_up(state: &mut State, context: &Context<'_>, mut plan: Plan, why: &str) {
+    plan.closed_at = plan.closed_at.or(Some(context.now));
+    end_without_evidence(state, context, plan, why);
+}
+
+/// Ends the plan of a secondary session; what the branch did is attached once it is found. A session
+/// that had not closed is not closed by this.
+pub(crate) fn end_without_evidence(
+    state: &mut State,
+    context: &Context<'_>,
+    plan: Plan,
+    why: &str,
+) {
+    let sealing = Sealing {
+        evidence: None,
+        replies: BTreeMap::new(),
+        held: BTreeSet::new(),
+        at: context.now,
+        log: context.at,
+        gap_accepted: Some(why.to_owned()),
+        telling: None,
+    };
+    end_plan(state, context, plan, Phase::Abandoned, sealing, context.now);
+}
+
+pub(super) fn abandon(
+    state: &mut State,
+    context: &Context<'_>,
+    id: &SessionId,
+    refused: &[NodeId],
+    reason: &str,
+) -> Moved {
+    operator(context)?;
+    let plan = plan_of(state, id)?.clone();
+    if plan.phase == Phase::Abandoned {
+        return Err(Rejection::AlreadySo);
+    }
+    if plan.boundary.is_none() {
+        return Err(Rejection::NotAtSecondary);
+    }
+    need(&plan, &[Phase::Opening, Phase::Open, Phase::Closed])?;
+    if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
+        let problem = format!("a reason of 1 to {REASON_BYTES_MAX} bytes is needed");
+        return Err(Rejection::BadValues(vec![problem]));
+    }
+    let ended = plan.session.closes.plus(state.policy.clock_skew_ms);
+    if context.now < ended && !is_majority(state, &plan.session.centre, refused) {
+        return Err(Rejection::OutsideSession {
+            opens: ended,
+            closes: ended,
+        });
+    }
+    let act = Act::Abandon(id.clone());
+    approved(state, context, &act, &plan.session)?;
+    give_up(state, context, plan, reason);
+    moved(id, Phase::Abandoned)
+}
+
+pub(super) fn answer_holds(
+    state: &mut State,
+    context: &Context<'_>,
+    id: &SessionId,
+    replies: &BTreeMap<u64, Reply>,
+) -> Moved {
+    operator(context)?;
+    let mut plan = plan_of(state, id)?.clone();
+    let since = plan.opened_at;
+    let Some(sealing) = plan.sealed.as_mut() else {
+        return Err(Rejection::WrongPhase { phase: plan.phase });
+    };
+    let Some(evidence) = &sealing.evidence else {
+        check_answers(&[], replies)?;
+        return Err(Rejection::AlreadySo);
+    };
+    check_answers(&evidence.must_repeat, replies)?;
+    let items: Vec<MustRepeat> = evidence
+        .must_repeat
+        .iter()
+        .filter(|item| sealing.held.contains(&item.sequence))
+        .filter(|item| replies.contains_key(&item.sequence))
+        .cloned()
+        .collect();
+    if items.is_empty() {
+        return Err(Rejection::AlreadySo);
+    }
+    check_replies(state, context, (evidence, since), &items, replies)?;
+    for item in &items {
+        sealing.held.remove(&item.sequence);
+        if let Some(reply) = replies.get(&item.sequence) {
+            sealing.replies.insert(item.sequence, reply.clone());
+        }
+        let mut left = false;
+        state.holds.change(&item.of, |hold| {
+            hold.items.remove(&(id.clone(), item.sequence));
+            left = !hold.items.is_empty();
+        });
+        if !left {
+            state.holds.remove(&item.of);
+        }
+    }
+    let phase = plan.phase;
+    state.plans.set(plan);
+    moved(id, phase)
+}

@@ -1,0 +1,7 @@
+//! The shape of the cluster: centres, nodes, replication mode, promotion and backups.
+
+pub mod backup;
+pub mod centre;
+pub mod cluster;
+pub mod promotion;
+pub mod protection;

@@ -1,0 +1,88 @@
+//! The label under which an authenticator app lists a key.
+//!
+//! Some apps overwrite an entry that has the same label. Rollover discards a key enrolled on a
+//! branch and restores the earlier one, so the two must never share a label.
+
+use credential::otp::totp::{self, Parameters};
+use credential::secret::Seed;
+use domain::{AccountId, LineId};
+use serde::Deserialize;
+use zeroize::Zeroizing;
+
+/// Longest issuer, in bytes of UTF-8. The URI holds it twice and must fit a QR code.
+const ISSUER_BYTES_MAX: usize = 64;
+
+/// The service's name in authenticator apps: `authenticator_issuer` in `node.toml`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct AuthenticatorIssuer(String);
+
+impl Default for AuthenticatorIssuer {
+    fn default() -> Self {
+        Self("tidemark".to_owned())
+    }
+}
+
+impl TryFrom<String> for AuthenticatorIssuer {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let name = text.trim();
+        let is_forbidden = |c| c == ':' || domain::primitives::text::misleads(c);
+        if name.is_empty() || name.len() > ISSUER_BYTES_MAX || name.contains(is_forbidden) {
+            return Err(format!(
+                "authenticator_issuer must be one line of 1 to {ISSUER_BYTES_MAX} bytes without a colon"
+            ));
+        }
+        Ok(Self(name.to_owned()))
+    }
+}
+
+impl AuthenticatorIssuer {
+    /// The provisioning URI of a key that is enrolled on `line`.
+    ///
+    /// # Errors
+    /// If the label does not fit a URI, which no valid issuer, user id and session id cause.
+    pub fn uri(
+        &self,
+        seed: &Seed,
+        account: &AccountId,
+        line: &LineId,
+    ) -> Result<Zeroizing<String>, totp::Error> {
+        let name = match line {
+            LineId::Main => account.to_string(),
+            LineId::Branch { session, .. } => format!("{account} (temporary {session})"),
+        };
+        totp::uri(seed, Parameters::default(), &self.0, &name)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+mod tests {
+    use credential::SeededEntropy;
+    use domain::primitives::id::NAME_BYTES_MAX;
+
+    use super::*;
+
+    #[test]
+    fn longest_label_fits_a_qr_code() {
+        let issuer = AuthenticatorIssuer::try_from("é".repeat(ISSUER_BYTES_MAX / 2)).unwrap();
+        let id = "X".repeat(NAME_BYTES_MAX);
+        let branch = LineId::Branch {
+            session: id.parse().unwrap(),
+            genesis: domain::Digest([0; 32]),
+        };
+        let seed = Seed::random(&SeededEntropy::new(1));
+        let uri = issuer.uri(&seed, &id.parse().unwrap(), &branch).unwrap();
+        assert!(credential::otp::qr::svg(&uri).is_ok());
+    }
+
+    #[test]
+    fn issuer_that_would_break_the_label_is_refused() {
+        for bad in [" ", "a:b", "a\nb", &"x".repeat(ISSUER_BYTES_MAX + 1)] {
+            let error = AuthenticatorIssuer::try_from(bad.to_owned()).unwrap_err();
+            assert!(error.contains("authenticator_issuer"), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Reads files that people supply, each kind within its size limit.
+//!
+//! Backups, log exports and audit exports are not read here. They can be of any length, and their
+//! readers limit each record instead.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use zeroize::Zeroizing;
+
+const KIB: u64 = 1024;
+const MIB: u64 = 1024 * KIB;
+
+/// A kind of input file. `docs/process.md` lists the limits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum InputFile {
+    /// `node.toml`.
+    NodeConfig,
+    /// `founding.json`.
+    Founding,
+    /// A node's key file.
+    Keys,
+    /// Certificates, trust anchors or a private key.
+    Pem,
+    /// One password or password hash.
+    Secret,
+    /// A CLI profile.
+    Profile,
+    /// A policy.
+    Policy,
+    /// A timetable or a list of holidays.
+    Calendar,
+    /// A drill.
+    Drill,
+    /// A drill's `report.json`.
+    DrillReport,
+    /// A certificate revocation list.
+    RevocationList,
+}
+
+impl InputFile {
+    /// The size limit in bytes, and the name of the kind in messages.
+    fn limit(self) -> (u64, &'static str) {
+        match self {
+            Self::NodeConfig => (64 * KIB, "a node configuration"),
+            Self::Founding => (16 * MIB, "a founding file"),
+            Self::Keys => (
+                credential::keys::key_file::FILE_BYTES_MAX as u64,
+                "a key file",
+            ),
+            Self::Pem => (4 * MIB, "a PEM file"),
+            Self::Secret => (64 * KIB, "a password or verifier file"),
+            Self::Profile => (MIB, "a profile"),
+            Self::Policy => (MIB, "a policy"),
+            Self::Calendar => (4 * MIB, "a timetable or holiday file"),
+            Self::Drill => (MIB, "a drill"),
+            Self::DrillReport => (64 * MIB, "a drill report"),
+            Self::RevocationList => (32 * MIB, "a revocation list"),
+        }
+    }
+
+    /// Reads a whole file. Pipes and devices are read up to the limit.
+    ///
+    /// # Errors
+    /// The file system's, or `FileTooLarge` with the limit.
+    pub fn read_bytes(self, path: &Path) -> io::Result<Vec<u8>> {
+        let (limit, _) = self.limit();
+        let file = File::open(path)?;
+        let length = file.metadata()?.len();
+        if length > limit {
+            return Err(self.too_large());
+        }
+        // Sized once, so that growing leaves no copy of a secret in freed memory.
+        let mut bytes = Vec::with_capacity(usize::try_from(length + 1).unwrap_or(0));
+        file.take(limit + 1).read_to_end(&mut bytes)?;
+        if bytes.len() as u64 > limit {
+            return Err(self.too_large());
+        }
+        Ok(bytes)
+    }
+
+    /// Reads a text file: UTF-8 with or without a byte-order mark, or UTF-16 with one.
+    ///
+    /// # Errors
+    /// As [`Self::read_bytes`], or `InvalidData` for another encoding.
+    pub fn read_text(self, path: &Path) -> io::Result<String> {
+        let bytes = Zeroizing::new(self.read_bytes(path)?);
+        match bytes.as_slice() {
+            [0xFF, 0xFE, text @ ..] => decode_utf16(text, u16::from_le_bytes),
+            [0xFE, 0xFF, text @ ..] => decode_utf16(text, u16::from_be_bytes),
+            [0xEF, 0xBB, 0xBF, text @ ..] | text => self.decode_utf8(text),
+        }
+    }
+
+    fn decode_utf8(self, bytes: &[u8]) -> io::Result<String> {
+        match str::from_utf8(bytes) {
+            Ok(text) => Ok(text.to_owned()),
+            // The comments between PEM blocks can be in any encoding.
+            Err(_) if self == Self::Pem => Ok(String::from_utf8_lossy(bytes).into_owned()),
+            Err(error) => {
+                let valid = bytes.iter().take(error.valid_up_to());
+                let line = 1 + valid.filter(|byte| **byte == b'\n').count();
+                Err(wrong_encoding(&format!("line {line} is not valid UTF-8")))
+            }
+        }
+    }
+
+    fn too_large(self) -> io::Error {
+        let (limit, kind) = self.limit();
+        let size = if limit >= MIB {
+            format!("{} MiB", limit / MIB)
+        } else {
+            format!("{} KiB", limit / KIB)
+        };
+        io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            format!("it is larger than {size}, the limit for {kind}; check the file name"),
+        )
+    }
+}
+
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> io::Result<String> {
+    let (pairs, rest) = bytes.as_chunks();
+    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
+    // UTF-32 has the same first two bytes, and decodes to NULs.
+    text.ok()
+        .filter(|text| rest.is_empty() && !text.contains('\0'))
+        .ok_or_else(|| wrong_encoding("it is not valid UTF-16"))
+}
+
+fn wrong_encoding(problem: &str) -> io::Error {
+    let message = format!("{problem}; save the file as UTF-8");
+    io::Error::new(io::ErrorKind::InvalidData, message)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+mod tests {
+    use super::*;
+
+    fn read(kind: InputFile, bytes: &[u8]) -> io::Result<String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, bytes).unwrap();
+        kind.read_text(file.path())
+    }
+
+    #[test]
+    fn the_limit_is_inclusive_and_named_in_the_error() {
+        assert!(read(InputFile::Secret, &vec![b'x'; 65_536]).is_ok());
+        let error = read(InputFile::Secret, &vec![b'x'; 65_537]).unwrap_err();
+        assert!(error.to_string().contains("larger than 64 KiB"), "{error}");
+    }
+
+    #[test]
+    fn an_endless_file_is_refused() {
+        let error = InputFile::Policy.read_bytes(Path::new("/dev/zero"));
+        assert_eq!(error.unwrap_err().kind(), io::ErrorKind::FileTooLarge);
+    }
+
+    #[test]
+    fn byte_order_marks_select_the_encoding_and_are_removed() {
+        let marked = "\u{feff}title = \"港\"\r\n";
+        let little = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for bytes in [marked.as_bytes().to_vec(), little, big] {
+            let text = read(InputFile::Profile, &bytes).unwrap();
+            assert_eq!(text, "title = \"港\"\r\n");
+        }
+    }
+
+    #[test]
+    fn another_encoding_is_refused_with_its_line_except_in_pem_comments() {
+        let latin1 = b"a = 1\n# Z\xfcrich\n";
+        let error = read(InputFile::Profile, latin1).unwrap_err();
+        assert!(error.to_string().starts_with("line 2 is not"), "{error}");
+        assert!(read(InputFile::Pem, latin1).is_ok());
+        assert!(read(InputFile::Profile, b"\xff\xfea\0b").is_err());
+    }
+}

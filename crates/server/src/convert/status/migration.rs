@@ -1,0 +1,93 @@
+//! What the rejections of the migration are as statuses: methods that are off, go-live, enrolment
+//! and revocation lists.
+
+use domain::UnixMs;
+use domain::auth::factor::Method;
+use domain::primitives::id::SessionId;
+use domain::schedule::calendar::Day;
+
+use super::shape::Shape;
+
+pub(super) fn revocation_list_older(number: u64) -> Shape {
+    // `u64::MAX` stands for every longer number.
+    let held = match number {
+        u64::MAX => "a list with the same or a greater number".to_owned(),
+        _ => format!("list {number}"),
+    };
+    Shape::precondition(
+        "REVOCATION_LIST_OLDER",
+        format!("{held} of the same authority is held: a newer one has a greater number"),
+    )
+    .about("revocation_list")
+    .with("number", number)
+}
+
+pub(super) fn no_go_live() -> Shape {
+    Shape::precondition("NO_GO_LIVE", "no go-live is planned: schedule it first").about("go_live")
+}
+
+pub(super) fn go_live_scheduled(date: Day) -> Shape {
+    Shape::precondition(
+        "GO_LIVE_SCHEDULED",
+        format!(
+            "go-live is planned for {}: postpone or withdraw it",
+            date.long()
+        ),
+    )
+    .about("go_live")
+    .with("date", date)
+}
+
+pub(super) fn enrolment_closed(session: &SessionId, last: Day) -> Shape {
+    Shape::precondition(
+        "ENROLMENT_CLOSED",
+        format!(
+            "enrolment for {session} has closed: its last day in Hong Kong was {}",
+            last.long()
+        ),
+    )
+    .about("session")
+    .with("session", session)
+    .with("last_day", last)
+}
+
+/// Says since when, and what to use (R2).
+pub(super) fn method_off(method: Method, from: Option<UnixMs>, until: Option<UnixMs>) -> Shape {
+    let (word, name, instead) = match method {
+        Method::Smartcard => (
+            "smartcard",
+            "smartcard",
+            "log in with user id, password and one-time password; who has not set them up yet \
+             asks for an activation code first",
+        ),
+        Method::Otp => ("otp", "one-time password", "log in with the smartcard"),
+    };
+    let since = from.map_or_else(String::new, |from| format!(" since {from}"));
+    let back = until.map_or_else(String::new, |until| format!(" until {until}"));
+    let mut shape = Shape::precondition(
+        "METHOD_OFF",
+        format!("login by {name} is switched off{since}{back}: {instead}"),
+    )
+    .about("method")
+    .with("method", word)
+    .with("next", instead);
+    if let Some(from) = from {
+        shape = shape.with("from", from);
+    }
+    if let Some(until) = until {
+        shape = shape.with("until", until);
+    }
+    shape
+}
+
+pub(super) fn overdue(since: Option<UnixMs>) -> Shape {
+    let why = since.map_or_else(
+        || "there is no revocation list of its authority yet".to_owned(),
+        |since| format!("its authority's next revocation list was due at {since}"),
+    );
+    Shape::precondition(
+        "REVOCATION_LIST_OVERDUE",
+        format!("the card cannot be relied on, because {why}: log in with a one-time password"),
+    )
+    .about("revocation_list")
+}

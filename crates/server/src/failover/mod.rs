@@ -1,0 +1,3 @@
+//! Failover: coordinates a promotion of the secondary centre.
+
+pub(crate) mod verify;

@@ -1,0 +1,401 @@
+//! Outgoing mail: one-time codes, activation codes and notices of changes (docs/mail.md).
+//!
+//! A code is sent after its commit and retried in memory for a few seconds. A notice stays in its
+//! line's state until [`post`] has sent it. Every message is in English and Traditional Chinese
+//! (R12) and holds no link (S29). Mail from a branch is marked as drill mail.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use credential::otp::code::{Code, Half};
+use domain::access::policy::Support;
+use domain::primitives::encoding;
+use domain::{Carry, Digest, LineRef, LogId, State, UnixMs};
+use lettre::message::Mailbox;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+use crate::config::Way;
+
+pub mod address;
+mod failure;
+mod folder;
+mod message;
+mod notice;
+pub mod post;
+mod smtp;
+mod stats;
+
+pub use failure::{DeliveryError, DeliveryStep, FailureCause};
+use folder::MailFolder;
+use message::OutgoingMessage;
+pub use notice::Notice;
+use smtp::SmtpRelay;
+pub use stats::DeliveryStats;
+
+/// The most login and confirmation codes that wait for delivery. Activation codes, which anybody
+/// can request, have a separate limit of the same size. Further codes are dropped and counted.
+pub const PENDING_CODES_MAX: usize = 1_024;
+
+/// A code is sent this long after its request, so that the response time does not reveal whether
+/// there was one (S23).
+const AFTER_RESPONSE: Duration = Duration::from_millis(20);
+
+/// The waits between the attempts to send a code.
+const CODE_RETRY_DELAYS_MS: [u64; 7] = [250, 500, 1_000, 2_000, 4_000, 4_000, 4_000];
+/// A code is not retried after this time, however few attempts were made.
+const CODE_RETRY_WINDOW: Duration = Duration::from_secs(40);
+
+/// Why the mail configuration cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The sender is not an address.
+    #[error("mail.from {0:?} is not an address: write it as \"Name <name@firm.example>\"")]
+    From(String),
+    /// A value in `[mail.smtp]` is invalid.
+    #[error("mail.smtp.{0}")]
+    Setting(&'static str),
+    /// A file or folder cannot be used.
+    #[error("{setting}: cannot use {path}: {source}")]
+    File {
+        /// The setting that names it.
+        setting: &'static str,
+        /// Its path.
+        path: PathBuf,
+        /// Why.
+        source: std::io::Error,
+    },
+    /// The TLS library cannot be initialised.
+    #[error("cannot set up TLS for mail: {0}")]
+    Tls(#[from] rustls::Error),
+}
+
+/// Classes of mail that have separate limits, so that one cannot crowd out another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Priority {
+    /// Login and confirmation codes. The recipient has passed a check and is waiting.
+    Login,
+    /// Activation codes.
+    Activation,
+    /// Notices.
+    Notice,
+}
+
+/// Whether a mail is about something that stays.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mark {
+    /// It is.
+    Real,
+    /// It is of a branch, and will be forgotten.
+    Drill,
+}
+
+/// What a mail is about, and whom its reader asks (R11).
+#[derive(Debug, Clone)]
+pub struct About {
+    /// The entry that it follows from: the reference that people are shown, by which a support desk
+    /// finds it in the audit.
+    pub entry: LogId,
+    /// The line that holds the entry; `None` before the cluster is initialised.
+    pub line: Option<LineRef>,
+    /// Whether that stays.
+    pub mark: Mark,
+    /// Whom to ask.
+    pub support: Support,
+}
+
+impl About {
+    /// A mail about this entry of the line whose state it is.
+    #[must_use]
+    pub fn of(state: &State, entry: LogId) -> Self {
+        Self {
+            entry,
+            line: state.reference(),
+            mark: match state.header().line.carry() {
+                Carry::CarriedForward => Mark::Real,
+                Carry::DiscardedAtRollover => Mark::Drill,
+            },
+            support: notice::without_links(state.policy().support()),
+        }
+    }
+}
+
+/// What is sent.
+pub enum Letter {
+    /// A one-time code for a login.
+    LoginCode(Code, UnixMs),
+    /// A one-time code that proves a channel or confirms an act.
+    ConfirmationCode(Code, UnixMs),
+    /// The mailed part of an activation.
+    ActivationCode(Half, UnixMs),
+    /// A notice.
+    Notice(Notice),
+}
+
+impl Letter {
+    /// Every value of [`Letter::kind`].
+    const KINDS: [&'static str; 4] = ["login-code", "channel-code", "activation-code", "notice"];
+
+    fn priority(&self) -> Priority {
+        match self {
+            Self::LoginCode(..) | Self::ConfirmationCode(..) => Priority::Login,
+            Self::ActivationCode(..) => Priority::Activation,
+            Self::Notice(..) => Priority::Notice,
+        }
+    }
+
+    /// A stable name, in a header of the mail.
+    fn kind(&self) -> &'static str {
+        match self {
+            Self::LoginCode(..) => "login-code",
+            Self::ConfirmationCode(..) => "channel-code",
+            Self::ActivationCode(..) => "activation-code",
+            Self::Notice(..) => "notice",
+        }
+    }
+
+    fn subject(&self) -> &'static str {
+        match self {
+            Self::LoginCode(..) => "One-time password / 一次性密碼",
+            Self::ConfirmationCode(..) => "Confirmation code / 確認碼",
+            Self::ActivationCode(..) => "Activation code / 啟動碼",
+            Self::Notice(notice) => notice.subject(),
+        }
+    }
+
+    fn text(&self, about: &About) -> Zeroizing<String> {
+        let About { entry, support, .. } = about;
+        let [asked, asked_in_chinese] = [
+            format!(
+                "If you did not ask for it, tell {} at once.\nReference: {entry}",
+                support.english
+            ),
+            format!(
+                "如你並無提出要求，請立即聯絡：{}。\n參考編號：{entry}",
+                support.chinese
+            ),
+        ];
+        Zeroizing::new(match self {
+            Self::LoginCode(code, ends) => format!(
+                "Your one-time password.\nCode: {code}\nIt counts once, until {ends}. Nobody will ask you for it.\n{asked}\n\n\
+                 你的一次性密碼已列於上方，\n只可使用一次，有效至 {ends}。任何人均不會向你索取。\n{asked_in_chinese}\n",
+                code = code.text(),
+            ),
+            Self::ConfirmationCode(code, ends) => format!(
+                "Your confirmation code.\nCode: {code}\nIt counts once, until {ends}. Nobody will ask you for it.\n{asked}\n\n\
+                 你的確認碼已列於上方，\n只可使用一次，有效至 {ends}。任何人均不會向你索取。\n{asked_in_chinese}\n",
+                code = code.text(),
+            ),
+            Self::ActivationCode(half, ends) => {
+                let half = half.text();
+                format!(
+                    "Your activation code.\nCode: {}\nIt counts once, until {ends}, with your smartcard, its password, or the code that your administrator gives you.\n{asked}\n\n\
+                     你的啟動碼已列於上方，\n只可使用一次，有效至 {ends}，並須配合智能卡、其密碼或管理員提供的代碼。\n{asked_in_chinese}\n",
+                    *half,
+                )
+            }
+            Self::Notice(notice) => notice.text(support),
+        })
+    }
+
+    /// The same for every attempt, so that the recipient's server can drop duplicates.
+    fn message_id(&self, about: &About) -> String {
+        match self {
+            Self::Notice(notice) => notice.message_id().to_owned(),
+            Self::LoginCode(..) | Self::ConfirmationCode(..) | Self::ActivationCode(..) => {
+                let line = about.line.as_ref().map_or_else(|| "0".to_owned(), line_tag);
+                format!("<{}.{}.{line}@tidemark>", self.kind(), about.entry)
+            }
+        }
+    }
+}
+
+/// Identifies cluster, epoch and line in a Message-ID, since each line numbers its own entries.
+/// The derivation must not change: nodes of two releases may send the same notice.
+fn line_tag(line: &LineRef) -> String {
+    let mut tag = Digest::of("notice line", &[&encoding::encode(line)]).to_string();
+    tag.truncate(16);
+    tag
+}
+
+enum Transport {
+    Folder(MailFolder),
+    Smtp(Box<SmtpRelay>),
+    #[cfg(feature = "simulation")]
+    Taken(crate::simulated::Taken),
+}
+
+/// Sends this node's mail. Clones share connections, limits and counters.
+#[derive(Clone)]
+pub struct Outbox {
+    from: Mailbox,
+    transport: Arc<Transport>,
+    stats: Arc<DeliveryStats>,
+    pending_logins: Arc<Semaphore>,
+    pending_others: Arc<Semaphore>,
+}
+
+impl fmt::Debug for Outbox {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Outbox")
+            .field("from", &self.from)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Outbox {
+    /// Validates the configuration and creates the folder, if mail goes to one.
+    ///
+    /// # Errors
+    /// [`Error`], which names the setting at fault.
+    pub fn open(config: &crate::config::Mail) -> Result<Self, Error> {
+        let transport = match &config.way {
+            Way::Folder(folder) => Transport::Folder(MailFolder::create(folder)?),
+            Way::Smtp(smtp) => Transport::Smtp(Box::new(SmtpRelay::from_config(smtp)?)),
+        };
+        Self::new(&config.from, transport)
+    }
+
+    /// An outbox that hands every message to the simulation.
+    ///
+    /// # Errors
+    /// Never: the sender is an address.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn taken_by(taken: crate::simulated::Taken) -> Result<Self, Error> {
+        Self::new("tidemark@simulated.example", Transport::Taken(taken))
+    }
+
+    fn new(from: &str, transport: Transport) -> Result<Self, Error> {
+        let invalid = || Error::From(from.to_owned());
+        let mut from: Mailbox = from.parse().map_err(|_| invalid())?;
+        from.email = address::wire_form(from.email.as_ref()).ok_or_else(invalid)?;
+        let to_folder = matches!(transport, Transport::Folder(_));
+        Ok(Self {
+            from,
+            transport: Arc::new(transport),
+            stats: Arc::new(DeliveryStats::new(to_folder)),
+            pending_logins: Arc::new(Semaphore::new(PENDING_CODES_MAX)),
+            pending_others: Arc::new(Semaphore::new(PENDING_CODES_MAX)),
+        })
+    }
+
+    /// Reads the mail server's trust anchors and password again.
+    ///
+    /// # Errors
+    /// [`Error`]; the previous ones then stay in use.
+    pub fn reload(&self) -> Result<(), Error> {
+        if let Transport::Smtp(relay) = &*self.transport {
+            relay.reload()?;
+        }
+        Ok(())
+    }
+
+    /// The results of deliveries so far.
+    #[must_use]
+    pub fn stats(&self) -> &DeliveryStats {
+        &self.stats
+    }
+
+    /// Sends a code in the background and retries transient failures. The log never names the
+    /// address.
+    pub fn post(&self, to: &str, letter: Letter, about: About) {
+        let pending = match letter.priority() {
+            Priority::Login => &self.pending_logins,
+            Priority::Activation | Priority::Notice => &self.pending_others,
+        };
+        let Ok(permit) = Arc::clone(pending).try_acquire_owned() else {
+            let error = DeliveryStep::Queue.failed(FailureCause::QueueFull);
+            self.stats
+                .record_failure(&letter.message_id(&about), &error);
+            self.abandon(&letter, &about, &error);
+            return;
+        };
+        let (outbox, to) = (self.clone(), to.to_owned());
+        tokio::spawn(async move {
+            tokio::time::sleep(AFTER_RESPONSE).await;
+            if let Err(error) = outbox.send_with_retries(&to, &letter, &about).await {
+                outbox.abandon(&letter, &about, &error);
+            }
+            drop(permit);
+        });
+    }
+
+    fn abandon(&self, letter: &Letter, about: &About, error: &DeliveryError) {
+        let (kind, reference, next) = (letter.kind(), about.entry, error.advice());
+        self.stats.record_abandoned(kind);
+        tracing::warn!(kind, %reference, %error, next, "a mail was not sent");
+    }
+
+    async fn send_with_retries(
+        &self,
+        to: &str,
+        letter: &Letter,
+        about: &About,
+    ) -> Result<(), DeliveryError> {
+        let queued_at = Instant::now();
+        let mut delays = CODE_RETRY_DELAYS_MS.map(Duration::from_millis).into_iter();
+        loop {
+            let Err(error) = self.attempt(to, letter, about, queued_at).await else {
+                return Ok(());
+            };
+            let in_window = |delay: &Duration| queued_at.elapsed() + *delay < CODE_RETRY_WINDOW;
+            match delays.next().filter(in_window) {
+                Some(delay) if error.is_transient() => {
+                    tracing::debug!(kind = letter.kind(), %error, "a mail will be retried");
+                    tokio::time::sleep(delay).await;
+                }
+                Some(_) | None => return Err(error),
+            }
+        }
+    }
+
+    /// Makes one attempt, and waits until the folder or the mail server has the message.
+    ///
+    /// # Errors
+    /// [`DeliveryError`], which says whether another attempt may succeed.
+    pub async fn send(
+        &self,
+        to: &str,
+        letter: &Letter,
+        about: &About,
+    ) -> Result<(), DeliveryError> {
+        self.attempt(to, letter, about, Instant::now()).await
+    }
+
+    async fn attempt(
+        &self,
+        to: &str,
+        letter: &Letter,
+        about: &About,
+        queued_at: Instant,
+    ) -> Result<(), DeliveryError> {
+        let deliver = async {
+            let message = OutgoingMessage::new(&self.from, to, letter, about)?;
+            match &*self.transport {
+                Transport::Folder(folder) => folder.deliver(&message).await,
+                Transport::Smtp(relay) => {
+                    relay.deliver(&message, letter.priority(), queued_at).await
+                }
+                #[cfg(feature = "simulation")]
+                Transport::Taken(taken) => {
+                    let bytes = message.format(message::BodyEncoding::EightBit)?;
+                    taken(&String::from_utf8_lossy(&bytes));
+                    Ok(())
+                }
+            }
+        };
+        let result = deliver.await;
+        let message_id = letter.message_id(about);
+        match &result {
+            Ok(()) => self.stats.record_sent(letter.kind(), &message_id),
+            Err(error) => self.stats.record_failure(&message_id, error),
+        }
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests;

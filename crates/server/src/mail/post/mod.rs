@@ -1,0 +1,245 @@
+//! Sends the notices that wait in each line's outbox.
+//!
+//! The leader of a line sends its notices and then commits which ones were sent. A notice leaves
+//! the state only then, so it is delivered at least once, always with the same Message-ID. Each
+//! delivery is a task of its own, and the loop never waits for a particular one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use consensus::{Line, Proposal};
+use domain::apply::outcome;
+use domain::directory::notice;
+use domain::{Actor, Command, LineId, State};
+use tokio::task::{self, JoinError, JoinSet};
+use tokio::time::Instant;
+
+use super::{About, DeliveryError, DeliveryStep, Letter, Notice};
+use crate::edge::Edge;
+
+mod schedule;
+
+pub use schedule::Pace;
+use schedule::{LineProgress, RelayHealth};
+
+/// The most deliveries of one line in progress at once.
+const IN_FLIGHT_MAX: usize = 64;
+/// How often the lines are checked when nothing happens.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long results are collected, so that one log entry covers many notices.
+const COLLECT_FOR: Duration = Duration::from_millis(100);
+/// How long a failing notice is retried (RFC 5321 §4.5.4.1), by the line's clock.
+pub const REFUSED_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
+/// The same for a refused notice on a closed branch, which should not stay for days because of it.
+pub const REFUSED_AFTER_CLOSE_MS_MAX: u64 = 10 * 60_000;
+
+/// Sends notices until the node stops.
+pub(crate) async fn run(edge: Edge, pace: Pace) {
+    let mut stopping = edge.parts().stopping.clone();
+    let mut sender = NoticeSender {
+        edge,
+        pace,
+        relay: RelayHealth::default(),
+        lines: BTreeMap::new(),
+        tasks: JoinSet::new(),
+        attempts: BTreeMap::new(),
+    };
+    let send = async {
+        loop {
+            sender.poll_lines().await;
+            sender.wait().await;
+        }
+    };
+    // Unfinished deliveries are aborted. The next leader repeats them.
+    tokio::select! {
+        () = send => {}
+        _ = stopping.wait_for(|stop| *stop) => {}
+    }
+}
+
+type DeliveryResult = Result<(), DeliveryError>;
+
+/// A delivery in progress.
+struct NoticeAttempt {
+    line: String,
+    notice: notice::Notice,
+    began: Instant,
+    age_ms: u64,
+    line_closed: bool,
+}
+
+impl NoticeAttempt {
+    /// Whether to give the notice up after a failure that concerns it alone.
+    fn is_final(&self, error: &DeliveryError) -> bool {
+        let age_ms_max = match self.line_closed && error.is_refusal() {
+            true => REFUSED_AFTER_CLOSE_MS_MAX,
+            false => REFUSED_FOR_MS_MAX,
+        };
+        error.step == DeliveryStep::Compose || self.age_ms >= age_ms_max
+    }
+}
+
+struct NoticeSender {
+    edge: Edge,
+    pace: Pace,
+    relay: RelayHealth,
+    /// By [`line_key`].
+    lines: BTreeMap<String, LineProgress>,
+    tasks: JoinSet<DeliveryResult>,
+    attempts: BTreeMap<task::Id, NoticeAttempt>,
+}
+
+impl NoticeSender {
+    /// Collects results until there may be something to send or to commit.
+    async fn wait(&mut self) {
+        let mut deadline = Instant::now() + POLL_INTERVAL;
+        deadline = deadline.min(self.relay.paused_until().unwrap_or(deadline));
+        let node = self.edge.node();
+        let lines = std::iter::once(node.main()).chain(node.branch());
+        let mut changed = futures::future::select_all(lines.map(|line| {
+            let mut applied = line.applied();
+            applied.mark_unchanged();
+            Box::pin(async move {
+                if applied.changed().await.is_err() {
+                    // A stopped line must not turn the wait into a busy loop.
+                    std::future::pending::<()>().await;
+                }
+            })
+        }));
+        loop {
+            tokio::select! {
+                biased;
+                Some(joined) = self.tasks.join_next_with_id() => self.finish(joined),
+                _ = &mut changed => return,
+                () = tokio::time::sleep_until(deadline) => return,
+            }
+            if self.tasks.is_empty() {
+                return;
+            }
+            deadline = deadline.min(Instant::now() + COLLECT_FOR);
+        }
+    }
+
+    /// Starts due deliveries and commits finished ones, on each line that this node leads.
+    async fn poll_lines(&mut self) {
+        let node = self.edge.node().clone();
+        let lines: Vec<Line> = std::iter::once(node.main()).chain(node.branch()).collect();
+        let keys: Vec<String> = lines.iter().map(line_key).collect();
+        self.lines.retain(|key, _| keys.contains(key));
+        for (line, key) in lines.iter().zip(keys) {
+            let state = line.state();
+            // Before its first entry, a branch still shows the main line's outbox.
+            let begun = state.header().line == line.reference().line;
+            if !begun || !line.is_leader() || state.outbox().is_empty() {
+                continue;
+            }
+            // A notice reports a change, so it waits for replication as a response does.
+            if line.reference().line == LineId::Main && line.read_index().await.is_err() {
+                continue;
+            }
+            let mut progress = self.lines.remove(&key).unwrap_or_default();
+            progress.retain_waiting(state.outbox());
+            self.start_due(line, &state, &mut progress);
+            self.commit(line, &state, &progress).await;
+            self.lines.insert(key, progress);
+        }
+    }
+
+    fn start_due(&mut self, line: &Line, state: &State, progress: &mut LineProgress) {
+        let room = self
+            .relay
+            .admit(IN_FLIGHT_MAX.saturating_sub(progress.in_flight()));
+        // The line's own clock stops when a branch closes.
+        let now = self.edge.now(state);
+        for notice in progress.take_due(state.outbox(), room) {
+            let letter = Letter::Notice(Notice::of(notice, &line.reference()));
+            let about = About::of(state, notice.id.entry);
+            let (outbox, to) = (self.edge.parts().outbox.clone(), notice.address.clone());
+            let send = async move { outbox.send(&to, &letter, &about).await };
+            let attempt = NoticeAttempt {
+                line: line_key(line),
+                notice: notice.clone(),
+                began: Instant::now(),
+                age_ms: now.since(notice.at),
+                line_closed: state.header().ended,
+            };
+            self.attempts.insert(self.tasks.spawn(send).id(), attempt);
+        }
+    }
+
+    fn finish(&mut self, joined: Result<(task::Id, DeliveryResult), JoinError>) {
+        let task = joined.as_ref().map_or_else(JoinError::id, |(id, _)| *id);
+        let Some(attempt) = self.attempts.remove(&task) else {
+            return;
+        };
+        let Some(progress) = self.lines.get_mut(&attempt.line) else {
+            return;
+        };
+        let (notice, account) = (attempt.notice.id, &attempt.notice.account);
+        match joined.map(|(_, result)| result) {
+            Ok(Ok(())) => {
+                self.relay.record_success();
+                progress.record_sent(notice);
+            }
+            Ok(Err(error)) if error.affects_all_mail() => {
+                if self.relay.record_failure(attempt.began, self.pace) {
+                    let next = error.advice();
+                    tracing::warn!(%error, next, "notices wait for the mail server");
+                }
+                progress.requeue(notice);
+            }
+            Ok(Err(error)) => {
+                if error.is_refusal() {
+                    self.relay.record_success();
+                }
+                if attempt.is_final(&error) {
+                    tracing::warn!(%notice, %account, %error, "a notice was given up");
+                    self.edge.parts().outbox.stats().record_abandoned("notice");
+                    progress.record_given_up(notice);
+                } else {
+                    tracing::warn!(%notice, %account, %error, "a notice will be retried");
+                    progress.defer(notice, self.pace);
+                }
+            }
+            Err(error) => {
+                tracing::error!(%notice, %account, %error, "a delivery task failed");
+                progress.defer(notice, self.pace);
+            }
+        }
+    }
+
+    /// Removes finished notices from the line's outbox. A failed proposal is repeated later.
+    async fn commit(&self, line: &Line, state: &State, progress: &LineProgress) {
+        if state.header().ended {
+            // A closed branch takes no entries, so the result is only kept in memory.
+            if let LineId::Branch { session, .. } = &state.header().line
+                && progress.finished_all(state.outbox())
+            {
+                self.edge.node().note_mailed(session);
+            }
+            return;
+        }
+        let (sent, given_up) = progress.finished(notice::SETTLED_MAX / 2);
+        if sent.is_empty() && given_up.is_empty() {
+            return;
+        }
+        let proposed = line.propose(Proposal {
+            actor: Actor::Node(self.edge.node().id()),
+            request: None,
+            command: Command::Notice(notice::Command::Sent { sent, given_up }),
+        });
+        let line = line.reference().line;
+        match proposed.await.map(|outcome| outcome.result) {
+            Ok(outcome::Result::Done(_) | outcome::Result::FailedAttempt(_)) => {}
+            Ok(outcome::Result::Rejected(rejection)) => {
+                tracing::debug!(%line, ?rejection, "the record of sent notices was rejected");
+            }
+            Err(error) => tracing::debug!(%line, %error, "sent notices are not recorded yet"),
+        }
+    }
+}
+
+fn line_key(line: &Line) -> String {
+    let reference = line.reference();
+    format!("{} {}", reference.epoch, reference.line)
+}

@@ -1,0 +1,484 @@
+//! A node as a whole: its lines, its edge and its listeners. `serve` and `demo` start the
+//! same one.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::clock::{Clock, HoldoverClock, WallClock};
+use consensus::peers::Dialer;
+use consensus::tasks::TaskSet;
+use consensus::{Line, base, place};
+use credential::keys::keyring::Keyring;
+use credential::password::breached::Breached;
+use credential::password::phc::Params;
+use credential::{Entropy, SystemEntropy};
+use domain::schedule::session::Plan;
+use domain::topology::cluster::Founding;
+use domain::{LineId, NodeId};
+use futures::FutureExt;
+use zeroize::Zeroizing;
+
+use crate::admission::hashing::Pool;
+use crate::admission::refused_attempts;
+use crate::config::Config;
+use crate::config::input_file::InputFile;
+use crate::config::reloadable::Reloadable;
+use crate::edge::read_log::Reads;
+use crate::edge::{self, Edge, Parts};
+use crate::health::metrics::{self, Answers};
+use crate::health::probes;
+use crate::mail::{Outbox, post};
+use crate::rpc;
+use crate::rpc::operator::export;
+use crate::tasks::checkpoints;
+use crate::tasks::key_watcher;
+use crate::tasks::node_facts;
+use crate::transport::caller_certificates::Shown;
+use crate::transport::gate::{Gate, Register};
+use crate::transport::grpc_web::Pages;
+use crate::transport::identity::Listener;
+use crate::transport::listener::{self, Addresses, Bound, DescriptorBudget, Serving};
+use crate::transport::method_table::Table;
+use crate::transport::plain_http;
+
+mod certificates;
+mod error;
+mod shutdown;
+
+use certificates::{CertificateFiles, CertificateReloader};
+pub use error::{Error, Fault};
+
+/// How often a node looks whether its engines run.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// What is not in the configuration, and differs in tests alone.
+pub struct Environment {
+    /// The machine's clock.
+    pub clock: Arc<dyn Clock>,
+    /// Where randomness comes from.
+    pub entropy: Arc<dyn Entropy>,
+    /// What a password's verifier costs.
+    pub params: Params,
+    /// How soon a mail that failed is tried again.
+    pub mail_pace: post::Pace,
+    /// Peer addresses to dial instead of the registered ones, by node slot.
+    pub peer_overrides: BTreeMap<NodeId, String>,
+}
+
+impl Default for Environment {
+    fn default() -> Self {
+        Self {
+            clock: Arc::new(HoldoverClock::new(WallClock)),
+            entropy: Arc::new(SystemEntropy::new()),
+            params: Params::STANDARD,
+            mail_pace: post::Pace::default(),
+            peer_overrides: BTreeMap::new(),
+        }
+    }
+}
+
+/// A running node.
+#[derive(Debug)]
+pub struct Node {
+    /// Background tasks. They end once the listeners begin to stop.
+    tasks: TaskSet,
+    certificates: Box<CertificateReloader>,
+    edge: Edge,
+    addresses: Addresses,
+    serving: Serving,
+}
+
+/// The DNS name that a node's certificate carries for its peers, whatever its address.
+#[must_use]
+pub fn peer_name(node: NodeId) -> String {
+    format!("node-{node}.tidemark.internal")
+}
+
+impl Node {
+    /// Starts a node. When this returns, its listeners are bound and answer.
+    ///
+    /// # Errors
+    /// [`Error`], with the file or address that is at fault; nothing is left running.
+    #[consensus::boxed]
+    pub async fn start(config: Config) -> Result<Self, Error> {
+        // On the heap: what starts a node holds its whole configuration across many awaits.
+        Box::pin(Self::start_in(config, Environment::default())).await
+    }
+
+    /// As `start`, with another clock, randomness or cost of verifiers.
+    ///
+    /// # Errors
+    /// As `start`.
+    #[consensus::boxed]
+    pub async fn start_in(config: Config, environment: Environment) -> Result<Self, Error> {
+        DescriptorBudget::raise_limit();
+        let founding = read_founding(&config.founding)?;
+        let keyring = read_keys(&config.keys)?;
+        // Before anything is made: with another key file every password would look damaged.
+        check_keys(&config, &founding, &keyring)?;
+        let files = CertificateFiles::read(&config)?;
+        let breached = match &config.breached_passwords {
+            Some(path) => Some(Arc::new(Breached::open(path)?)),
+            None => None,
+        };
+        let table = Table::read()?;
+        let bound = bind(&config).await?;
+        let addresses = Addresses {
+            front: bound.front.address(),
+            back: bound.back.address(),
+            operator: bound.operator.address(),
+            peer: bound.peer.address(),
+            health: bound.health.as_ref().map(plain_http::Bound::address),
+            metrics: bound.metrics.as_ref().map(plain_http::Bound::address),
+        };
+        let outbox = Outbox::open(&config.mail)?;
+        let pool = Pool::start(
+            config.hashing.threads,
+            config.hashing.queue,
+            environment.params,
+            Arc::clone(&environment.entropy),
+        )?;
+        let node = consensus::Node::open(consensus::node::Config {
+            data: config.data.clone(),
+            node: NodeId(config.node),
+            others: config.others.clone(),
+            base: read_base(&config.founding, &founding).await?,
+            founding: founding.clone(),
+            dialer: Dialer::tls(files.credentials.client(), peer_name)
+                .with_overrides(environment.peer_overrides),
+            base_clock: environment.clock,
+            judge: Arc::new(crate::failover::verify::signatures_hold),
+            mails_notices: true,
+            versions: consensus::versions::Versions::default(),
+        })
+        .await?;
+        // After the folder is known to be ours, and before anything is answered from it.
+        if let Err(error) = check_folder(&config, &founding, &keyring, &node) {
+            node.stop().await;
+            return Err(error);
+        }
+        let reads = match open_reads(&node).await {
+            Ok(reads) => reads,
+            Err(error) => {
+                node.stop().await;
+                return Err(error);
+            }
+        };
+        let serving = Serving::default();
+        let edge = Edge::new(Parts {
+            node,
+            keyring,
+            entropy: environment.entropy,
+            pool,
+            breached,
+            params: environment.params,
+            authenticator_issuer: config.authenticator_issuer.clone(),
+            outbox,
+            anchors: Reloadable::new(files.card_anchors),
+            anchors_pem: Reloadable::new(files.card_anchors_pem),
+            table,
+            reads,
+            fence_hook: config.fence_hook.clone(),
+            deployment: Some(crate::config::deployment::from_config(&config)),
+            card_identity: config.card_identity,
+            stopping: serving.stopping(),
+        });
+        let shown = Shown::default();
+        let certificates = Box::new(CertificateReloader {
+            config: config.clone(),
+            credentials: Reloadable::new(files.credentials),
+            expiries: Reloadable::new(files.expiries),
+        });
+        let tasks = TaskSet::default();
+        tasks.spawn("checkpoints", checkpoints::keep(edge.clone()));
+        tasks.spawn("attempt counts", refused_attempts::keep(edge.clone()));
+        let expiries = certificates.expiries.clone();
+        tasks.spawn(
+            "facts",
+            node_facts::keep(edge.clone(), expiries, shown.clone()),
+        );
+        tasks.spawn("mail", post::run(edge.clone(), environment.mail_pace));
+        tasks.spawn("keys", key_watcher::keep(edge.clone(), config.keys.clone()));
+        tasks.spawn(
+            "progress",
+            rpc::operator::cluster::progress::track(edge.clone()),
+        );
+        let mut node = Self {
+            tasks,
+            certificates,
+            edge,
+            addresses,
+            serving,
+        };
+        match node.serve(bound, founding, &config.pages, &shown) {
+            Ok(()) => Ok(node),
+            Err(error) => {
+                node.stop().await;
+                Err(error)
+            }
+        }
+    }
+
+    fn serve(
+        &mut self,
+        bound: AllBound,
+        founding: Founding,
+        web: &Pages,
+        shown: &Shown,
+    ) -> Result<(), Error> {
+        let no_web = Pages::default();
+        let health = bound.health;
+        let answers = Answers::default();
+        let all = [
+            (Listener::Peer, bound.peer),
+            (Listener::Operator, bound.operator),
+            (Listener::Back, bound.back),
+            (Listener::Front, bound.front),
+        ];
+        let founding = Arc::new(founding);
+        for (listener, bound) in all {
+            let edge = self.edge.clone();
+            let register: Register = Arc::new(move || edge.node().main().state());
+            let table = self.edge.parts().table.clone();
+            let gate = Gate::new(listener, table, register)
+                .noting(shown.clone())
+                .counting(answers.clone());
+            let gate = match listener {
+                Listener::Peer => gate.founded(Arc::clone(&founding)),
+                Listener::Front | Listener::Back | Listener::Operator => gate,
+            };
+            let routes = rpc::routes(&self.edge, listener)?;
+            let web = match listener {
+                Listener::Front => web,
+                Listener::Back | Listener::Operator | Listener::Peer => &no_web,
+            };
+            let credentials = self.certificates.credentials.clone();
+            self.serving.add(bound, credentials, gate, routes, web);
+        }
+        if let Some(bound) = health {
+            self.serving.add_page(bound, probes::page(&self.edge));
+        }
+        if let Some(bound) = bound.metrics {
+            let page = metrics::page(&self.edge, &answers);
+            self.serving.add_page(bound, page);
+        }
+        Ok(())
+    }
+
+    /// Where it listens.
+    #[must_use]
+    pub fn addresses(&self) -> Addresses {
+        self.addresses
+    }
+
+    /// Its lines.
+    #[must_use]
+    pub fn lines(&self) -> &consensus::Node {
+        self.edge.node()
+    }
+
+    /// Reads the node's certificate, its private key and all trust anchors again, from the paths
+    /// that it was started with. Established connections stay open.
+    ///
+    /// # Errors
+    /// Names the file that cannot be used. The node then keeps everything that it had.
+    #[consensus::boxed]
+    pub async fn reload_certificates(&self) -> Result<(), Error> {
+        self.certificates.reload(&self.edge).await
+    }
+
+    /// Resolves once the node can do no more what it is there for, and says why.
+    #[consensus::boxed]
+    pub async fn failed(&self) -> Fault {
+        // Branches come and go, and an engine tells its end to nobody who came later.
+        let mut look = tokio::time::interval(LOOK_EVERY);
+        loop {
+            look.tick().await;
+            if let Some(fault) = self.fault() {
+                return fault;
+            }
+        }
+    }
+
+    fn fault(&self) -> Option<Fault> {
+        let node = self.lines();
+        if let Some(id) = node.another_life().now_or_never() {
+            return Some(Fault::AnotherLife(id));
+        }
+        if let Some(found) = node.rolled_back() {
+            return Some(Fault::RolledBack(found));
+        }
+        if is_of_another(&node.main(), node.founding()) {
+            return Some(Fault::Founding);
+        }
+        if let Some(error) = self.edge.keys().fault() {
+            return Some(Fault::Keys(error));
+        }
+        let task = self.tasks.failure().or_else(|| node.tasks().failure());
+        if let Some(failure) = task.or_else(|| self.serving.failure()) {
+            return Some(Fault::Task(failure));
+        }
+        let main = Some(node.main()).filter(|_| !node.stands_still());
+        // One that is over is kept for its mail: the node does not stop for it, again and again.
+        let branch = node.branch().filter(|branch| !is_over(node, branch));
+        main.into_iter().chain(branch).find_map(|line| {
+            if let Some(failure) = line.tasks().failure() {
+                return Some(Fault::Task(failure));
+            }
+            let source = edge::fault(&line)?;
+            let line = line.reference().line;
+            Some(Fault::Line { line, source })
+        })
+    }
+}
+
+fn is_over(node: &consensus::Node, branch: &consensus::Line) -> bool {
+    match branch.reference().line {
+        LineId::Main => false,
+        LineId::Branch { session, .. } => {
+            let state = node.main().state();
+            state.plan(&session).is_some_and(Plan::branch_is_over)
+        }
+    }
+}
+
+async fn open_reads(node: &consensus::Node) -> Result<Reads, Error> {
+    let node = node.clone();
+    let opened = tokio::task::spawn_blocking(move || Reads::open(&node)).await;
+    let opened = opened.map_err(|error| Error::Read {
+        path: PathBuf::from(place::READS),
+        source: std::io::Error::other(error),
+    })?;
+    Ok(opened?)
+}
+
+struct AllBound {
+    front: Bound,
+    back: Bound,
+    operator: Bound,
+    peer: Bound,
+    health: Option<plain_http::Bound>,
+    metrics: Option<plain_http::Bound>,
+}
+
+async fn bind(config: &Config) -> Result<AllBound, listener::Error> {
+    Ok(AllBound {
+        front: Bound::at(Listener::Front, config.listen.front).await?,
+        back: Bound::at(Listener::Back, config.listen.back).await?,
+        operator: Bound::at(Listener::Operator, config.listen.operator).await?,
+        peer: Bound::at(Listener::Peer, config.listen.peer).await?,
+        health: bind_page(config.listen.health).await?,
+        metrics: bind_page(config.listen.metrics).await?,
+    })
+}
+
+async fn bind_page(at: Option<SocketAddr>) -> Result<Option<plain_http::Bound>, listener::Error> {
+    match at {
+        Some(address) => Ok(Some(plain_http::Bound::at(address).await?)),
+        None => Ok(None),
+    }
+}
+
+fn read(kind: InputFile, path: &Path) -> Result<Zeroizing<String>, Error> {
+    kind.read_text(path)
+        .map(Zeroizing::new)
+        .map_err(|source| Error::Read {
+            path: path.to_owned(),
+            source,
+        })
+}
+
+fn read_founding(path: &Path) -> Result<Founding, Error> {
+    serde_json::from_str(&read(InputFile::Founding, path)?).map_err(|source| Error::Founding {
+        path: path.to_owned(),
+        source,
+    })
+}
+
+/// What the main line begins with.
+async fn read_base(path: &Path, founding: &Founding) -> Result<domain::State, Error> {
+    let (path, founding) = (base::path(path), founding.clone());
+    let read = tokio::task::spawn_blocking(move || base::read(&path, &founding)).await;
+    let read = read.map_err(|error| Error::Read {
+        path: PathBuf::from(base::FILE),
+        source: std::io::Error::other(error),
+    })?;
+    read.map_err(|error| {
+        let is_later = matches!(error, consensus::image::Error::Later { .. });
+        if is_later {
+            Error::LaterBase(error)
+        } else {
+            Error::Base(error)
+        }
+    })
+}
+
+fn read_keys(path: &Path) -> Result<Keyring, Error> {
+    Keyring::parse(&read(InputFile::Keys, path)?).map_err(|source| Error::KeyFile {
+        path: path.to_owned(),
+        source,
+    })
+}
+
+/// Whether the line's state was founded from another record.
+fn is_of_another(main: &Line, founding: &Founding) -> bool {
+    main.state()
+        .founding()
+        .is_some_and(|found| found != founding)
+}
+
+/// Compares what the data folder holds with the founding record and the key file.
+fn check_folder(
+    config: &Config,
+    founding: &Founding,
+    keyring: &Keyring,
+    node: &consensus::Node,
+) -> Result<(), Error> {
+    if is_of_another(&node.main(), founding) {
+        return Err(Error::OtherFounding {
+            path: config.founding.clone(),
+        });
+    }
+    export::sweep(&config.data).map_err(|source| Error::Read {
+        path: config.data.clone(),
+        source,
+    })?;
+    let main = node.main();
+    let begun = key_watcher::begin(
+        &config.data,
+        keyring,
+        &main.state(),
+        &founding.keys,
+        (founding.cluster, node.time()),
+    );
+    begun
+        .map_err(|source| Error::Read {
+            path: config.data.clone(),
+            source,
+        })?
+        .map_err(|source| Error::Keys {
+            path: config.keys.clone(),
+            known: config.data.clone(),
+            source,
+        })
+}
+
+/// Compares the key file with what the node's last run left in its data folder, or before its
+/// first with the founding record.
+fn check_keys(config: &Config, founding: &Founding, keyring: &Keyring) -> Result<(), Error> {
+    let left = key_watcher::left(&config.data).map_err(|source| Error::Read {
+        path: config.data.clone(),
+        source,
+    })?;
+    let needed = left.as_deref().unwrap_or(&founding.keys);
+    keyring
+        .check(founding.cluster, needed)
+        .map_err(|source| Error::Keys {
+            path: config.keys.clone(),
+            known: config.data.clone(),
+            source,
+        })
+}

@@ -1,0 +1,97 @@
+//! What goes with the mailed code: a card's password or signature, the half that was passed on by
+//! voice, or the password that was not reset (S24, S26).
+
+use std::net::IpAddr;
+
+use credential::keys::associated::ActivationHalf;
+use credential::secret::Password;
+use domain::auth::factor::Method;
+use domain::auth::initiation::{Activation, SecondProof};
+use domain::auth::portal::Portal;
+use domain::directory::account::Account;
+use domain::{State, UnixMs};
+use proto::auth::v1 as auth;
+use proto::auth::v1::begin_initiation_request::Proof;
+
+use super::{half_matches, to_sign};
+use crate::convert::status::{Field, Refusal};
+use crate::edge::Edge;
+use crate::edge::card::CardVerdict;
+use crate::edge::factor;
+use crate::edge::request::Ask;
+
+/// What was shown, as far as it can be read without looking at the account.
+pub(super) enum Given<'a> {
+    /// A password, as one of this method.
+    Password(Method, Password),
+    SecondHalf(&'a str),
+    Card(&'a auth::CardProof),
+}
+
+impl<'a> Given<'a> {
+    /// # Errors
+    /// `MALFORMED_…` for a password that is empty or longer than any.
+    pub(super) fn read(proof: &'a Proof) -> Result<Self, Refusal> {
+        let password = |method, text: &str, field| {
+            let typed = factor::typed(text, Field::Other(field))?;
+            Ok(Self::Password(method, typed))
+        };
+        match proof {
+            Proof::CardPassword(text) => password(Method::Smartcard, text, "card_password"),
+            Proof::CurrentPassword(text) => password(Method::Otp, text, "current_password"),
+            Proof::SecondHalf(text) => Ok(Self::SecondHalf(text)),
+            Proof::Card(signed) => Ok(Self::Card(signed)),
+        }
+    }
+}
+
+/// Somebody who has the mailed code.
+pub(super) struct Holder<'a> {
+    pub(super) account: &'a Account,
+    pub(super) activation: &'a Activation,
+    pub(super) portal: Portal,
+    pub(super) address: Option<IpAddr>,
+    pub(super) now: UnixMs,
+}
+
+impl Holder<'_> {
+    /// Whether what was shown with the code is right.
+    ///
+    /// # Errors
+    /// `RATE_LIMITED` while a wait holds for the password, `HASHING_QUEUE_FULL` when too many wait.
+    pub(super) async fn second<B>(
+        &self,
+        edge: &Edge,
+        ask: &Ask<B>,
+        (line, state): (&consensus::Line, &State),
+        given: Given<'_>,
+    ) -> Result<SecondProof, Refusal> {
+        let (account, now) = (self.account, self.now);
+        match given {
+            Given::Password(method, typed) => {
+                factor::may_try(account, method, self.address, now)?;
+                let lane = ask.lane(self.address, account.id.as_str());
+                let verdict = factor::judge(edge, &lane, typed, Some(account), method).await?;
+                Ok(match method {
+                    Method::Smartcard => SecondProof::CardPassword(verdict),
+                    Method::Otp => SecondProof::CurrentPassword(verdict),
+                })
+            }
+            Given::SecondHalf(typed) => {
+                let issued = self.activation.issued(now);
+                let half = ActivationHalf::Spoken;
+                let matched = half_matches(edge, Some(account), issued, half, typed)?;
+                Ok(SecondProof::IssuedHalf { matched })
+            }
+            Given::Card(signed) => {
+                let open = self
+                    .activation
+                    .challenge(now)
+                    .map(|challenge| to_sign(line, self.portal, account.id.to_string(), challenge));
+                let verdict =
+                    CardVerdict::verify(edge, state, Some(account), signed, open.as_ref(), now);
+                Ok(verdict.into_proof(SecondProof::CardSignature, SecondProof::RejectedCard))
+            }
+        }
+    }
+}

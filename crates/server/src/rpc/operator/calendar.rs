@@ -1,0 +1,267 @@
+//! `CalendarService`: the business calendar, and the timetable as operators write it.
+
+use domain::schedule::calendar::{self, Calendar, SessionChange, Severity, Timetable, Which};
+use domain::{State, UnixMs};
+use proto::operator::v1 as operator;
+use proto::operator::v1::calendar_service_server::CalendarService;
+use tonic::{Request, Response, Status};
+
+use super::centre::read_centre;
+use super::session;
+use crate::convert::plan;
+use crate::convert::status::Refusal;
+use crate::edge::request::Ask;
+use crate::edge::{Edge, Validity};
+use crate::rpc::answered;
+
+/// How far ahead sessions are shown, in milliseconds.
+const SHOWN_MS: u64 = 35 * 24 * 3_600_000;
+/// How far back.
+const SHOWN_BEFORE_MS: u64 = 7 * 24 * 3_600_000;
+
+#[tonic::async_trait]
+impl CalendarService for Edge {
+    async fn get_calendar(
+        &self,
+        request: Request<operator::GetCalendarRequest>,
+    ) -> Result<Response<operator::GetCalendarResponse>, Status> {
+        answered!(self, request, get)
+    }
+
+    async fn set_timetable(
+        &self,
+        request: Request<operator::SetTimetableRequest>,
+    ) -> Result<Response<operator::SetTimetableResponse>, Status> {
+        answered!(self, request, set)
+    }
+
+    async fn lint_calendar(
+        &self,
+        request: Request<operator::LintCalendarRequest>,
+    ) -> Result<Response<operator::LintCalendarResponse>, Status> {
+        answered!(self, request, lint)
+    }
+}
+
+fn sessions(
+    edge: &Edge,
+    calendar: &Calendar,
+    state: &State,
+    now: UnixMs,
+) -> Vec<operator::Session> {
+    let Some(primary) = state.primary() else {
+        return Vec::new();
+    };
+    let main = edge.node().main();
+    calendar
+        .sessions_between(
+            now.minus(SHOWN_BEFORE_MS),
+            now.plus(SHOWN_MS),
+            &primary.name,
+        )
+        .iter()
+        .map(|found| {
+            let branch = session::branch_state(edge, &found.id);
+            plan::session(found, &main, state, branch.as_deref(), now)
+        })
+        .collect()
+}
+
+/// The sessions that `calendar` adds to, moves in and removes from the one in force.
+fn changes(
+    edge: &Edge,
+    calendar: &Calendar,
+    state: &State,
+    now: UnixMs,
+) -> Vec<operator::SessionChange> {
+    let Some(primary) = state.primary() else {
+        return Vec::new();
+    };
+    let main = edge.node().main();
+    let message = |session| plan::session(session, &main, state, None, now);
+    let changes = state.calendar().changes_to(calendar, now, &primary.name);
+    let mut messages = Vec::new();
+    for change in &changes {
+        let (before, after) = match change {
+            SessionChange::Added(session) => (None, Some(session)),
+            SessionChange::Moved { from, to } => (Some(&**from), Some(&**to)),
+            SessionChange::Removed(session) => (Some(session), None),
+        };
+        messages.push(operator::SessionChange {
+            session: change.session().id.to_string(),
+            before: before.map(message),
+            after: after.map(message),
+        });
+    }
+    messages
+}
+
+async fn get(
+    edge: &Edge,
+    ask: Ask<operator::GetCalendarRequest>,
+) -> Result<operator::GetCalendarResponse, Refusal> {
+    let state = edge.look(&ask).await.state;
+    let now = edge.now(&state);
+    let calendar = state.calendar();
+    let day = state.header().business_day;
+    Ok(operator::GetCalendarResponse {
+        zone: domain::primitives::time::ZONE.to_owned(),
+        holidays: calendar.holidays.iter().map(ToString::to_string).collect(),
+        timetable_toml: calendar.timetable_file(),
+        sessions: sessions(edge, calendar, &state, now),
+        business_day: day.map(|day| day.to_string()).unwrap_or_default(),
+        next_business_day: day
+            .and_then(|day| calendar.next_business_day(day))
+            .map(|day| day.to_string())
+            .unwrap_or_default(),
+    })
+}
+
+/// The calendar with another timetable; the holidays stay.
+fn read(state: &State, text: &str) -> Result<Calendar, Vec<calendar::Problem>> {
+    let timetable = Timetable::parse(text)?;
+    Ok(Calendar::new(timetable, state.calendar().holidays.clone()))
+}
+
+/// The calendar that a call asks for: what it does not name stays.
+fn asked(
+    state: &State,
+    asked: &operator::SetTimetableRequest,
+) -> Result<Calendar, Vec<calendar::Problem>> {
+    let stays = asked.holidays.is_some() || asked.centre_move.is_some();
+    let mut calendar = match asked.timetable_toml.as_str() {
+        "" if stays => Ok(state.calendar().clone()),
+        text => read(state, text),
+    };
+    if let Some(text) = &asked.holidays {
+        match (calendar::parse_holidays(text), &mut calendar) {
+            (Ok(holidays), Ok(calendar)) => calendar.holidays = holidays,
+            (Ok(_), Err(_)) => {}
+            (Err(problems), found) => {
+                // Everything that is wrong is told at once.
+                let mut all = calendar_problems(found);
+                all.extend(problems.into_iter().map(|problem| calendar::Problem {
+                    at: format!("holidays, {}", problem.at),
+                    ..problem
+                }));
+                return Err(all);
+            }
+        }
+    }
+    calendar
+}
+
+/// The calendar with its sessions moved, if that is asked.
+fn moved(
+    state: &State,
+    calendar: Calendar,
+    asked: Option<&operator::CentreMove>,
+    now: UnixMs,
+) -> Result<Calendar, Refusal> {
+    let Some(asked) = asked else {
+        return Ok(calendar);
+    };
+    let named = |text: &str| {
+        let name = read_centre(text)?;
+        let is_known = state
+            .centres()
+            .is_some_and(|centres| centres.named(&name).is_some());
+        is_known.then_some(name).ok_or(Refusal::Rejected {
+            rejection: domain::Rejection::NoSuchCentre,
+            clock: now,
+        })
+    };
+    let (from, to) = (named(&asked.from)?, named(&asked.to)?);
+    let (mut moved, _) = calendar.moved(&from, &to, now, Which::All);
+    // The open session is served here until it closes.
+    let (open, primary) = (state.header().current.as_ref(), state.primary());
+    for session in &mut moved.timetable {
+        if Some(&session.id) == open && primary.is_some_and(|primary| primary.name == from) {
+            session.centre = from.clone();
+        }
+    }
+    Ok(moved)
+}
+
+fn calendar_problems(of: &mut Result<Calendar, Vec<calendar::Problem>>) -> Vec<calendar::Problem> {
+    match of {
+        Ok(_) => Vec::new(),
+        Err(problems) => std::mem::take(problems),
+    }
+}
+
+async fn set(
+    edge: &Edge,
+    ask: Ask<operator::SetTimetableRequest>,
+) -> Result<operator::SetTimetableResponse, Refusal> {
+    let key = ask.key(&ask.body.request_id, edge.keyring())?;
+    let (line, state) = edge.fresh(&ask).await?;
+    let calendar = asked(&state, &ask.body).map_err(|problems| Refusal::Problems {
+        reason: "BAD_TIMETABLE",
+        problems: problems
+            .into_iter()
+            .map(|problem| (problem.at, problem.what))
+            .collect(),
+    })?;
+    let now = edge.now(&state);
+    let calendar = moved(&state, calendar, ask.body.centre_move.as_ref(), now)?;
+    let command = domain::Command::SetCalendar(Box::new(calendar.clone()));
+    let validity = Validity::of(ask.body.dry_run);
+    edge.propose_or_judge(&ask, &line, (Some(key), validity), command)
+        .await?;
+    Ok(operator::SetTimetableResponse {
+        changes: changes(edge, &calendar, &state, now),
+        sessions: sessions(edge, &calendar, &line.state(), now),
+        holidays: calendar.holidays.iter().map(ToString::to_string).collect(),
+    })
+}
+
+async fn lint(
+    edge: &Edge,
+    ask: Ask<operator::LintCalendarRequest>,
+) -> Result<operator::LintCalendarResponse, Refusal> {
+    let state = edge.look(&ask).await.state;
+    let now = edge.now(&state);
+    let calendar = match ask.body.timetable_toml.as_str() {
+        "" => Ok(state.calendar().clone()),
+        text => read(&state, text),
+    };
+    let (mut changes_found, mut refusals) = (Vec::new(), Vec::new());
+    if let Ok(calendar) = &calendar
+        && !ask.body.timetable_toml.is_empty()
+    {
+        changes_found = changes(edge, calendar, &state, now);
+        refusals = state.calendar_refusals(calendar, now);
+    }
+    let mut findings: Vec<operator::Finding> = match calendar {
+        Err(problems) => problems.iter().map(wrong).collect(),
+        Ok(calendar) => state
+            .lint(&calendar, now)
+            .into_iter()
+            .map(|finding| operator::Finding {
+                verdict: match finding.severity {
+                    Severity::Warning => operator::Verdict::Warning,
+                    Severity::Error => operator::Verdict::Error,
+                }
+                .into(),
+                text: finding.what,
+            })
+            .collect(),
+    };
+    findings.extend(refusals.into_iter().map(|text| operator::Finding {
+        verdict: operator::Verdict::Error.into(),
+        text,
+    }));
+    findings.sort_by_key(|finding: &operator::Finding| std::cmp::Reverse(finding.verdict));
+    Ok(operator::LintCalendarResponse {
+        findings,
+        changes: changes_found,
+    })
+}
+
+fn wrong(problem: &calendar::Problem) -> operator::Finding {
+    operator::Finding {
+        verdict: operator::Verdict::Error.into(),
+        text: problem.to_string(),
+    }
+}

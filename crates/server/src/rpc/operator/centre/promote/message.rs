@@ -1,0 +1,132 @@
+//! Terms and findings of a promotion as messages.
+
+use consensus::promotion::Report;
+use domain::NodeId;
+use domain::schedule::session::unplanned::Used;
+use domain::topology::promotion::{Loss, SealId, Terms};
+use proto::operator::v1 as operator;
+
+use super::super::read_centre;
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::request::check_shown;
+
+/// What an entry did; no secrets.
+pub(super) fn entry(of: &Used) -> operator::UncommittedEntry {
+    operator::UncommittedEntry {
+        log_id: Some(convert::log_id(of.at)),
+        what: format!("{:?}", of.kind),
+        account: of
+            .account
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+        participant: of
+            .participant
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+        time: Some(convert::time(of.time)),
+        by: of.by.clone(),
+    }
+}
+
+pub(super) fn shown(id: NodeId, report: &Result<Report, String>) -> operator::SealedNode {
+    match report {
+        Ok(report) => operator::SealedNode {
+            node_id: id.0,
+            problem: String::new(),
+            seal: report.seal.id.to_string(),
+            last_log_id: Some(convert::log_id(report.last)),
+            applied_log_id: Some(convert::log_id(report.applied)),
+            digest: report.digest.to_string(),
+            clock_time: Some(convert::time(report.clock)),
+        },
+        Err(problem) => operator::SealedNode {
+            node_id: id.0,
+            problem: problem.clone(),
+            ..operator::SealedNode::default()
+        },
+    }
+}
+
+pub(super) fn message(terms: &Terms) -> operator::PromotionTerms {
+    operator::PromotionTerms {
+        centre: terms.centre.to_string(),
+        epoch: terms.epoch,
+        boundary: Some(convert::log_id(terms.boundary)),
+        genesis: terms.genesis.to_string(),
+        voters: terms
+            .voters
+            .iter()
+            .map(|(node, seal)| (node.0, seal.to_string()))
+            .collect(),
+        left_out_node_ids: terms.left_out.iter().map(|node| node.0).collect(),
+        accepted_loss: loss(terms.accepted_loss).into(),
+        accepted_loss_entries: entries(terms.accepted_loss),
+        accept_split_brain: terms.accepts_split_brain,
+        old_line: terms.old.map(|old| old.to_string()).unwrap_or_default(),
+        reason: terms.reason.clone(),
+    }
+}
+
+pub(super) fn loss(of: Loss) -> operator::Loss {
+    match of {
+        Loss::None => operator::Loss::None,
+        Loss::AtMost(_) => operator::Loss::AtMost,
+        Loss::Unknown => operator::Loss::Unknown,
+    }
+}
+
+/// The most entries that are lost, where that is known.
+pub(super) fn entries(of: Loss) -> u64 {
+    match of {
+        Loss::AtMost(entries) => entries,
+        Loss::None | Loss::Unknown => 0,
+    }
+}
+
+pub(super) fn read(terms: &operator::PromotionTerms) -> Result<Terms, Refusal> {
+    let malformed = |field, should_be: &str| Refusal::malformed(Field::Other(field), should_be);
+    let accepted_loss = match terms.accepted_loss() {
+        operator::Loss::None => Loss::None,
+        operator::Loss::AtMost => Loss::AtMost(terms.accepted_loss_entries),
+        operator::Loss::Unknown => Loss::Unknown,
+        operator::Loss::Unspecified => {
+            return Err(malformed(
+                "accepted_loss",
+                "none, at most so many, or unknown",
+            ));
+        }
+    };
+    let voters = terms.voters.iter().map(|(node, seal)| {
+        let seal: SealId = seal
+            .parse()
+            .map_err(|_| malformed("voters", "each node with its seal in 32 hexadecimal digits"))?;
+        Ok((NodeId(*node), seal))
+    });
+    check_shown("reason", &terms.reason)?;
+    Ok(Terms {
+        centre: read_centre(&terms.centre)?,
+        epoch: terms.epoch,
+        boundary: terms
+            .boundary
+            .map(convert::read_log_id)
+            .ok_or_else(|| malformed("boundary", "an entry"))?,
+        genesis: convert::read_digest(&terms.genesis, "genesis")?,
+        voters: voters.collect::<Result<_, Refusal>>()?,
+        left_out: terms
+            .left_out_node_ids
+            .iter()
+            .copied()
+            .map(NodeId)
+            .collect(),
+        accepted_loss,
+        accepts_split_brain: terms.accept_split_brain,
+        old: match terms.old_line.as_str() {
+            "" => None,
+            old => Some(convert::read_digest(old, "old_line")?),
+        },
+        reason: terms.reason.clone(),
+    })
+}

@@ -1,0 +1,169 @@
+//! `ClockService`: reads the clock, advances a simulated one, and repairs one that ran ahead.
+
+use consensus::Line;
+use domain::schedule::clock_repair::ClockRepair;
+use domain::topology::cluster::Command;
+use domain::{LineId, UnixMs};
+use proto::operator::v1 as operator;
+use proto::operator::v1::clock_service_server::ClockService;
+use tonic::{Request, Response, Status};
+
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::request::{Ask, REASON_BYTES_MAX, check_shown};
+use crate::edge::{Edge, Validity};
+use crate::rpc::answered;
+
+/// Audit records per read, and the most reads, in the search for the start of the wrong time.
+const PAGE_ROWS: usize = 1_000;
+const PAGES_MAX: usize = 200;
+
+#[tonic::async_trait]
+impl ClockService for Edge {
+    async fn get_clock(
+        &self,
+        request: Request<operator::GetClockRequest>,
+    ) -> Result<Response<operator::GetClockResponse>, Status> {
+        answered!(self, request, clock)
+    }
+
+    async fn advance_clock(
+        &self,
+        request: Request<operator::AdvanceClockRequest>,
+    ) -> Result<Response<operator::AdvanceClockResponse>, Status> {
+        answered!(self, request, advance)
+    }
+
+    async fn repair_clock(
+        &self,
+        request: Request<operator::RepairClockRequest>,
+    ) -> Result<Response<operator::RepairClockResponse>, Status> {
+        answered!(self, request, repair)
+    }
+}
+
+async fn clock(
+    edge: &Edge,
+    _ask: Ask<operator::GetClockRequest>,
+) -> Result<operator::GetClockResponse, Refusal> {
+    Ok(operator::GetClockResponse {
+        clock_time: Some(convert::time(edge.node().time())),
+        simulated: edge.node().founding().simulated_clock,
+    })
+}
+
+/// Moves the simulated clock ahead: on the main line, whose offset all nodes follow, and on the
+/// branch that runs here, which refuses jumps that it was not told of.
+async fn advance(
+    edge: &Edge,
+    ask: Ask<operator::AdvanceClockRequest>,
+) -> Result<operator::AdvanceClockResponse, Refusal> {
+    let key = ask.key(&ask.body.request_id, edge.keyring())?;
+    let malformed = || Refusal::malformed(Field::Required("clock_time"), "a time to come");
+    let to = ask
+        .body
+        .clock_time
+        .as_ref()
+        .and_then(convert::read_time)
+        .ok_or_else(malformed)?;
+    let line = edge.line(&ask)?;
+    let base = edge.node().base_time();
+    let ahead = i64::try_from(to.since(base)).map_err(|_| malformed())?;
+    let behind = i64::try_from(base.since(to)).map_err(|_| malformed())?;
+    let command = || {
+        domain::Command::Cluster(Command::AdvanceClock {
+            to,
+            offset_ms: Some(ahead.saturating_sub(behind)),
+        })
+    };
+    if to < edge.node().time() {
+        return Err(malformed());
+    }
+    if let Some(branch) = edge.node().branch()
+        && !branch.state().header().ended
+    {
+        edge.propose(&ask, &branch, None, command()).await?;
+    }
+    edge.propose(&ask, &line, Some(key), command()).await?;
+    Ok(operator::AdvanceClockResponse {
+        clock_time: Some(convert::time(edge.node().time())),
+    })
+}
+
+async fn repair(
+    edge: &Edge,
+    ask: Ask<operator::RepairClockRequest>,
+) -> Result<operator::RepairClockResponse, Refusal> {
+    check_shown("reason", &ask.body.reason)?;
+    if ask.body.reason.len() > REASON_BYTES_MAX {
+        let should_be = format!("at most {REASON_BYTES_MAX} bytes");
+        return Err(Refusal::malformed(Field::Other("reason"), &should_be));
+    }
+    // The branch comes first: it serves, and its primary may be switched off.
+    let lines = edge.node().branch().into_iter().chain([edge.node().main()]);
+    let mut repairs = Vec::new();
+    for line in lines {
+        repairs.extend(repair_line(edge, &ask, &line).await?);
+    }
+    Ok(operator::RepairClockResponse { repairs })
+}
+
+async fn repair_line(
+    edge: &Edge,
+    ask: &Ask<operator::RepairClockRequest>,
+    line: &Line,
+) -> Result<Option<operator::ClockRepair>, Refusal> {
+    // A node whose own clock is behind must not set the line back.
+    if !line.clock_is_ok() {
+        return Err(Refusal::Line(consensus::line::Error::ClockOff));
+    }
+    let state = line.state();
+    let now = edge.node().time();
+    if state.header().ended || state.clock_ahead_ms(now).is_none() {
+        return Ok(None);
+    }
+    let wrong_from = first_time_after(edge, line, now).await.unwrap_or(now);
+    let to = edge.node().time();
+    let command = domain::Command::Cluster(Command::RepairClock(ClockRepair {
+        to,
+        wrong_from,
+        reason: ask.body.reason.clone(),
+    }));
+    let validity = Validity::of(ask.body.dry_run);
+    edge.propose_or_judge(ask, line, (None, validity), command)
+        .await?;
+    Ok(Some(operator::ClockRepair {
+        line: match line.reference().line {
+            LineId::Main => "main".to_owned(),
+            LineId::Branch { session, .. } => session.to_string(),
+        },
+        wrong_time: Some(convert::time(state.header().clock)),
+        clock_time: Some(convert::time(to)),
+    }))
+}
+
+/// The time of the line's first audit record after `now`; none if the trail does not show it.
+async fn first_time_after(edge: &Edge, line: &Line, now: UnixMs) -> Option<UnixMs> {
+    let state = line.state();
+    let (mut end, mut first) = (state.header().audit.sequence, state.header().clock);
+    for _ in 0..PAGES_MAX {
+        let start = end.saturating_sub(PAGE_ROWS as u64);
+        let start = start.max(line.began_with().sequence);
+        let wanted = usize::try_from(end.checked_sub(start)?).ok()?;
+        let rows = edge
+            .node()
+            .audit_rows(&line.reference(), start, wanted)
+            .await;
+        let rows = rows
+            .ok()
+            .filter(|rows| wanted > 0 && rows.len() == wanted)?;
+        for row in rows.iter().rev() {
+            if row.at <= now {
+                return Some(first);
+            }
+            first = row.at;
+        }
+        end = start;
+    }
+    None
+}

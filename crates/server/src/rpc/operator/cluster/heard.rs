@@ -1,0 +1,378 @@
+//! The nodes and their lines: this one's own, and what the others last said of themselves.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use consensus::Line;
+use consensus::facts::{self, Facts, VERSION};
+use consensus::line::Role;
+use domain::primitives::id::{CentreName, NodeId};
+use domain::topology::cluster::Centre;
+use domain::{Digest, Digests, LineRef, LogId};
+use proto::operator::v1 as operator;
+use proto::peer::v1 as peer;
+use tokio::time::Instant;
+
+use super::progress::Lag;
+use crate::convert;
+use crate::edge::{self, Edge, WORD_AGE_MAX};
+
+/// A refresh waits only for peers that responded this recently.
+const RESPONSIVE_WITHIN: Duration = Duration::from_millis(1_500);
+/// The longest that a refresh delays a status.
+const REFRESH_MAX: Duration = Duration::from_millis(300);
+const REFRESH_POLL: Duration = Duration::from_millis(2);
+
+/// A line at a node.
+pub(super) struct Heard {
+    pub(super) reference: LineRef,
+    pub(super) applied: Option<LogId>,
+    pub(super) digests: Option<Digests>,
+    pub(super) leader: Option<NodeId>,
+    pub(super) role: operator::LineRole,
+    pub(super) running: bool,
+    /// The last entry in its log, committed or not.
+    pub(super) last_index: u64,
+    pub(super) voters: Vec<NodeId>,
+    /// How far the line's clock is ahead of the node's, if that affects logins.
+    pub(super) clock_ahead_ms: Option<u64>,
+}
+
+/// A node, as it is known here.
+pub(super) struct Known {
+    pub(super) id: NodeId,
+    /// The id that the machine at its place has, by its own word.
+    pub(super) runs_as: NodeId,
+    /// Whether that machine has stopped for good, by its own word.
+    pub(super) is_fenced: bool,
+    /// Whether it is frozen for a promotion. None for version 0.1.0, which does not report it.
+    pub(super) frozen: Option<bool>,
+    pub(super) clock_step_held_ms: Option<u64>,
+    pub(super) stalls: Vec<Lag>,
+    pub(super) centre: CentreName,
+    pub(super) address: String,
+    pub(super) heard_ms: Option<u64>,
+    pub(super) ahead_ms: Option<i64>,
+    pub(super) clock_is_off: bool,
+    /// How old what it has of the main line is.
+    pub(super) canary_age_ms: Option<u64>,
+    /// Empty if it was never heard.
+    pub(super) version: String,
+    /// Why it does not talk to this one, as it says.
+    pub(super) refusal: Option<String>,
+    pub(super) facts: Facts,
+    pub(super) lines: Vec<Heard>,
+}
+
+impl Known {
+    /// A node that has said nothing yet.
+    pub(super) fn unheard(id: NodeId, centre: &CentreName) -> Self {
+        Self {
+            id,
+            runs_as: id,
+            is_fenced: false,
+            frozen: None,
+            clock_step_held_ms: None,
+            stalls: Vec::new(),
+            centre: centre.clone(),
+            address: String::new(),
+            heard_ms: None,
+            ahead_ms: None,
+            clock_is_off: false,
+            canary_age_ms: None,
+            version: String::new(),
+            refusal: None,
+            facts: Facts::default(),
+            lines: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_reachable(&self) -> bool {
+        self.heard_ms
+            .is_some_and(|ms| u128::from(ms) <= WORD_AGE_MAX.as_millis())
+    }
+
+    pub(super) fn is_frozen(&self) -> bool {
+        self.frozen == Some(true)
+    }
+
+    pub(super) fn line(&self, reference: &LineRef) -> Option<&Heard> {
+        self.lines.iter().find(|line| line.reference == *reference)
+    }
+
+    pub(super) fn message(&self) -> operator::NodeStatus {
+        let (fence_hook, fence_hook_problem) = self.facts.fence_hook.told();
+        operator::NodeStatus {
+            node_id: self.id.0,
+            centre: self.centre.to_string(),
+            peer_address: self.address.clone(),
+            heard_ms: self.heard_ms,
+            lines: self.lines.iter().map(Heard::message).collect(),
+            reachable: self.is_reachable(),
+            clock_ahead_ms: self.ahead_ms,
+            version: self.version.clone(),
+            disk_free_bytes: self.facts.room.map(|room| room.free_bytes),
+            disk_total_bytes: self.facts.room.map(|room| room.total_bytes),
+            certificates: self.facts.certificates.iter().map(certificate).collect(),
+            key_problem: self.facts.key_problem.clone().unwrap_or_default(),
+            clock_off: self.clock_is_off,
+            refusal: self.refusal.clone().unwrap_or_default(),
+            fence_hook,
+            fence_hook_problem,
+            canary_age_ms: self.canary_age_ms,
+            stalls: self.stalls.iter().map(Lag::message).collect(),
+            frozen: self.is_frozen(),
+            clock_step_held_ms: self.clock_step_held_ms,
+        }
+    }
+}
+
+impl Heard {
+    pub(super) fn applied_index(&self) -> u64 {
+        self.applied.map_or(0, |at| at.index)
+    }
+
+    pub(super) fn message(&self) -> operator::LineStatus {
+        operator::LineStatus {
+            line: Some(convert::line_reference(&self.reference)),
+            applied_log_id: self.applied.map(convert::log_id),
+            digests: self.digests.as_ref().map(convert::digests),
+            leader_node_id: self.leader.map_or(0, |node| node.0),
+            role: self.role.into(),
+            clock_ahead_ms: self.clock_ahead_ms,
+        }
+    }
+}
+
+fn certificate(one: &facts::Certificate) -> operator::NodeCertificate {
+    operator::NodeCertificate {
+        name: one.name.clone(),
+        expire_time: Some(convert::time(one.not_after)),
+    }
+}
+
+/// Polls the peers now, so that a status shows what the previous command did. The regular poll
+/// runs only once a second. Peers that have gone silent are not waited for.
+pub(super) async fn refresh(edge: &Edge) {
+    let (node, began) = (edge.node(), Instant::now());
+    let heard_within = |peer: NodeId, limit: Duration| {
+        let heard = node.heard().from(peer);
+        heard.is_some_and(|(ago, _)| ago <= limit)
+    };
+    let others = node.peers().others().into_iter().map(|peer| peer.node);
+    let mut awaited: Vec<NodeId> = others
+        .filter(|peer| heard_within(*peer, RESPONSIVE_WITHIN))
+        .collect();
+    let refreshed = async {
+        while !awaited.is_empty() && began.elapsed() < REFRESH_MAX {
+            tokio::time::sleep(REFRESH_POLL).await;
+            awaited.retain(|peer| !heard_within(*peer, began.elapsed()));
+        }
+    };
+    tokio::select! {
+        biased;
+        _ = node.hear() => {}
+        () = refreshed => {}
+    }
+}
+
+/// All registered nodes, the primary's first.
+pub(super) fn nodes(edge: &Edge) -> Vec<Known> {
+    let centres = edge.node().centres();
+    let canaries = edge.node().canaries();
+    centres
+        .all()
+        .flat_map(|centre| centre.nodes.iter().map(move |node| (centre, node)))
+        .map(|(centre, node)| {
+            let known = known(edge, centre, node);
+            Known {
+                canary_age_ms: canaries.get(&node.id).map(ms),
+                stalls: edge.progress().stalls(&known),
+                ..known
+            }
+        })
+        .collect()
+}
+
+fn ms(of: &Duration) -> u64 {
+    u64::try_from(of.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn known(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Node) -> Known {
+    let mut known = Known {
+        address: node.address.clone(),
+        refusal: edge.node().heard().refusal(node.id),
+        ..Known::unheard(node.id, &centre.name)
+    };
+    let own = edge.node();
+    if node.id == own.id() {
+        known.heard_ms = Some(0);
+        known.ahead_ms = Some(0);
+        known.clock_is_off = !own.clock_verdict().is_good();
+        known.version = VERSION.to_owned();
+        known.facts = own.facts();
+        known.frozen = Some(own.standing().releasable().is_some());
+        known.clock_step_held_ms = own.clock_step_held_ms();
+        known.lines = std::iter::once(&own.main())
+            .chain(own.branch().as_ref())
+            .map(|line| own_line(own, line))
+            .collect();
+    } else if let Some((ago, said)) = own.heard().from(node.id) {
+        let ago_ms = ms(&ago);
+        let then = own.base_time().minus(ago_ms).0;
+        known.heard_ms = Some(ago_ms);
+        known.ahead_ms = i64::try_from(i128::from(said.clock_base_ms) - i128::from(then)).ok();
+        known.clock_is_off = match said.clock_verdict() {
+            peer::ClockVerdict::Off => true,
+            peer::ClockVerdict::Unspecified
+            | peer::ClockVerdict::Unknown
+            | peer::ClockVerdict::Good => false,
+        };
+        known.runs_as = NodeId(said.node);
+        known.is_fenced = said.fenced;
+        known.frozen = said.frozen;
+        known.clock_step_held_ms = said.clock_step_held_ms;
+        known.version = said.version;
+        known.facts = said.facts.map(Facts::read).unwrap_or_default();
+        known.lines = said.lines.into_iter().filter_map(heard_line).collect();
+    }
+    known
+}
+
+fn own_line(node: &consensus::Node, line: &Line) -> Heard {
+    let applied: Option<LogId> = *line.applied().borrow();
+    // An engine that ended by a fault had no time to take its role back.
+    let role = match edge::fault(line) {
+        Some(_) => Role::Stopped,
+        None => line.role(),
+    };
+    let (role, running) = match role {
+        Role::Leader => (operator::LineRole::Leader, true),
+        Role::Follower | Role::Candidate => (operator::LineRole::Follower, true),
+        Role::Learner => (operator::LineRole::Learner, true),
+        Role::Stopped => (operator::LineRole::Unspecified, false),
+    };
+    Heard {
+        reference: line.reference(),
+        applied,
+        digests: applied.and_then(|at| line.digests_at(at)),
+        leader: line.leader().filter(|_| running),
+        role,
+        running,
+        last_index: line.last_log_index().unwrap_or(0),
+        voters: line.membership().voters.into_iter().collect(),
+        clock_ahead_ms: node.line_clock_ahead_ms(line),
+    }
+}
+
+fn heard_line(line: peer::LineStatus) -> Option<Heard> {
+    let role = match line.role() {
+        peer::LineRole::Leader => operator::LineRole::Leader,
+        peer::LineRole::Follower | peer::LineRole::Candidate => operator::LineRole::Follower,
+        peer::LineRole::Learner => operator::LineRole::Learner,
+        peer::LineRole::Unspecified => operator::LineRole::Unspecified,
+    };
+    let digest = |bytes: &[u8]| consensus::wire::read_digest(bytes).ok();
+    Some(Heard {
+        reference: consensus::wire::read_line_ref(line.line).ok()?,
+        applied: line.applied.map(consensus::wire::read_log_id),
+        digests: line.digests.and_then(|digests| {
+            Some(Digests {
+                account: digest(&digests.account)?,
+                full: digest(&digests.full)?,
+            })
+        }),
+        leader: (line.leader != 0).then_some(NodeId(line.leader)),
+        role,
+        running: line.running,
+        last_index: line.last_log_index,
+        voters: line.voters.into_iter().map(NodeId).collect(),
+        clock_ahead_ms: line.clock_ahead_ms,
+    })
+}
+
+/// Nodes that have another digest than others at one entry of a line, and where.
+pub(super) fn differing(edge: &Edge, nodes: &[Known]) -> Vec<String> {
+    let own = edge.node();
+    differing_from(own.id(), nodes, |line, at| {
+        own.line(line).ok()?.digests_at(at).map(|here| here.full)
+    })
+}
+
+/// The same, with what this node had at an entry that others have applied.
+pub(super) fn differing_from(
+    own: NodeId,
+    nodes: &[Known],
+    here: impl Fn(&LineRef, LogId) -> Option<Digest>,
+) -> Vec<String> {
+    let mut at_entries: BTreeMap<_, BTreeMap<Digest, Vec<NodeId>>> = BTreeMap::new();
+    for node in nodes {
+        for line in &node.lines {
+            let (Some(at), Some(digests)) = (line.applied, &line.digests) else {
+                continue;
+            };
+            // Each epoch counts its entries anew.
+            let of = convert::line_reference(&line.reference);
+            let entry = at_entries.entry((of.line, of.epoch, at)).or_default();
+            entry.entry(digests.full).or_default().push(node.id);
+            // What the others have applied, this node has mostly applied before or just after.
+            if let Some(here) = here(&line.reference, at) {
+                let known = entry.entry(here).or_default();
+                if !known.contains(&own) {
+                    known.push(own);
+                }
+            }
+        }
+    }
+    at_entries
+        .into_iter()
+        .filter(|(_, digests)| digests.len() > 1)
+        .map(|((line, _, at), digests)| {
+            let sides: Vec<String> = digests.values().map(|nodes| listed(nodes)).collect();
+            format!(
+                "{line} at entry {at}: node {}",
+                sides.join(" against node ")
+            )
+        })
+        .collect()
+}
+
+pub(super) fn listed(nodes: &[NodeId]) -> String {
+    let texts: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    texts.join(", ")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+impl Known {
+    /// A reachable node of `east` on a main line that node 1 leads and nodes 1 to 3 vote on.
+    pub(super) fn example(id: u64, applied: u64) -> Self {
+        let main = Heard {
+            reference: LineRef {
+                cluster: domain::ClusterId([7; 16]),
+                epoch: 1,
+                line: domain::LineId::Main,
+            },
+            applied: Some(LogId {
+                index: applied,
+                ..LogId::default()
+            }),
+            digests: None,
+            leader: Some(NodeId(1)),
+            role: match id {
+                1 => operator::LineRole::Leader,
+                _ => operator::LineRole::Follower,
+            },
+            running: true,
+            last_index: applied,
+            voters: (1..=3).map(NodeId).collect(),
+            clock_ahead_ms: None,
+        };
+        Self {
+            heard_ms: Some(0),
+            frozen: Some(false),
+            lines: vec![main],
+            ..Self::unheard(NodeId(id), &CentreName::parse("east").unwrap())
+        }
+    }
+}

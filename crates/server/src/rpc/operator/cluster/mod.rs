@@ -1,0 +1,106 @@
+//! `ClusterService`: the cluster's status and digests.
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use consensus::Line;
+use domain::{LineId, LogId};
+use futures::Stream;
+use proto::operator::v1 as operator;
+use proto::operator::v1::cluster_service_server::ClusterService;
+use tonic::{Request, Response, Status};
+
+use crate::convert;
+use crate::convert::status::Refusal;
+use crate::edge::Edge;
+use crate::edge::request::Ask;
+use crate::rpc::answered;
+
+pub(in crate::rpc) mod checks;
+mod current;
+mod heard;
+mod node_faults;
+mod outlook;
+pub(crate) mod progress;
+mod reasons;
+mod status;
+pub(crate) mod tally;
+mod waiting;
+
+#[tonic::async_trait]
+impl ClusterService for Edge {
+    type ExportLogStream =
+        Pin<Box<dyn Stream<Item = Result<operator::ExportLogResponse, Status>> + Send>>;
+
+    async fn get_status(
+        &self,
+        request: Request<operator::GetStatusRequest>,
+    ) -> Result<Response<operator::GetStatusResponse>, Status> {
+        answered!(self, request, status::status)
+    }
+
+    async fn get_digests(
+        &self,
+        request: Request<operator::GetDigestsRequest>,
+    ) -> Result<Response<operator::GetDigestsResponse>, Status> {
+        answered!(self, request, digests)
+    }
+
+    async fn export_log(
+        &self,
+        request: Request<operator::ExportLogRequest>,
+    ) -> Result<Response<Self::ExportLogStream>, Status> {
+        answered!(self, request, super::export::log)
+    }
+}
+
+/// The line that runs here by its name: `main`, or the session whose branch it is.
+pub(super) fn running(edge: &Edge, name: &str) -> Result<Line, Refusal> {
+    if name == "main" {
+        return Ok(edge.node().main());
+    }
+    let branch = edge
+        .node()
+        .branch()
+        .filter(|branch| match &branch.reference().line {
+            LineId::Branch { session, .. } => session.as_str() == name,
+            LineId::Main => false,
+        });
+    branch.ok_or_else(|| Refusal::NotFound {
+        what: format!("line {name:?} at this node: say main, or the id of a session"),
+    })
+}
+
+/// How long a call waits for an entry to be applied here, if its caller waits that long.
+const APPLIED_WITHIN: Duration = Duration::from_secs(10);
+
+async fn digests(
+    edge: &Edge,
+    ask: Ask<operator::GetDigestsRequest>,
+) -> Result<operator::GetDigestsResponse, Refusal> {
+    let line = running(edge, &ask.body.line)?;
+    let mut applied = line.applied();
+    let latest: Option<LogId> = *applied.borrow();
+    let at = match &ask.body.log_id {
+        Some(asked) => convert::read_log_id(*asked),
+        None => latest.ok_or(Refusal::NotFound {
+            what: "entry on this line yet".to_owned(),
+        })?,
+    };
+    if ask.body.wait {
+        let reached =
+            applied.wait_for(|applied| applied.is_some_and(|applied| applied.index >= at.index));
+        // What was not applied by then has no digest here, and is told so.
+        if let Ok(Err(_)) = tokio::time::timeout(APPLIED_WITHIN, reached).await {
+            return Err(Refusal::Line(consensus::line::Error::Stopped));
+        }
+    }
+    let digests = line.digests_at(at).ok_or_else(|| Refusal::NotFound {
+        what: format!("digest of entry {at} here: it is not applied, or too long ago"),
+    })?;
+    Ok(operator::GetDigestsResponse {
+        line: Some(convert::line_reference(&line.reference())),
+        log_id: Some(convert::log_id(at)),
+        digests: Some(convert::digests(&digests)),
+    })
+}

@@ -1,0 +1,491 @@
+//! What stands behind the verdict of a status, each with what to do about it.
+
+use std::cmp::{Ordering, Reverse};
+
+use domain::primitives::id::NodeId;
+use domain::schedule::session::{Phase, Whose};
+use domain::topology::promotion::Certificate;
+use domain::topology::protection::Mode;
+use domain::{LineId, LineRef, SessionId, State, UnixMs};
+use proto::operator::v1 as operator;
+use proto::operator::v1::Verdict;
+
+use super::super::session;
+use super::heard::{Known, listed};
+use super::progress::BEHIND_MAX;
+use super::status::waiting;
+use super::{node_faults, waiting};
+use crate::edge::Edge;
+
+/// Whose access waits for an operator's answer.
+fn held(of: &Whose) -> String {
+    match of {
+        Whose::Account(id) => format!("account {id}"),
+        Whose::Participant(id) => format!("participant {id}"),
+        Whose::Cards => "smartcards that a branch's lists revoked".to_owned(),
+    }
+}
+
+/// How long a notice may wait for its mail without being told of.
+const MAIL_LATE_MS: u64 = 10 * 60_000;
+
+pub(super) type Reason = (Verdict, String);
+
+/// What is not as it should be: the worst first.
+pub(super) fn all(
+    edge: &Edge,
+    state: &State,
+    known: &[Known],
+    differing: &[String],
+) -> Vec<Reason> {
+    let mut reasons: Vec<Reason> = differing
+        .iter()
+        .map(|what| {
+            let text = format!("digests differ on {what}: wake someone, and change nothing");
+            (Verdict::Error, text)
+        })
+        .collect();
+    let node = edge.node();
+    reasons.extend(node_faults::reasons(node.id(), known, node.base_time()));
+    of_this_node(edge, &mut reasons);
+    of_centres(edge, state, known, &mut reasons);
+    of_lines(known, state.header().epoch, &mut reasons);
+    if state.primary().is_none() {
+        let text = "the cluster is not founded yet".to_owned();
+        reasons.insert(0, (Verdict::Error, text));
+        return reasons;
+    }
+    let now = edge.now(state);
+    of_plan(state, known, now, &mut reasons);
+    of_migration(state, now, &mut reasons);
+    of_revocation_lists(edge, state, now, &mut reasons);
+    of_mail(edge, now, &mut reasons);
+    reasons.extend(session::unplanned::reasons(edge, state));
+    of_protection(state, &mut reasons);
+    for hold in state.holds() {
+        let items: Vec<String> = hold
+            .items
+            .iter()
+            .map(|(session, item)| format!("{session} item {item}"))
+            .collect();
+        let text = format!(
+            "{} is held since a rollover that ran by itself: answer {} with tidemark \
+             session answer-holds",
+            held(&hold.of),
+            items.join(", ")
+        );
+        reasons.push((Verdict::Warning, text));
+    }
+    // They wait while all is as planned: `doctor` says when it is for too long.
+    let reviews = waiting::reviews(state, now);
+    reasons.extend(reviews.map(|text| (Verdict::Ok, text)));
+    for finding in state.lint(state.calendar(), now) {
+        let verdict = match finding.severity {
+            domain::schedule::calendar::Severity::Warning => Verdict::Warning,
+            domain::schedule::calendar::Severity::Error => Verdict::Error,
+        };
+        reasons.push((verdict, format!("calendar: {}", finding.what)));
+    }
+    reasons.sort_by_key(|(verdict, _)| Reverse(*verdict as i32));
+    reasons
+}
+
+fn of_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
+    let node = edge.node();
+    if let Some(problem) = edge.keys().problem() {
+        let text = format!("node {}: {problem}", node.id());
+        reasons.push((Verdict::Warning, text));
+    }
+    if let Some(text) = stands_still(node) {
+        reasons.push((Verdict::Error, text));
+    } else if node.standing().releasable().is_none() && !edge.answers(&node.main()) {
+        let text = "the main line has no leader here: nothing can be changed".to_owned();
+        reasons.push((Verdict::Error, text));
+    }
+    if !node.clock_verdict().is_good() {
+        let text = "this node's clock is off, or not compared yet: it neither leads nor serves";
+        reasons.push((Verdict::Error, text.to_owned()));
+    }
+}
+
+/// Whether two lines began in the epoch of this one.
+pub(super) fn is_contested(node: &consensus::Node) -> bool {
+    let epoch = node.main().reference().epoch;
+    node.standing().is_contested(epoch)
+}
+
+/// Why a promotion has stopped the main line at this node. `node_faults` reports a frozen node.
+fn stands_still(node: &consensus::Node) -> Option<String> {
+    let (standing, id) = (node.standing(), node.id());
+    let epoch = node.main().reference().epoch;
+    if let (Some(known), Some(other), true) = (
+        &standing.accepted,
+        &standing.conflicting,
+        standing.is_contested(epoch),
+    ) {
+        let of = |one: &Certificate| {
+            let voters: Vec<NodeId> = one.terms.voters.keys().copied().collect();
+            format!("{} with node {}", one.terms.centre, listed(&voters))
+        };
+        return Some(format!(
+            "node {id} has stopped: there are two certificates for epoch {}, here {}, and {}. Wake \
+             someone: decide which of them goes on, and there tidemark centre promote --to CENTRE \
+             --node NODE; docs/runbooks/promotion.md says the rest",
+            other.terms.epoch,
+            of(known),
+            of(other)
+        ));
+    }
+    if !standing.stops(epoch) {
+        return None;
+    }
+    match standing.accepted {
+        Some(accepted) if accepted.terms.epoch >= standing.sealed.map_or(0, |seal| seal.epoch) => {
+            let is_apart = standing.apart >= accepted.terms.epoch;
+            let (centre, epoch) = (accepted.terms.centre, accepted.terms.epoch);
+            let next = match is_apart {
+                true => ", from another line than is here: tidemark node replace, or add",
+                false => "",
+            };
+            Some(format!(
+                "node {id} has stopped: {centre} was promoted, in epoch {epoch}{next}"
+            ))
+        }
+        Some(_) | None => None,
+    }
+}
+
+/// Who cannot be reached. It is an error where it leaves a line without a majority.
+fn of_centres(edge: &Edge, state: &State, known: &[Known], reasons: &mut Vec<Reason>) {
+    let centres = edge.node().centres();
+    let branch_at = waiting(state).map(|plan| &plan.session.centre);
+    for centre in centres.all() {
+        let away: Vec<NodeId> = known
+            .iter()
+            .filter(|node| node.centre == centre.name && !node.is_reachable())
+            .map(|node| node.id)
+            .collect();
+        if away.is_empty() {
+            continue;
+        }
+        let votes = centre.name == centres.primary.name || branch_at == Some(&centre.name);
+        let lost = away.len() > centre.nodes.len().saturating_sub(1) / 2;
+        let verdict = if votes && lost {
+            Verdict::Error
+        } else {
+            Verdict::Warning
+        };
+        let text = format!(
+            "node {} of {} cannot be reached from node {}{}",
+            listed(&away),
+            centre.name,
+            edge.node().id(),
+            if votes && lost {
+                ": no majority is left there"
+            } else {
+                ""
+            }
+        );
+        reasons.push((verdict, text));
+    }
+}
+
+/// Why a machine will not come to the main line of this epoch by itself: an old primary gave it an id,
+/// and a promotion dropped that. It gives its disk up for a greater id alone.
+fn left_behind(node: &Known, epoch: u64) -> Option<String> {
+    // Of one that is in a later line, this one knows less than it does.
+    let main = node
+        .lines
+        .iter()
+        .find(|line| line.reference.line == LineId::Main);
+    let older = main
+        .map(|line| line.reference.epoch)
+        .filter(|its| *its < epoch)?;
+    match node.runs_as.cmp(&node.id) {
+        Ordering::Greater => Some(format!(
+            "runs as node {}, which this main line does not have",
+            node.runs_as
+        )),
+        Ordering::Equal if node.is_fenced => Some(format!(
+            "has stopped for good under this id, in epoch {older}"
+        )),
+        Ordering::Equal | Ordering::Less => None,
+    }
+}
+
+fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
+    let furthest = |of: &LineRef| {
+        let lines = known.iter().flat_map(|node| &node.lines);
+        lines
+            .filter(|line| line.reference == *of)
+            .filter_map(|line| line.applied)
+            .map(|at| at.index)
+            .max()
+    };
+    for node in known {
+        if let Some(refusal) = &node.refusal {
+            let text = format!("node {} does not talk to this one: {refusal}", node.id);
+            reasons.push((Verdict::Error, text));
+        }
+    }
+    for node in known.iter().filter(|node| node.is_reachable()) {
+        if let Some(why) = left_behind(node, epoch) {
+            let id = node.id;
+            let text = format!("node {id}: its machine {why}: tidemark node replace {id}");
+            reasons.push((Verdict::Warning, text));
+            continue;
+        }
+        if node.clock_is_off {
+            let text = format!("node {}: its clock is off its peers'", node.id);
+            reasons.push((Verdict::Warning, text));
+        }
+        for line in &node.lines {
+            let name = &line.reference.line;
+            let is_main = *name == LineId::Main;
+            if is_main && node.is_frozen() {
+                continue;
+            }
+            if !line.running && line.reference.epoch < epoch {
+                let text = format!(
+                    "node {}: {name} stands there in epoch {}, and has yet to begin in epoch {epoch}",
+                    node.id, line.reference.epoch
+                );
+                reasons.push((Verdict::Warning, text));
+            } else if !line.running {
+                let mut text = format!("node {}: {name} has stopped there; see its log", node.id);
+                if is_main && node.frozen.is_none() && !node.is_fenced {
+                    text.push_str(&format!(
+                        "; if it is frozen: tidemark centre release --centre {}",
+                        node.centre
+                    ));
+                }
+                reasons.push((Verdict::Error, text));
+            }
+            let applied = line.applied.map_or(0, |at| at.index);
+            let trails = furthest(&line.reference)
+                .unwrap_or(0)
+                .saturating_sub(applied);
+            if trails > BEHIND_MAX {
+                let text = format!("node {}: {name} trails by {trails} entries", node.id);
+                reasons.push((Verdict::Warning, text));
+            }
+        }
+    }
+}
+
+/// Whether a node was heard lately that leads the session's branch.
+pub(super) fn branch_is_led(known: &[Known], id: &SessionId) -> bool {
+    known.iter().flat_map(|node| &node.lines).any(|line| {
+        let is_branch = match &line.reference.line {
+            LineId::Branch { session, .. } => session == id,
+            LineId::Main => false,
+        };
+        is_branch && line.role == operator::LineRole::Leader
+    })
+}
+
+/// A branch that should serve and does not, or that should be gone and is not.
+fn of_plan(state: &State, known: &[Known], now: domain::UnixMs, reasons: &mut Vec<Reason>) {
+    let Some(plan) = waiting(state) else { return };
+    let id = &plan.session.id;
+    if let Some(first) = state.standing_branch().filter(|first| *first != id) {
+        let text = format!(
+            "{id} cannot begin before {first} has ended: tidemark session rollover {first}"
+        );
+        reasons.push((Verdict::Error, text));
+        return;
+    }
+    let has_leader = branch_is_led(known, id);
+    let should_serve = match plan.phase {
+        Phase::Opening | Phase::Open => plan.session.holds(now),
+        Phase::Closed | Phase::RolledOver | Phase::Abandoned => false,
+    };
+    if should_serve && !has_leader {
+        let text = format!(
+            "the branch of {id} has no leader: nobody can log in at {}",
+            plan.session.centre
+        );
+        reasons.push((Verdict::Error, text));
+    }
+    let overdue = plan.phase == Phase::Closed
+        && consensus::follow::rollover_due(plan, state).is_some_and(|due| due <= now);
+    if overdue {
+        let text = format!(
+            "the rollover of {id} is overdue: tidemark session rollover {id} says what is missing"
+        );
+        reasons.push((Verdict::Error, text));
+    }
+}
+
+/// Answers that the secondary does not confirm.
+fn of_protection(state: &State, reasons: &mut Vec<Reason>) {
+    let Some(since) = state.header().protection.degraded_since else {
+        return;
+    };
+    let text = match state.policy().protection {
+        Mode::Sync | Mode::Strict => format!(
+            "degraded since {since}: the secondary confirms nothing, and what is answered now is \
+             lost if the primary is lost"
+        ),
+        Mode::Async => format!("the secondary has confirmed nothing since {since}"),
+    };
+    reasons.push((Verdict::Warning, text));
+}
+
+/// Notices that do not leave, and those that had to make room.
+fn of_mail(edge: &Edge, now: UnixMs, reasons: &mut Vec<Reason>) {
+    let node = edge.node();
+    for line in std::iter::once(node.main()).chain(node.branch()) {
+        let (state, name) = (line.state(), line.reference().line);
+        let outbox = state.outbox();
+        // A branch before its first entry still shows the main line's.
+        let late = outbox
+            .iter()
+            .next()
+            .filter(|oldest| state.header().line == name && now.since(oldest.at) >= MAIL_LATE_MS);
+        let Some(oldest) = late else { continue };
+        let lost = match outbox.counts().dropped {
+            0 => String::new(),
+            dropped => format!("; {dropped} in all were dropped for want of room"),
+        };
+        let text = format!(
+            "{} notices of {name} wait for their mail, the oldest since {}: see the mail server, \
+             and the log of the node that leads{lost}",
+            outbox.len(),
+            oldest.at,
+        );
+        reasons.push((Verdict::Warning, text));
+    }
+}
+
+/// A go-live that has not come to be.
+fn of_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
+    if let Some(date) = state.migration().unapproved(now) {
+        let text = format!(
+            "go-live was planned for {} and is not approved: smartcards are on; postpone or \
+             withdraw it with tidemark method go-live",
+            date.long()
+        );
+        reasons.push((Verdict::Warning, text));
+    }
+}
+
+/// Revocation lists that will not do for long, or are not there, of the authorities that this node
+/// believes: another's cards are refused whatever its list is.
+fn of_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
+    let (anchors, policy) = (edge.parts().anchors.get(), state.policy());
+    let believed = state.revocations().filter(|list| anchors.has(list.anchor));
+    for list in believed.filter(|list| list.next_update <= now && !list.is_superseded(state, now)) {
+        let text = format!(
+            "the next revocation list of {} was due at {}: its smartcards are refused from {} on; \
+             set a newer one with tidemark revocation set",
+            list.title(),
+            list.next_update,
+            list.usable_until(policy)
+        );
+        reasons.push((Verdict::Warning, text));
+    }
+    if !policy.revocation_list_required {
+        return;
+    }
+    let anchors = anchors.issuers().iter();
+    for anchor in anchors.filter(|anchor| state.revocation_list(&anchor.id).is_none()) {
+        let text = format!(
+            "no revocation list of {anchor} was set: its smartcards are refused until one is"
+        );
+        reasons.push((Verdict::Error, text));
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+mod tests {
+    use domain::{CentreName, ClusterId, Digest, Digests, LogId};
+
+    use super::super::heard::{Heard, differing_from};
+    use super::*;
+
+    fn node(id: u64, runs_as: u64, epoch: u64) -> Known {
+        let west = CentreName::parse("west").unwrap();
+        Known {
+            runs_as: NodeId(runs_as),
+            heard_ms: Some(0),
+            lines: vec![Heard {
+                reference: LineRef {
+                    cluster: ClusterId([7; 16]),
+                    epoch,
+                    line: LineId::Main,
+                },
+                applied: None,
+                digests: None,
+                leader: None,
+                role: operator::LineRole::Follower,
+                running: true,
+                last_index: 0,
+                voters: Vec::new(),
+                clock_ahead_ms: None,
+            }],
+            ..Known::unheard(NodeId(id), &west)
+        }
+    }
+
+    #[test]
+    fn entries_of_two_epochs_are_not_compared() {
+        let at = |id: u8, epoch, index| {
+            let mut known = node(id.into(), id.into(), epoch);
+            known.lines[0].applied = Some(LogId {
+                index,
+                ..LogId::default()
+            });
+            let full = Digest([id; 32]);
+            known.lines[0].digests = Some(Digests {
+                account: full,
+                full,
+            });
+            known
+        };
+        for (epoch, told) in [(2, 1), (1, 0)] {
+            let mut reasons = Vec::new();
+            of_lines(&[at(4, 2, 7), at(5, epoch, 9_000)], 2, &mut reasons);
+            assert_eq!(reasons.len(), told, "{reasons:?}");
+            let differing = differing_from(NodeId(4), &[at(4, 2, 7), at(5, epoch, 7)], |_, _| None);
+            assert_eq!(differing.len(), told, "{differing:?}");
+        }
+    }
+
+    #[test]
+    fn a_machine_whose_id_two_lines_have_given_is_named_once_it_has_stopped_for_good() {
+        let fenced = |known| Known {
+            is_fenced: true,
+            ..known
+        };
+        // The second gives its disk up by itself; the last has yet to be shown the certificate.
+        let known = [
+            fenced(node(1_001, 1_001, 1)),
+            fenced(node(1_002, 2, 1)),
+            node(6, 6, 1),
+        ];
+        let mut reasons = Vec::new();
+        of_lines(&known, 2, &mut reasons);
+        let text = "node 1001: its machine has stopped for good under this id, in epoch 1: \
+                    tidemark node replace 1001";
+        assert_eq!(reasons, [(Verdict::Warning, text.to_owned())]);
+    }
+
+    #[test]
+    fn a_machine_that_a_dropped_line_replaced_is_named_with_what_to_do() {
+        // The third has yet to give up what it has, which it does by itself; the last is in a later line.
+        let known = [
+            node(4, 4, 2),
+            node(5, 1_005, 1),
+            node(1_006, 6, 1),
+            node(1, 1_001, 3),
+        ];
+        let mut reasons = Vec::new();
+        of_lines(&known, 2, &mut reasons);
+        let [(Verdict::Warning, text)] = reasons.as_slice() else {
+            panic!("{reasons:?}");
+        };
+        assert!(text.ends_with("tidemark node replace 5"), "{text}");
+    }
+}

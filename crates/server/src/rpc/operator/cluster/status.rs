@@ -1,0 +1,173 @@
+//! The status: one verdict, what stands behind it, and the facts.
+
+use domain::primitives::id::NodeId;
+use domain::schedule::session::Plan;
+use domain::topology::cluster::Centre;
+use domain::topology::protection::Mode;
+use domain::{CentreName, State, UnixMs};
+use proto::operator::v1 as operator;
+use proto::operator::v1::Verdict;
+
+use super::super::session;
+use super::current::{self, Current, Open};
+use super::heard::{self, Known, differing};
+use super::reasons::{self, is_contested};
+use super::{outlook, tally, waiting};
+use crate::convert;
+use crate::convert::status::Refusal;
+use crate::edge::Edge;
+use crate::edge::request::Ask;
+use crate::rpc::audit;
+
+pub(super) async fn status(
+    edge: &Edge,
+    _ask: Ask<operator::GetStatusRequest>,
+) -> Result<operator::GetStatusResponse, Refusal> {
+    heard::refresh(edge).await;
+    let node = edge.node();
+    let state = node.main().state();
+    let now = edge.now(&state);
+    let founding = node.founding();
+    let known = heard::nodes(edge);
+    let differing = differing(edge, &known);
+    let current = Current::of(edge, &state, &known);
+    let superseded = edge.superseded();
+    let rollover = rollover(edge, &state).await;
+    let reasons = reasons::all(edge, &state, &known, &differing);
+    let verdict = reasons.first().map_or(Verdict::Ok, |(verdict, _)| *verdict);
+    let serving = current
+        .as_ref()
+        .filter(|session| session.open == Open::Served)
+        .map(|session| session.centre.as_str());
+    let centres = node.centres();
+    Ok(operator::GetStatusResponse {
+        verdict: verdict.into(),
+        summary: current::summary(&state, current.as_ref(), superseded.as_ref(), verdict),
+        reasons: reasons.into_iter().map(|(_, text)| text).collect(),
+        cluster: node.cluster().to_string(),
+        node_id: node.id().0,
+        node_centre: node
+            .centre()
+            .map(|centre| centre.name.to_string())
+            .unwrap_or_default(),
+        clock_time: Some(convert::time(now)),
+        simulated_clock: founding.simulated_clock,
+        business_day: state
+            .header()
+            .business_day
+            .map(|day| day.to_string())
+            .unwrap_or_default(),
+        centres: centres
+            .all()
+            .map(|of| centre(of, &centres.primary, superseded.as_ref(), serving))
+            .collect(),
+        nodes: known.iter().map(Known::message).collect(),
+        lines: known
+            .iter()
+            .filter(|known| known.id == node.id())
+            .flat_map(|own| own.lines.iter().map(heard::Heard::message))
+            .collect(),
+        // A node that a promotion has stopped does not know which session is open now.
+        session: current
+            .as_ref()
+            .filter(|_| superseded.is_none())
+            .and_then(|current| {
+                let mut session = session::shown(edge, &current.id)?;
+                session.serving &= current.open == Open::Served;
+                Some(session)
+            }),
+        refused_outside_session_count: edge.refused_outside_session(),
+        rules_version: state.header().rules_version,
+        rollover,
+        digests_differ: !differing.is_empty(),
+        protection: protection(edge, &state, now),
+        mail: Some(waiting::mail(edge)),
+        mail_delivery: Some(edge.parts().outbox.stats().status()),
+        pending_acts: waiting::pending_acts(edge, &state, now),
+        held_count: waiting::held_count(&state),
+        sealed_epoch: node.standing().releasable().map_or(0, |seal| seal.epoch),
+        // A line that stands still knows no more of what another centre has.
+        promotion: match &superseded {
+            None => outlook::of(&centres, &state, &known, is_contested(node)),
+            Some(_) => None,
+        },
+        promoted_centre: superseded.map_or_else(String::new, |centre| centre.to_string()),
+        backup: Some(backup(node)),
+    })
+}
+
+fn backup(node: &consensus::Node) -> operator::BackupStatus {
+    let known = node.backups();
+    operator::BackupStatus {
+        last_time: known.last.map(convert::time),
+        line_time: known.began.map(convert::time),
+    }
+}
+
+/// The plan of the branch that stands, open or waiting for its rollover.
+pub(super) fn waiting(state: &State) -> Option<&Plan> {
+    let fence = state.header().fence.as_ref()?;
+    state.plan(fence)
+}
+
+async fn rollover(edge: &Edge, state: &State) -> Option<operator::RolloverStatus> {
+    let plan = waiting(state)?;
+    let id = &plan.session.id;
+    let counts = match audit::branch(edge, state, id) {
+        Some(line) => tally::count(edge, &line, &voters(edge, plan)).await,
+        None => None,
+    };
+    Some(operator::RolloverStatus {
+        session: id.to_string(),
+        due_time: consensus::follow::rollover_due(plan, state).map(convert::time),
+        forgotten_count: counts.map(|counts| counts.changes),
+        forgotten_account_count: counts.map(|counts| counts.accounts),
+        must_repeat_count: counts.map(|counts| counts.repeats),
+    })
+}
+
+fn voters(edge: &Edge, plan: &Plan) -> Vec<NodeId> {
+    let state = edge.node().main().state();
+    state.nodes_of(&plan.session.centre).collect()
+}
+
+fn protection(edge: &Edge, state: &State, now: UnixMs) -> Option<operator::ProtectionStatus> {
+    state.secondary_nodes().next()?;
+    let main = edge.node().main();
+    let promise = state.header().protection;
+    let mode = match state.policy().protection {
+        Mode::Async => operator::ProtectionMode::Async,
+        Mode::Sync => operator::ProtectionMode::Sync,
+        Mode::Strict => operator::ProtectionMode::Strict,
+    };
+    let last = main.last_log_index().unwrap_or(0);
+    Some(operator::ProtectionStatus {
+        mode: mode.into(),
+        degraded_time: promise.degraded_since.map(convert::time),
+        degraded_count: promise.degraded_count,
+        degraded_ms: promise.degraded_ms_at(now),
+        unconfirmed_count: main
+            .persisted_by_secondary()
+            .map(|persisted| last.saturating_sub(persisted)),
+    })
+}
+
+/// `promoted` overrides the roles in this node's state, which stopped before the promotion.
+fn centre(
+    of: &Centre,
+    primary: &Centre,
+    promoted: Option<&CentreName>,
+    serving: Option<&str>,
+) -> operator::CentreStatus {
+    let role = match promoted {
+        Some(promoted) if *promoted == of.name => operator::CentreRole::Primary,
+        Some(_) => operator::CentreRole::Unspecified,
+        None if of.name == primary.name => operator::CentreRole::Primary,
+        None => operator::CentreRole::Secondary,
+    };
+    operator::CentreStatus {
+        centre: of.name.to_string(),
+        role: role.into(),
+        serving: serving == Some(of.name.as_str()),
+    }
+}

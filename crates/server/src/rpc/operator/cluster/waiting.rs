@@ -1,0 +1,79 @@
+//! What waits for somebody: notices for their mail, acts for another operator, holds for an answer.
+
+use domain::access::approval::Act;
+use domain::{State, UnixMs};
+use proto::operator::v1 as operator;
+
+use crate::convert;
+use crate::edge::Edge;
+
+/// What waits to be mailed on the lines here.
+pub(super) fn mail(edge: &Edge) -> operator::MailStatus {
+    let node = edge.node();
+    let mut told = operator::MailStatus::default();
+    let mut oldest: Option<UnixMs> = None;
+    for line in std::iter::once(node.main()).chain(node.branch()) {
+        let (state, name) = (line.state(), line.reference().line);
+        // A branch before its first entry still shows the main line's.
+        if state.header().line != name {
+            continue;
+        }
+        let outbox = state.outbox();
+        told.waiting_count = told.waiting_count.saturating_add(outbox.len() as u64);
+        told.dropped_count = told.dropped_count.saturating_add(outbox.counts().dropped);
+        let first = outbox.iter().next().map(|notice| notice.at);
+        oldest = oldest.into_iter().chain(first).min();
+    }
+    told.oldest_time = oldest.map(convert::time);
+    told
+}
+
+/// Acts that too few operators have approved yet; a promotion's terms wait at this node alone.
+pub(super) fn pending_acts(edge: &Edge, state: &State, now: UnixMs) -> Vec<operator::PendingAct> {
+    let count = |approvals: usize| u32::try_from(approvals).unwrap_or(u32::MAX);
+    // An approved import stays in the table, because its rows are checked against it.
+    let acts = state.pending(now).filter(|pending| {
+        !matches!(pending.act, Act::Import(_)) || count(pending.by.len()) < state.policy().approvals
+    });
+    let acts = acts.map(|pending| operator::PendingAct {
+        about: pending.about.clone(),
+        approval_count: count(pending.by.len()),
+        expire_time: Some(convert::time(pending.ends_at)),
+    });
+    let proposals = state.proposals(now).map(|proposal| operator::PendingAct {
+        about: "login methods and go-live".to_owned(),
+        approval_count: count(proposal.by.len()),
+        expire_time: Some(convert::time(proposal.ends_at)),
+    });
+    // The promotion may have been finished or released through another node.
+    let is_frozen = edge.node().standing().releasable().is_some();
+    let signed = edge.waiting().read().filter(|_| is_frozen);
+    let promotion = signed.and_then(|(terms, by)| {
+        let ends_at = by.values().map(|given| given.statement.expires_at).max();
+        let ends_at = ends_at.filter(|ends_at| now < *ends_at)?;
+        Some(operator::PendingAct {
+            about: format!("promotion of {}", terms.centre),
+            approval_count: count(by.len()),
+            expire_time: Some(convert::time(ends_at)),
+        })
+    });
+    acts.chain(proposals).chain(promotion).collect()
+}
+
+/// Acts by which one person took access away, as long as another is to look at them.
+pub(super) fn reviews(state: &State, now: UnixMs) -> Option<String> {
+    let unreviewed = state.reviews(now).filter(|act| act.reviewed.is_none());
+    let acts = match unreviewed.count() {
+        0 => return None,
+        1 => "1 act that took access away waits".to_owned(),
+        acts => format!("{acts} acts that took access away wait"),
+    };
+    Some(format!(
+        "{acts} for another person's look: tidemark account reviews"
+    ))
+}
+
+/// Whose access waits for an answer.
+pub(super) fn held_count(state: &State) -> u32 {
+    u32::try_from(state.holds().count()).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,153 @@
+//! `RevocationListService`: verifies the revocation lists of smartcards against the configured
+//! anchors, and stores them on the main line (S36), and on a branch too while one is open.
+
+use credential::pki::revocation::LIST_BYTES_MAX;
+use domain::auth::revocation::List;
+use domain::{Carry, LineId, Rejection, State};
+use proto::operator::v1 as operator;
+use proto::operator::v1::revocation_list_service_server::RevocationListService;
+use tonic::{Request, Response, Status};
+
+use crate::convert;
+use crate::convert::status::Refusal;
+use crate::edge::request::Ask;
+use crate::edge::{Edge, Validity};
+use crate::rpc::answered;
+
+/// Largest request to this service: a list, and room for the other fields.
+pub(super) const REQUEST_BYTES_MAX: usize = LIST_BYTES_MAX + 1024;
+
+#[tonic::async_trait]
+impl RevocationListService for Edge {
+    async fn get_revocation_list(
+        &self,
+        request: Request<operator::GetRevocationListRequest>,
+    ) -> Result<Response<operator::GetRevocationListResponse>, Status> {
+        answered!(self, request, get)
+    }
+
+    async fn set_revocation_list(
+        &self,
+        request: Request<operator::SetRevocationListRequest>,
+    ) -> Result<Response<operator::SetRevocationListResponse>, Status> {
+        answered!(self, request, set)
+    }
+
+    async fn set_revocation_list_on_branch(
+        &self,
+        request: Request<operator::SetRevocationListOnBranchRequest>,
+    ) -> Result<Response<operator::SetRevocationListOnBranchResponse>, Status> {
+        answered!(self, request, set_on_branch)
+    }
+}
+
+fn shown(edge: &Edge, list: &List, state: &State) -> operator::RevocationList {
+    let partition = list.partition.as_ref();
+    operator::RevocationList {
+        number: list.number,
+        this_update_time: Some(convert::time(list.this_update)),
+        next_update_time: Some(convert::time(list.next_update)),
+        usable_until_time: Some(convert::time(list.usable_until(state.policy()))),
+        revoked_count: u32::try_from(list.serials.len()).unwrap_or(u32::MAX),
+        issuer: list.issuer.to_string(),
+        anchored: edge.parts().anchors.get().has(list.anchor),
+        number_text: list.number_text(),
+        partition: partition.map(|one| one.label.clone()).unwrap_or_default(),
+        superseded: list.is_superseded(state, edge.now(state)),
+    }
+}
+
+async fn get(
+    edge: &Edge,
+    ask: Ask<operator::GetRevocationListRequest>,
+) -> Result<operator::GetRevocationListResponse, Refusal> {
+    let (_, state) = edge.fresh(&ask).await?;
+    let policy = state.policy();
+    let all = state.revocations();
+    let anchors = edge.parts().anchors.get();
+    let anchors = anchors.issuers().iter();
+    let without = anchors.filter(|anchor| state.revocation_list(&anchor.id).is_none());
+    Ok(operator::GetRevocationListResponse {
+        required: policy.revocation_list_required,
+        revocation_lists: all.map(|list| shown(edge, list, &state)).collect(),
+        issuers_without: without.map(ToString::to_string).collect(),
+        anchor_warnings: edge.parts().anchors.get().warnings(),
+    })
+}
+
+/// Reads the file and verifies its signature, on a blocking thread: a large list takes long.
+async fn read(edge: &Edge, file: &[u8]) -> Result<List, Refusal> {
+    let (file, anchors) = (file.to_vec(), edge.parts().anchors_pem.get());
+    let read =
+        tokio::task::spawn_blocking(move || credential::pki::revocation::read(&file, &anchors))
+            .await
+            .map_err(|error| Refusal::Internal(error.to_string()))?;
+    read.map_err(|wrong| Refusal::Problems {
+        reason: "BAD_REVOCATION_LIST",
+        problems: vec![("list".to_owned(), wrong.to_string())],
+    })
+}
+
+/// What a call says, whichever line it speaks to.
+struct Said<'a> {
+    request_id: &'a str,
+    list: &'a [u8],
+    validity: Validity,
+}
+
+/// Sets the list on the line that the call speaks to, once that line is known to be right.
+async fn set_on<B: prost::Message>(
+    edge: &Edge,
+    ask: &Ask<B>,
+    said: Said<'_>,
+    is_right: impl Fn(&LineId) -> Result<(), Rejection>,
+) -> Result<(operator::RevocationList, Carry), Refusal> {
+    let key = ask.key(said.request_id, edge.keyring())?;
+    let (line, state) = edge.fresh(ask).await?;
+    is_right(&state.header().line).map_err(|rejection| Refusal::Rejected {
+        rejection,
+        clock: edge.now(&state),
+    })?;
+    let list = read(edge, said.list).await?;
+    let answer = shown(edge, &list, &state);
+    let command = domain::Command::SetRevocationList(Box::new(list));
+    edge.propose_or_judge(ask, &line, (Some(key), said.validity), command)
+        .await?;
+    Ok((answer, state.header().line.carry()))
+}
+
+async fn set(
+    edge: &Edge,
+    ask: Ask<operator::SetRevocationListRequest>,
+) -> Result<operator::SetRevocationListResponse, Refusal> {
+    let said = Said {
+        request_id: &ask.body.request_id,
+        list: &ask.body.list,
+        validity: Validity::of(ask.body.dry_run),
+    };
+    let (list, _) = set_on(edge, &ask, said, |_| Ok(())).await?;
+    Ok(operator::SetRevocationListResponse {
+        revocation_list: Some(list),
+    })
+}
+
+async fn set_on_branch(
+    edge: &Edge,
+    ask: Ask<operator::SetRevocationListOnBranchRequest>,
+) -> Result<operator::SetRevocationListOnBranchResponse, Refusal> {
+    let said = Said {
+        request_id: &ask.body.request_id,
+        list: &ask.body.list,
+        validity: Validity::of(ask.body.dry_run),
+    };
+    let on_branch = |line: &LineId| match line {
+        LineId::Branch { .. } => Ok(()),
+        LineId::Main => Err(Rejection::BranchOnly),
+    };
+    let (list, carry) = set_on(edge, &ask, said, on_branch).await?;
+    Ok(operator::SetRevocationListOnBranchResponse {
+        revocation_list: Some(list),
+        carry_forward: convert::carry(carry).into(),
+        notice: convert::notice_text(carry),
+    })
+}

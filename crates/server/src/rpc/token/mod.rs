@@ -1,0 +1,259 @@
+//! `TokenService`: whether a token that a person showed is good, as of now (LOGIN.md, "Login").
+
+use std::pin::Pin;
+
+use consensus::Line;
+use credential::secret;
+use domain::access::registration::Holder;
+use domain::apply::outcome::Functions;
+use domain::auth::portal::{Portal, Scope};
+use domain::auth::token::{ACTIVITY_MS_MIN, Command, Token, TokenId};
+use domain::primitives::id::FrontEndId;
+use domain::{Rejection, State, UnixMs};
+use futures::{Stream, StreamExt};
+use proto::token::v1::token_service_server::TokenService;
+use proto::token::v1::watch_revocations_response::Event;
+use proto::token::v1::{self as wired, Freshness};
+use tonic::{Request, Response, Status};
+
+use self::endings::{Ended, endings};
+use super::answered;
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::Edge;
+use crate::edge::request::Ask;
+use crate::transport::identity::Caller;
+
+pub(super) mod endings;
+
+/// Most tokens in one call.
+const BATCH_MAX: usize = 500;
+
+/// The live token that the call carries, if it was issued through this front end.
+///
+/// # Errors
+/// `TokenExpired`, whatever is wrong with it.
+pub(crate) fn shown<'a>(
+    state: &'a State,
+    caller: &Caller,
+    token: &TokenId,
+    now: UnixMs,
+) -> Result<&'a Token, Refusal> {
+    state
+        .tokens()
+        .get(token, now)
+        .filter(|token| now < token.idle_until)
+        .filter(|token| match caller {
+            Caller::FrontEnd(id, _) => token.front_end == *id,
+            Caller::BackEnd(_) | Caller::Operator(_) | Caller::Node(_) | Caller::Script(_) => false,
+        })
+        .ok_or(Refusal::TokenExpired)
+}
+
+#[tonic::async_trait]
+impl TokenService for Edge {
+    type WatchRevocationsStream =
+        Pin<Box<dyn Stream<Item = Result<wired::WatchRevocationsResponse, Status>> + Send>>;
+
+    async fn introspect_token(
+        &self,
+        request: Request<wired::IntrospectTokenRequest>,
+    ) -> Result<Response<wired::IntrospectTokenResponse>, Status> {
+        answered!(self, request, introspect)
+    }
+
+    async fn batch_introspect_tokens(
+        &self,
+        request: Request<wired::BatchIntrospectTokensRequest>,
+    ) -> Result<Response<wired::BatchIntrospectTokensResponse>, Status> {
+        answered!(self, request, introspect_batch)
+    }
+
+    async fn watch_revocations(
+        &self,
+        request: Request<wired::WatchRevocationsRequest>,
+    ) -> Result<Response<Self::WatchRevocationsStream>, Status> {
+        answered!(self, request, watch)
+    }
+}
+
+async fn introspect(
+    edge: &Edge,
+    ask: Ask<wired::IntrospectTokenRequest>,
+) -> Result<wired::IntrospectTokenResponse, Refusal> {
+    let asked = std::slice::from_ref(&ask.body);
+    let introspections = introspections(edge, &ask, asked, ask.body.freshness).await?;
+    Ok(wired::IntrospectTokenResponse {
+        introspection: introspections.into_iter().next(),
+    })
+}
+
+async fn introspect_batch(
+    edge: &Edge,
+    ask: Ask<wired::BatchIntrospectTokensRequest>,
+) -> Result<wired::BatchIntrospectTokensResponse, Refusal> {
+    if ask.body.requests.len() > BATCH_MAX {
+        let should_be = format!("at most {BATCH_MAX}");
+        return Err(Refusal::malformed(Field::Other("requests"), &should_be));
+    }
+    let introspections = introspections(edge, &ask, &ask.body.requests, ask.body.freshness);
+    Ok(wired::BatchIntrospectTokensResponse {
+        introspections: introspections.await?,
+    })
+}
+
+/// What tokens are, as new as the caller wants it.
+async fn introspections<B>(
+    edge: &Edge,
+    ask: &Ask<B>,
+    requests: &[wired::IntrospectTokenRequest],
+    freshness: i32,
+) -> Result<Vec<wired::Introspection>, Refusal> {
+    let local = is_local(freshness)?;
+    let (line, state) = match local {
+        true => edge.recent(ask, endings::AGE_MAX).await?,
+        false => edge.fresh(ask).await?,
+    };
+    let mut found = Vec::with_capacity(requests.len());
+    for request in requests {
+        found.push(introspection(edge, ask, &line, &state, request).await?);
+    }
+    if local && found.iter().any(|one| !one.active) {
+        // Who logged in just now is not in what was read before.
+        let (line, state) = edge.fresh(ask).await?;
+        for (one, request) in found.iter_mut().zip(requests) {
+            if !one.active {
+                *one = introspection(edge, ask, &line, &state, request).await?;
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn is_local(freshness: i32) -> Result<bool, Refusal> {
+    match Freshness::try_from(freshness) {
+        Ok(Freshness::Unspecified | Freshness::Linearizable) => Ok(false),
+        Ok(Freshness::Local) => Ok(true),
+        Err(_) => Err(Refusal::malformed(
+            Field::Other("freshness"),
+            "linearizable or local",
+        )),
+    }
+}
+
+/// What a token is. Whatever is wrong with it, the answer is that it is not active.
+async fn introspection<B>(
+    edge: &Edge,
+    ask: &Ask<B>,
+    line: &Line,
+    state: &State,
+    request: &wired::IntrospectTokenRequest,
+) -> Result<wired::Introspection, Refusal> {
+    let portal = convert::required_portal(request.portal)?;
+    let scope = Scope::from_id(&request.scope)
+        .ok_or_else(|| Refusal::malformed(Field::Required("scope"), "the id of a scope"))?;
+    let now = edge.now(state);
+    let token = secret::Token::parse(&request.access_token)
+        .ok()
+        .map(|token| token.digest());
+    let token = token
+        .and_then(|id| state.tokens().get(&id, now))
+        .filter(|token| now < token.idle_until)
+        // On a branch too: its own copy of who may call is as old as its boundary.
+        .filter(|token| registered(edge, &token.front_end))
+        .filter(|token| token.option.portal() == portal && token.scopes().contains(&scope));
+    let Some(token) = token else {
+        return Ok(wired::Introspection::default());
+    };
+    if request.activity && !touch(edge, ask, line, state, token, now).await? {
+        return Ok(wired::Introspection::default());
+    }
+    // The timetable may have changed since the login, even to a session with another id.
+    let current = state.header().current.as_ref();
+    let plan = state.plan(current.unwrap_or(&token.session));
+    let ends_at = plan.map_or(token.ends_at, |plan| token.ends_at.min(plan.session.closes));
+    if ends_at <= now {
+        return Ok(wired::Introspection::default());
+    }
+    let functions = match (
+        plan.map(|plan| plan.session.business_functions_open),
+        portal,
+    ) {
+        (Some(false), Portal::Ccms) => Functions::NotAvailable,
+        (Some(false), Portal::Dms) => Functions::Completed,
+        (Some(true) | None, Portal::Ccms | Portal::Dms) => Functions::Open,
+    };
+    let reference = line.reference();
+    Ok(wired::Introspection {
+        active: true,
+        account: convert::account_name(&token.participant, token.class, &token.account),
+        user_id: token.account.to_string(),
+        portal: convert::portal(portal).into(),
+        scopes: convert::scopes(token.scopes()),
+        method: convert::method(token.method()).into(),
+        channel: convert::channel(token.channel).into(),
+        expire_time: Some(convert::time(ends_at)),
+        function_status: convert::function_status(functions),
+        carry_forward: convert::carry(reference.line.carry()).into(),
+        line: Some(convert::line_reference(&reference)),
+    })
+}
+
+/// Whether the front end that obtained a token may still call.
+fn registered(edge: &Edge, front_end: &FrontEndId) -> bool {
+    let holder = Holder::FrontEnd(front_end.clone());
+    edge.node().main().state().registered(&holder).is_some()
+}
+
+/// Notes activity, at most once a minute. False if the token ended in the meantime.
+async fn touch<B>(
+    edge: &Edge,
+    ask: &Ask<B>,
+    line: &Line,
+    state: &State,
+    token: &Token,
+    now: UnixMs,
+) -> Result<bool, Refusal> {
+    let noted_at = token.idle_until.minus(state.policy().token_idle_ms);
+    if now.since(noted_at) < ACTIVITY_MS_MIN {
+        return Ok(true);
+    }
+    let command = domain::Command::Token(Command::Touch { token: token.id });
+    match edge.propose(ask, line, None, command).await {
+        Ok(_)
+        | Err(Refusal::Rejected {
+            rejection: Rejection::AlreadySo,
+            ..
+        }) => Ok(true),
+        Err(Refusal::Rejected {
+            rejection: Rejection::TokenEnded,
+            ..
+        }) => Ok(false),
+        Err(refusal) => Err(refusal),
+    }
+}
+
+type Watched = Pin<Box<dyn Stream<Item = Result<wired::WatchRevocationsResponse, Status>> + Send>>;
+
+async fn watch(edge: &Edge, ask: Ask<wired::WatchRevocationsRequest>) -> Result<Watched, Refusal> {
+    let position = ask.body.position.clone();
+    let told = endings(edge, ask.map(()), &position)?;
+    let edge = edge.clone();
+    Ok(told
+        .map(move |told| {
+            let (position, ended) = told.map_err(|refusal| edge.status(refusal))?;
+            let event = ended.map(|ended| match ended {
+                Ended::One(id) => Event::TokenEnded(wired::TokenEnded {
+                    token_digest: id.to_string(),
+                }),
+                Ended::Participant(id) => Event::ParticipantEnded(wired::ParticipantEnded {
+                    participant: convert::participant_name(&id),
+                }),
+                Ended::All(line) => Event::AllEnded(wired::AllEnded {
+                    line: Some(convert::line_reference(&line)),
+                }),
+            });
+            Ok(wired::WatchRevocationsResponse { position, event })
+        })
+        .boxed())
+}

@@ -1,0 +1,5 @@
+//! Background tasks of a node.
+
+pub mod checkpoints;
+pub(crate) mod key_watcher;
+pub(crate) mod node_facts;

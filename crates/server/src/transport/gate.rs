@@ -1,0 +1,308 @@
+//! What every call passes before any service sees it: who calls, and which rpc it is.
+//!
+//! Both are attached to the request. A caller without a record in the state goes no further, to
+//! no service, health and reflection included.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Instant;
+
+use domain::topology::cluster::Founding;
+use domain::topology::protection::Mode;
+use domain::{Rejection, State};
+use futures::future::{self, Either, Ready};
+use http::{HeaderMap, HeaderValue, Request, Response};
+use pin_project_lite::pin_project;
+use tonic::body::Body;
+#[cfg(not(feature = "simulation"))]
+use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
+use tonic::{Code, Status};
+use tower::{Layer, Service};
+
+use crate::convert::status::{self, Field, Refusal, Unread};
+use crate::edge::operator_read::{Looked, Word};
+use crate::health::metrics::Answers;
+use crate::transport::caller_certificates::Shown;
+use crate::transport::grpc_web::Unseen;
+use crate::transport::identity::{self, Caller, Certificates, Listener};
+use crate::transport::method_table::{Rpc, Table, Target};
+
+/// Said with an answer that is committed and not protected: `degraded`, or `async` where policy
+/// waits for nobody (LINES.md, "Protection"); and with one that nobody confirmed, [`UNCONFIRMED`].
+/// An answer of a line without it is protected. What a node says of itself is none: its status, its
+/// clock, what a landing page offers, the digests, signatures and logs that it has.
+pub const PROTECTION: &str = "tidemark-protection";
+/// What is said where a node shows the main line as it has it, because nobody could tell it whether
+/// that is all, and protected.
+pub const UNCONFIRMED: &str = "unconfirmed";
+/// Lists the supported encodings in the response to a call that used another.
+const ACCEPT_ENCODING: &str = "grpc-accept-encoding";
+
+/// What is known of a call before it is read.
+#[derive(Debug, Clone)]
+pub struct Call {
+    /// Who calls.
+    pub caller: Caller,
+    /// What is called; none for health and reflection.
+    pub rpc: Option<Arc<Rpc>>,
+    /// What its look at the main line comes to, once there was one.
+    pub(crate) looked: Looked,
+}
+
+/// The main line's state as of now: who is registered, and whom people ask.
+pub type Register = Arc<dyn Fn() -> Arc<State> + Send + Sync>;
+
+/// The gate of one listener.
+#[derive(Clone)]
+pub struct Gate {
+    listener: Listener,
+    table: Table,
+    register: Register,
+    founding: Option<Arc<Founding>>,
+    certificates: Certificates,
+    shown: Shown,
+    answers: Answers,
+}
+
+impl Gate {
+    /// A gate for this listener.
+    #[must_use]
+    pub fn new(listener: Listener, table: Table, register: Register) -> Self {
+        Self {
+            listener,
+            table,
+            register,
+            founding: None,
+            certificates: Certificates::default(),
+            shown: Shown::default(),
+            answers: Answers::default(),
+        }
+    }
+
+    /// Knows the nodes by this record: they meet before there is a state to ask.
+    #[must_use]
+    pub(crate) fn founded(mut self, founding: Arc<Founding>) -> Self {
+        self.founding = Some(founding);
+        self
+    }
+
+    /// Notes there when the certificates of callers expire.
+    #[must_use]
+    pub(crate) fn noting(mut self, shown: Shown) -> Self {
+        self.shown = shown;
+        self
+    }
+
+    /// Counts answers there.
+    #[must_use]
+    pub(crate) fn counting(mut self, answers: Answers) -> Self {
+        self.answers = answers;
+        self
+    }
+
+    fn call(&self, request: &Request<Body>) -> Result<Call, Status> {
+        #[cfg(not(feature = "simulation"))]
+        let chain = request
+            .extensions()
+            .get::<TlsConnectInfo<TcpConnectInfo>>()
+            .and_then(TlsConnectInfo::peer_certs);
+        #[cfg(feature = "simulation")]
+        let chain = crate::simulated::Shown::by(request);
+        let state = (self.register)();
+        let refused = |refusal| status::of(refusal, &state.policy().support());
+        let caller = identity::identify(
+            &self.certificates,
+            chain.as_ref().map(|chain| chain.as_slice()),
+            self.listener,
+            self.founding.as_deref().or(state.founding()),
+            &state,
+        )
+        .map_err(|error| {
+            tracing::info!(listener = %self.listener, %error, "a caller was refused");
+            refused(Refusal::Caller(error))
+        })?;
+        let leaf = chain.as_ref().and_then(|chain| chain.first());
+        if let Some(leaf) = leaf {
+            self.shown.note(&caller, leaf);
+        }
+        // There is nobody to count the call by.
+        if request.extensions().get::<Unseen>().is_some() {
+            let should_be = "told by the proxy that passes a page's calls on";
+            return Err(refused(Refusal::malformed(Field::ClientAddress, should_be)));
+        }
+        let rpc = self.table.get(request.uri().path());
+        if let (Caller::Script(_), Some(rpc)) = (&caller, &rpc)
+            && rpc.writes
+            && !rpc.scripted()
+        {
+            let rejection = Rejection::ScriptMayNot;
+            let clock = state.header().clock;
+            return Err(refused(Refusal::Rejected { rejection, clock }));
+        }
+        Ok(Call {
+            caller,
+            rpc,
+            looked: Looked::default(),
+        })
+    }
+}
+
+impl std::fmt::Debug for Gate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Gate")
+            .field("listener", &self.listener)
+            .finish_non_exhaustive()
+    }
+}
+
+impl<S> Layer<S> for Gate {
+    type Service = Gated<S>;
+
+    fn layer(&self, inner: S) -> Gated<S> {
+        Gated {
+            gate: self.clone(),
+            inner,
+        }
+    }
+}
+
+/// What is wrong with a message, by the status that the transport gave it: one of ours has details.
+fn unread(headers: &HeaderMap) -> Option<Unread> {
+    if headers.contains_key(Status::GRPC_STATUS_DETAILS) {
+        return None;
+    }
+    let code = headers.get(Status::GRPC_STATUS)?;
+    // The transport says only why it could not read a message, never why a service failed:
+    // a service's own faults have details.
+    match Code::from_bytes(code.as_bytes()) {
+        Code::Internal => Some(Unread::Malformed),
+        // The second is the limit on the decompressed message.
+        Code::OutOfRange | Code::ResourceExhausted => Some(Unread::TooLarge),
+        Code::Unimplemented if headers.contains_key(ACCEPT_ENCODING) => Some(Unread::Compression),
+        Code::Unimplemented => Some(Unread::UnknownRpc),
+        Code::Ok
+        | Code::Cancelled
+        | Code::Unknown
+        | Code::InvalidArgument
+        | Code::DeadlineExceeded
+        | Code::NotFound
+        | Code::AlreadyExists
+        | Code::PermissionDenied
+        | Code::FailedPrecondition
+        | Code::Aborted
+        | Code::Unavailable
+        | Code::DataLoss
+        | Code::Unauthenticated => None,
+    }
+}
+
+pin_project! {
+    /// An answer in which what the transport refused has a reason, as every refusal has.
+    pub struct Answered<F> {
+        #[pin]
+        answer: F,
+        gate: Gate,
+        rpc: Option<Arc<Rpc>>,
+        looked: Looked,
+        began: Instant,
+    }
+}
+
+/// What is said of an answer that went out before the secondary centre had what it tells of.
+fn unprotected(state: &State, rpc: &Rpc, looked: Option<Word>) -> Option<&'static str> {
+    let header = state.header();
+    let of_main = match (rpc.line, looked) {
+        (_, Some(Word::AsHere)) => return Some(UNCONFIRMED),
+        (Target::Main, _) | (Target::None, Some(Word::Confirmed)) => true,
+        (Target::Serving, _) => header.fence.is_none(),
+        (Target::None, None) => false,
+    };
+    let mode = state.policy().protection;
+    let said = match (mode, header.protection.degraded_since) {
+        (Mode::Async, _) => Some(mode.name()),
+        // Also under `strict` after a promotion, until the other centre is back.
+        (Mode::Sync | Mode::Strict, Some(_)) => Some("degraded"),
+        (Mode::Sync | Mode::Strict, None) => None,
+    };
+    let has_secondary = state
+        .centres()
+        .is_some_and(|centres| centres.secondary.is_some());
+    said.filter(|_| of_main && has_secondary)
+}
+
+impl<F, E> Future for Answered<F>
+where
+    F: Future<Output = Result<Response<Body>, E>>,
+{
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.project();
+        let mut answer = ready!(this.answer.poll(context))?;
+        // Nodes speak among themselves without reasons.
+        if this.gate.listener == Listener::Peer {
+            return Poll::Ready(Ok(answer));
+        }
+        let state = (this.gate.register)();
+        if let Some(why) = unread(answer.headers()) {
+            let encodings = answer.headers_mut().remove(ACCEPT_ENCODING);
+            answer = status::of(Refusal::Unread(why), &state.policy().support()).into_http();
+            if let Some(encodings) = encodings {
+                answer.headers_mut().insert(ACCEPT_ENCODING, encodings);
+            }
+        }
+        let rpc = this.rpc.as_deref();
+        if let Some(rpc) = rpc {
+            let took = this.began.elapsed();
+            this.gate.answers.note(rpc, answer.headers(), took);
+        }
+        let looked = this.looked.word();
+        if let Some(said) = rpc.and_then(|rpc| unprotected(&state, rpc, looked)) {
+            let said = HeaderValue::from_static(said);
+            answer.headers_mut().insert(PROTECTION, said);
+        }
+        Poll::Ready(Ok(answer))
+    }
+}
+
+/// A service behind its gate.
+#[derive(Debug, Clone)]
+pub struct Gated<S> {
+    gate: Gate,
+    inner: S,
+}
+
+impl<S> Service<Request<Body>> for Gated<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>>,
+{
+    type Response = Response<Body>;
+    type Error = S::Error;
+    type Future = Either<Answered<S::Future>, Ready<Result<Response<Body>, S::Error>>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        match self.gate.call(&request) {
+            Ok(call) => {
+                if let Caller::Node(node) = &call.caller {
+                    let caller = consensus::service::Caller(*node);
+                    request.extensions_mut().insert(caller);
+                }
+                let (rpc, looked) = (call.rpc.clone(), call.looked.clone());
+                request.extensions_mut().insert(call);
+                Either::Left(Answered {
+                    answer: self.inner.call(request),
+                    gate: self.gate.clone(),
+                    rpc,
+                    looked,
+                    began: Instant::now(),
+                })
+            }
+            Err(status) => Either::Right(future::ready(Ok(status.into_http()))),
+        }
+    }
+}

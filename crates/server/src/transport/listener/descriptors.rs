@@ -1,0 +1,96 @@
+//! Divides the process's file descriptors between the listeners and everything else.
+//!
+//! Each listener has its own cap, so a flood at one port leaves room for storage, peers and
+//! operators.
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::transport::identity::Listener;
+
+/// The soft limit that a node asks for.
+const LIMIT_WANTED: u64 = 65_536;
+/// Below this limit, a node warns at start.
+const LIMIT_RECOMMENDED: u64 = 4_096;
+/// Fewest descriptors kept for storage, mail and outgoing connections.
+const RESERVE_MIN: u64 = 128;
+/// The rest is divided into this many shares: 14 for gRPC, and one each for health and metrics.
+const SHARES: u64 = 16;
+const SHARE_MIN: u64 = 4;
+const SHARE_MAX: u64 = 1_024;
+
+/// The connection caps that follow from a limit on open files.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DescriptorBudget {
+    share: usize,
+}
+
+impl DescriptorBudget {
+    /// Raises the soft limit on open files as far as the hard limit allows. Never lowers it.
+    pub(crate) fn raise_limit() {
+        let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+        let wanted = maximum.map_or(LIMIT_WANTED, |hard| hard.min(LIMIT_WANTED));
+        if soft_limit() < wanted {
+            let current = Some(wanted);
+            if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current, maximum }) {
+                tracing::warn!(%error, "cannot raise the limit on open files");
+            }
+        }
+        let limit = soft_limit();
+        if limit < LIMIT_RECOMMENDED {
+            tracing::warn!(
+                "the limit on open files is {limit}, so the front listener takes only {} \
+                 connections; raise the hard limit (LimitNOFILE={LIMIT_WANTED} under systemd)",
+                Self::for_limit(limit).connections(Listener::Front)
+            );
+        }
+    }
+
+    /// The budget under the process's present limit.
+    pub(crate) fn current() -> Self {
+        Self::for_limit(soft_limit())
+    }
+
+    fn for_limit(limit: u64) -> Self {
+        let available = limit.saturating_sub(RESERVE_MIN.max(limit / 4));
+        let share = (available / SHARES).clamp(SHARE_MIN, SHARE_MAX);
+        Self {
+            share: usize::try_from(share).unwrap_or(usize::MAX),
+        }
+    }
+
+    /// The cap of a gRPC listener.
+    pub(crate) fn connections(self, listener: Listener) -> usize {
+        let shares = match listener {
+            Listener::Front => 7,
+            Listener::Back => 3,
+            Listener::Operator | Listener::Peer => 2,
+        };
+        self.share * shares
+    }
+
+    /// The cap of the health or the metrics listener.
+    pub(crate) fn http_connections(self) -> usize {
+        self.share
+    }
+}
+
+fn soft_limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_listeners_together_leave_the_reserve_free() {
+        use Listener::{Back, Front, Operator, Peer};
+        for limit in [256, 1_024, 4_096, 65_536, u64::MAX] {
+            let budget = DescriptorBudget::for_limit(limit);
+            let caps = [Front, Back, Operator, Peer].map(|one| budget.connections(one));
+            let total = caps.iter().sum::<usize>() + 2 * budget.http_connections();
+            let free = limit - total as u64;
+            assert!(free >= RESERVE_MIN.max(limit / 4), "{limit}: {total}");
+        }
+    }
+}

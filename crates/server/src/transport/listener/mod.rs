@@ -1,0 +1,268 @@
+//! The four listeners: bound first, so that the addresses are known and a taken port is found
+//! before anything starts; then served with mutual TLS, each with its own anchors.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use consensus::facts;
+use consensus::tasks::{TaskFailure, TaskSet};
+use credential::pki::certificate;
+use futures::{Stream, StreamExt as _};
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::service::Routes;
+use tonic::transport::Server;
+use tonic_web::GrpcWebLayer;
+
+use crate::config::reloadable::Reloadable;
+use crate::transport::gate::Gate;
+use crate::transport::grpc_web::Pages;
+use crate::transport::identity::Listener;
+use crate::transport::plain_http;
+
+mod acceptor;
+mod connection;
+mod credentials;
+mod descriptors;
+
+pub(crate) use acceptor::Acceptor;
+use connection::TlsConnection;
+pub(crate) use credentials::Credentials;
+pub(crate) use descriptors::DescriptorBudget;
+
+/// Largest message that a listener takes from a caller, in bytes; an import is the largest.
+pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
+/// Most calls under way on one connection.
+const CALLS_A_CONNECTION_MAX: usize = 256;
+/// Connections that have completed their handshake and wait for the gRPC server.
+const HANDOVER_QUEUE: usize = 64;
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long calls under way may take to end once the node stops.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// Why a listener cannot be served.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The address cannot be bound.
+    #[error("cannot listen at {address} for {listener}: {source}")]
+    Bind {
+        /// Which listener.
+        listener: Listener,
+        /// Where.
+        address: SocketAddr,
+        /// Why.
+        source: std::io::Error,
+    },
+    /// A certificate, key or anchor cannot be read.
+    #[error("cannot read {path}: {source}")]
+    Read {
+        /// Which file.
+        path: PathBuf,
+        /// Why.
+        source: std::io::Error,
+    },
+    /// The address for load balancers cannot be bound.
+    #[error("cannot listen at {address} for load balancers (listen.health): {source}")]
+    BindHealth {
+        /// Where.
+        address: SocketAddr,
+        /// Why.
+        source: std::io::Error,
+    },
+    /// A certificate, key or anchor file has the wrong contents.
+    #[error("cannot use {path}: {problem}")]
+    Unusable {
+        /// Which file.
+        path: PathBuf,
+        /// Why.
+        problem: String,
+    },
+}
+
+/// When the certificates of a PEM text expire.
+pub(crate) fn expiries(name: &str, pem: &str) -> Vec<facts::Certificate> {
+    let certificates = certificate::from_pem(pem).unwrap_or_default();
+    let ends = certificates
+        .iter()
+        .filter_map(|der| certificate::not_after(der).ok());
+    ends.map(|not_after| facts::Certificate {
+        name: name.to_owned(),
+        not_after,
+    })
+    .collect()
+}
+
+/// Where a node listens, with the ports that were given for port 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Addresses {
+    /// For front ends.
+    pub front: SocketAddr,
+    /// For back ends.
+    pub back: SocketAddr,
+    /// For operators.
+    pub operator: SocketAddr,
+    /// For the other nodes.
+    pub peer: SocketAddr,
+    /// For load balancers, if it is configured.
+    pub health: Option<SocketAddr>,
+    /// For a monitoring system, if it is configured.
+    pub metrics: Option<SocketAddr>,
+}
+
+/// A listener that has its address and serves nobody yet.
+#[derive(Debug)]
+pub struct Bound {
+    listener: Listener,
+    socket: TcpListener,
+    address: SocketAddr,
+}
+
+impl Bound {
+    /// Takes an address; any free port for port 0.
+    ///
+    /// # Errors
+    /// `Bind`.
+    pub async fn at(listener: Listener, address: SocketAddr) -> Result<Self, Error> {
+        let failed = |source| Error::Bind {
+            listener,
+            address,
+            source,
+        };
+        let socket = TcpListener::bind(address).await.map_err(failed)?;
+        let address = socket.local_addr().map_err(failed)?;
+        Ok(Self {
+            listener,
+            socket,
+            address,
+        })
+    }
+
+    /// The address, with its port.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+}
+
+/// The listeners that are being served.
+#[derive(Debug)]
+pub struct Serving {
+    tasks: TaskSet,
+    stop: watch::Sender<bool>,
+}
+
+impl Default for Serving {
+    fn default() -> Self {
+        Self {
+            tasks: TaskSet::default(),
+            stop: watch::Sender::new(false),
+        }
+    }
+}
+
+impl Serving {
+    /// Tells streams that never end by themselves that they must.
+    #[must_use]
+    pub fn stopping(&self) -> watch::Receiver<bool> {
+        self.stop.subscribe()
+    }
+
+    /// Serves the routes at a bound listener until `stop`, by gRPC-Web too if pages of some
+    /// origins may call.
+    pub(crate) fn add(
+        &self,
+        bound: Bound,
+        credentials: Reloadable<Credentials>,
+        gate: Gate,
+        routes: Routes,
+        web: &Pages,
+    ) {
+        let listener = bound.listener;
+        let mut server = Server::builder()
+            .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT));
+        if listener != Listener::Peer {
+            server = server.concurrency_limit_per_connection(CALLS_A_CONNECTION_MAX);
+        }
+        let incoming = self.accept(bound, credentials);
+        let mut stopping = self.stop.subscribe();
+        let web = web.clone();
+        self.tasks.spawn("gRPC server", async move {
+            let stop = async move {
+                // The sender is gone only when the node is.
+                let _stopped = stopping.wait_for(|stop| *stop).await;
+            };
+            let ended = if web.is_empty() {
+                let served = server.layer(gate).add_routes(routes);
+                served.serve_with_incoming_shutdown(incoming, stop).await
+            } else {
+                // The gate is innermost: it and the services see gRPC alone.
+                let server = server.accept_http1(true).layer(web);
+                let mut server = server.layer(GrpcWebLayer::new()).layer(gate);
+                let served = server.add_routes(routes);
+                served.serve_with_incoming_shutdown(incoming, stop).await
+            };
+            if let Err(error) = ended {
+                tracing::error!(%listener, %error, "a listener failed");
+            }
+        });
+    }
+
+    /// Accepts connections until `stop`. Each handshake uses the credentials of that moment.
+    fn accept(
+        &self,
+        bound: Bound,
+        credentials: Reloadable<Credentials>,
+    ) -> impl Stream<Item = std::io::Result<TlsConnection>> + use<> {
+        let listener = bound.listener;
+        let cap = DescriptorBudget::current().connections(listener);
+        let acceptor = Acceptor::new(bound.socket, listener.role(), cap);
+        let (established, incoming) = mpsc::channel(HANDOVER_QUEUE);
+        let accepting = acceptor.run(move |socket, permit| {
+            let (config, established) = (credentials.get().server(listener), established.clone());
+            async move {
+                match TlsConnection::handshake(socket, permit, config).await {
+                    Ok(connection) => drop(established.send(connection).await),
+                    Err(error) => tracing::debug!(%listener, %error, "a TLS handshake failed"),
+                }
+            }
+        });
+        let mut stopping = self.stopping();
+        self.tasks.spawn("accept loop", async move {
+            tokio::select! {
+                () = accepting => {}
+                _ = stopping.wait_for(|stop| *stop) => {}
+            }
+        });
+        ReceiverStream::new(incoming).map(Ok)
+    }
+
+    /// A listener that has ended although the node is not stopping.
+    pub(crate) fn failure(&self) -> Option<TaskFailure> {
+        let failure = self.tasks.failure_or_exit();
+        failure.filter(|_| !*self.stop.borrow())
+    }
+
+    /// Answers with one page at a bound listener until `stop`.
+    pub fn add_page(&mut self, bound: plain_http::Bound, page: plain_http::Page) {
+        self.tasks.spawn(
+            "HTTP listener",
+            plain_http::serve(bound, page, self.stop.subscribe()),
+        );
+    }
+
+    /// Takes no more calls, and notifies everything that watches `stopping`.
+    pub(crate) fn begin_stop(&self) {
+        // Nobody may be listening any more; then nothing is left to stop.
+        self.stop.send_replace(true);
+    }
+
+    /// Takes no more calls, gives those under way a few seconds to end, and returns.
+    pub async fn stop(self) {
+        self.begin_stop();
+        self.tasks.join_within(GRACE).await;
+    }
+}

@@ -1,0 +1,277 @@
+//! A plain HTTP listener for the health probes or the metrics.
+//!
+//! It is off unless `[listen]` names its address. Anybody who reaches it may call it, so it reveals
+//! nothing about keys, accounts or people, reads no body, and holds few connections for a short time.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Method, Request, Response, StatusCode, header};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+
+use crate::transport::listener::{self, Acceptor, DescriptorBudget};
+
+/// The content type of probes and errors.
+pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
+/// How long a connection may last, from its first byte to its last.
+const CONNECTION_LIMIT: Duration = Duration::from_secs(2);
+/// Most bytes of a request's head; hyper takes no less.
+const HEAD_BYTES_MAX: usize = 8 * 1024;
+/// Most headers of a request.
+const HEADERS_MAX: usize = 32;
+
+/// Returns the current status and body for one of a page's paths.
+pub type Render = Arc<dyn Fn(&str) -> (StatusCode, String) + Send + Sync>;
+
+/// The content that one listener serves.
+#[derive(Clone)]
+pub struct Page {
+    /// The paths that exist.
+    pub paths: &'static [&'static str],
+    /// The content type.
+    pub kind: &'static str,
+    /// Renders a response.
+    pub text: Render,
+}
+
+impl std::fmt::Debug for Page {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Page({})", self.paths.join(", "))
+    }
+}
+
+/// A listener that has its address and answers nobody yet.
+#[derive(Debug)]
+pub struct Bound {
+    socket: TcpListener,
+    address: SocketAddr,
+}
+
+impl Bound {
+    /// Takes an address; any free port for port 0.
+    ///
+    /// # Errors
+    /// `BindHealth`.
+    pub async fn at(address: SocketAddr) -> Result<Self, listener::Error> {
+        let failed = |source| listener::Error::BindHealth { address, source };
+        let socket = TcpListener::bind(address).await.map_err(failed)?;
+        let address = socket.local_addr().map_err(failed)?;
+        Ok(Self { socket, address })
+    }
+
+    /// The address, with its port.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+}
+
+/// Answers until the node stops. What is still asked then is dropped.
+pub async fn serve(bound: Bound, page: Page, mut stopping: watch::Receiver<bool>) {
+    tokio::select! {
+        () = answer_all(bound.socket, &page) => {}
+        // The sender is gone only when the node is.
+        _ = stopping.wait_for(|stop| *stop) => {}
+    }
+}
+
+async fn answer_all(socket: TcpListener, page: &Page) {
+    let cap = DescriptorBudget::current().http_connections();
+    let serve = |stream, permit| {
+        let page = page.clone();
+        async move {
+            let _permit = permit;
+            let _too_slow = tokio::time::timeout(CONNECTION_LIMIT, connection(stream, page)).await;
+        }
+    };
+    Acceptor::new(socket, "http", cap).run(serve).await;
+}
+
+/// One request of a connection, which then ends.
+async fn connection(stream: TcpStream, page: Page) {
+    let service = service_fn(move |request: Request<Incoming>| {
+        let answer = answer(&request, &page);
+        async move { Ok::<_, Infallible>(answer) }
+    });
+    let served = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(CONNECTION_LIMIT)
+        .keep_alive(false)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .max_headers(HEADERS_MAX)
+        .serve_connection(TokioIo::new(stream), service)
+        .await;
+    if let Err(error) = served {
+        tracing::debug!(%error, "a request was cut short");
+    }
+}
+
+fn answer<B>(request: &Request<B>, page: &Page) -> Response<String> {
+    let (method, path) = (request.method(), request.uri().path());
+    // Load balancers probe with any of these. hyper leaves out the body of a response to HEAD.
+    let is_allowed = [Method::GET, Method::HEAD, Method::OPTIONS].contains(method);
+    let only = || format!("only GET {}\n", page.paths.join(", "));
+    let (status, kind, text) = match (is_allowed, page.paths.contains(&path)) {
+        (true, true) => {
+            let (status, text) = (page.text)(path);
+            (status, page.kind, text)
+        }
+        (false, true) => (StatusCode::METHOD_NOT_ALLOWED, TEXT, only()),
+        (_, false) => (StatusCode::NOT_FOUND, TEXT, only()),
+    };
+    let mut answer = Response::new(text);
+    *answer.status_mut() = status;
+    let kind = header::HeaderValue::from_static(kind);
+    answer.headers_mut().insert(header::CONTENT_TYPE, kind);
+    let never = header::HeaderValue::from_static("no-store");
+    answer.headers_mut().insert(header::CACHE_CONTROL, never);
+    if status == StatusCode::METHOD_NOT_ALLOWED || method == Method::OPTIONS {
+        let methods = header::HeaderValue::from_static("GET, HEAD, OPTIONS");
+        answer.headers_mut().insert(header::ALLOW, methods);
+    }
+    answer
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+mod tests {
+    use std::sync::Mutex;
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    struct Listening {
+        address: SocketAddr,
+        says: Arc<Mutex<StatusCode>>,
+        stop: watch::Sender<bool>,
+        task: tokio::task::JoinHandle<()>,
+    }
+
+    async fn listening() -> Listening {
+        let bound = Bound::at("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let address = bound.address();
+        let says = Arc::new(Mutex::new(StatusCode::SERVICE_UNAVAILABLE));
+        let said = Arc::clone(&says);
+        let (stop, stopping) = watch::channel(false);
+        let page = Page {
+            paths: &["/serving"],
+            kind: TEXT,
+            text: Arc::new(move |path| (*said.lock().unwrap(), format!("{path}\n"))),
+        };
+        let task = tokio::spawn(serve(bound, page, stopping));
+        Listening {
+            address,
+            says,
+            stop,
+            task,
+        }
+    }
+
+    impl Listening {
+        /// All that comes back for these bytes.
+        async fn told(&self, bytes: &[u8]) -> String {
+            let mut stream = TcpStream::connect(self.address).await.unwrap();
+            // What is too long is not read to its end.
+            let _cut = stream.write_all(bytes).await;
+            let mut told = Vec::new();
+            let _reset = stream.read_to_end(&mut told).await;
+            String::from_utf8(told).unwrap()
+        }
+
+        fn say(&self, says: StatusCode) {
+            *self.says.lock().unwrap() = says;
+        }
+    }
+
+    const GET: &[u8] = b"GET /serving HTTP/1.0\r\n\r\n";
+
+    fn ends_with(told: &str, status: &str, text: &str) {
+        assert!(told.starts_with(&format!("HTTP/1.0 {status}")), "{told}");
+        assert!(told.ends_with(&format!("\r\n\r\n{text}\n")), "{told}");
+    }
+
+    #[tokio::test]
+    async fn head_and_options_get_the_status_of_get() {
+        let health = listening().await;
+        for status in [StatusCode::SERVICE_UNAVAILABLE, StatusCode::OK] {
+            health.say(status);
+            ends_with(&health.told(GET).await, status.as_str(), "/serving");
+            let options = health.told(b"OPTIONS /serving HTTP/1.0\r\n\r\n").await;
+            ends_with(&options, status.as_str(), "/serving");
+            assert!(options.contains("allow: GET, HEAD, OPTIONS"), "{options}");
+            let head = health.told(b"HEAD /serving?x=1 HTTP/1.0\r\n\r\n").await;
+            assert!(head.starts_with(&format!("HTTP/1.0 {status}")), "{head}");
+            assert!(head.contains("content-length: 9"), "{head}");
+            assert!(head.ends_with("\r\n\r\n"), "{head}");
+        }
+    }
+
+    #[tokio::test]
+    async fn each_connection_takes_one_request_until_the_node_stops() {
+        let health = listening().await;
+        health.say(StatusCode::OK);
+        let told = health
+            .told(b"GET /serving HTTP/1.1\r\nHost: n\r\n\r\n")
+            .await;
+        assert!(told.starts_with("HTTP/1.1 200 OK"), "{told}");
+        assert!(told.contains("connection: close"), "{told}");
+
+        health.stop.send_replace(true);
+        health.task.await.unwrap();
+        assert!(TcpStream::connect(health.address).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn nothing_else_is_served_and_no_request_is_long() {
+        let health = listening().await;
+        health.say(StatusCode::OK);
+        for (request, status) in [
+            ("GET / HTTP/1.0\r\n\r\n", "404"),
+            ("GET /serving/x HTTP/1.0\r\n\r\n", "404"),
+            (
+                "POST /serving HTTP/1.0\r\nContent-Length: 5\r\n\r\nhello",
+                "405",
+            ),
+            ("DELETE /serving HTTP/1.0\r\n\r\n", "405"),
+        ] {
+            ends_with(
+                &health.told(request.as_bytes()).await,
+                status,
+                "only GET /serving",
+            );
+        }
+        let long = format!(
+            "GET /serving HTTP/1.0\r\nX: {}\r\n\r\n",
+            "x".repeat(64 * 1024)
+        );
+        let told = health.told(long.as_bytes()).await;
+        assert!(!told.starts_with("HTTP/1.0 200"), "{told}");
+        assert!(!health.told(b"not http\r\n\r\n").await.contains("200"));
+    }
+
+    #[tokio::test]
+    async fn slow_callers_are_dropped_and_keep_nobody_out_for_long() {
+        let health = listening().await;
+        let mut slow = Vec::new();
+        for _ in 0..64 {
+            let mut stream = TcpStream::connect(health.address).await.unwrap();
+            stream.write_all(b"GET /serving HTT").await.unwrap();
+            slow.push(stream);
+        }
+        let asked = tokio::time::timeout(3 * CONNECTION_LIMIT, health.told(GET)).await;
+        ends_with(&asked.unwrap(), "503", "/serving");
+        for mut stream in slow {
+            let mut rest = Vec::new();
+            let _reset = stream.read_to_end(&mut rest).await;
+            assert!(rest.is_empty(), "{rest:?}");
+        }
+    }
+}

@@ -1,0 +1,453 @@
+//! One person, and what they do at a front end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::simulated::dice;
+use credential::otp::totp;
+use credential::secret::Seed;
+use domain::UnixMs;
+use domain::auth::login::MAILS_AN_HOUR_MAX;
+use domain::directory::account::Class;
+use futures::future::join;
+use proto::auth::v1::auth_service_client::AuthServiceClient;
+use proto::auth::v1::verify_factor_request::Factor;
+use proto::auth::v1::{
+    BeginLoginRequest, ListLandingOptionsRequest, SessionWindow, VerifyFactorRequest,
+};
+use proto::line::v1::CarryForward;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+
+use super::ask::{Answer, ask, next};
+use super::record::{Accepted, Event, On, Secrets};
+use super::{PAUSE_MS, Who, places};
+use crate::chaos::one_of;
+use crate::edge::FRONT;
+use crate::operator::Mood;
+use crate::requests;
+use crate::world::Shared;
+
+mod administer;
+mod set_up;
+mod tokens;
+
+/// How long a mail is waited for, and how often somebody looks.
+const MAIL_MAX: Duration = Duration::from_secs(2);
+const MAIL_LOOK: Duration = Duration::from_millis(50);
+/// Of how many codes one is shown to two nodes at once, and of how many logins one is with what must
+/// not work.
+const TWICE_ONCE_IN: u64 = 4;
+const WRONG_ONCE_IN: u64 = 8;
+/// Codes that somebody has mailed in an hour before the end is near: the last of those that they may
+/// have are kept for it, and asked for at some turns alone.
+const MAILS_AN_HOUR: usize = MAILS_AN_HOUR_MAX as usize / 2;
+const CALM_MAILS_ONCE_IN: u64 = 3;
+const HOUR_MS: u64 = 3_600_000;
+/// Tokens that somebody keeps, ended ones too.
+const TOKENS_MAX: usize = 6;
+
+struct Token {
+    text: String,
+    on: On,
+    has_ended: bool,
+}
+
+/// What is tried at a login.
+struct Chosen {
+    secrets: Secrets,
+    /// Whether it must not work.
+    is_wrong: bool,
+}
+
+/// Somebody, and what they carry.
+pub(super) struct Person {
+    who: &'static Who,
+    /// As the front end states it.
+    address: String,
+    shared: Arc<Shared>,
+    /// The node that the front end asks first.
+    node: u64,
+    /// The latest epoch that was heard of.
+    epoch: u64,
+    /// The last TOTP step whose code may have counted.
+    used: u64,
+    /// How often in a row what should work was refused.
+    refused: usize,
+    was_calm: bool,
+    /// When codes were mailed, in the last hour.
+    mails: Vec<UnixMs>,
+    tokens: Vec<Token>,
+}
+
+fn app_code(key: &str, step: u64) -> Option<String> {
+    let seed = Seed::parse(key).ok()?;
+    let code = totp::code(&seed, totp::Parameters::default(), step).ok()?;
+    Some(code.text().to_owned())
+}
+
+impl Person {
+    pub(super) fn new(who: &'static Who, number: u8, shared: Arc<Shared>) -> Self {
+        Self {
+            who,
+            address: format!("192.0.2.{number}"),
+            shared,
+            node: 1,
+            epoch: 0,
+            used: 0,
+            refused: 0,
+            was_calm: false,
+            mails: Vec::new(),
+            tokens: Vec::new(),
+        }
+    }
+
+    fn id(&self) -> String {
+        requests::id(self.shared.time()).to_string()
+    }
+
+    fn step(&self) -> u64 {
+        domain::auth::totp::step(self.shared.time())
+    }
+
+    fn say(&self, what: &str) {
+        self.shared.note(&format!("{} {what}", self.who.id));
+    }
+
+    /// Notes what nobody should ever be told.
+    fn wrong(&self, what: &str) {
+        let wrong = format!("{}: {what}", self.who.id);
+        self.shared.wrong(wrong);
+    }
+
+    async fn ask<M, T, F, Fut>(&self, message: &M, call: F) -> Answer<T>
+    where
+        M: Clone,
+        F: Fn(Channel, Request<M>) -> Fut,
+        Fut: Future<Output = Result<Response<T>, Status>>,
+    {
+        ask(&self.shared, (self.node, FRONT), (message, None), call).await
+    }
+
+    async fn ask_as<M, T, F, Fut>(&self, token: &str, message: &M, call: F) -> Answer<T>
+    where
+        M: Clone,
+        F: Fn(Channel, Request<M>) -> Fut,
+        Fut: Future<Output = Result<Response<T>, Status>>,
+    {
+        let asked = (message, Some(token));
+        ask(&self.shared, (self.node, FRONT), asked, call).await
+    }
+
+    /// Asks for something that counts once: now and then at two nodes at once, as two requests. What
+    /// counted is noted. Gives the better of the two answers.
+    async fn ask_once<M, T, F, Fut>(
+        &self,
+        (what, on): (&[String], &On),
+        message: impl Fn(String) -> M,
+        call: F,
+    ) -> Answer<T>
+    where
+        M: Clone,
+        F: Fn(Channel, Request<M>) -> Fut,
+        Fut: Future<Output = Result<Response<T>, Status>>,
+    {
+        let note = |request: &str| {
+            let accepted = what.iter().map(|what| Accepted {
+                what: what.clone(),
+                request: request.to_owned(),
+                on: on.clone(),
+            });
+            self.shared.people().accepted.extend(accepted);
+        };
+        let first = self.id();
+        let message_of_first = message(first.clone());
+        let asked = ask(
+            &self.shared,
+            (self.node, FRONT),
+            (&message_of_first, None),
+            &call,
+        );
+        if !dice::once_in(TWICE_ONCE_IN) {
+            let answer = asked.await;
+            if let Answer::Told(..) = &answer {
+                note(&first);
+            }
+            return answer;
+        }
+        let second = self.id();
+        let message_of_second = message(second.clone());
+        let other = (next(self.node), FRONT);
+        let also = ask(&self.shared, other, (&message_of_second, None), &call);
+        let answers = join(asked, also).await;
+        if let Answer::Told(..) = &answers.0 {
+            note(&first);
+        }
+        if let Answer::Told(..) = &answers.1 {
+            note(&second);
+        }
+        match answers {
+            (told @ Answer::Told(..), _) | (_, told @ Answer::Told(..)) => told,
+            (Answer::Unknown, _) | (_, Answer::Unknown) => Answer::Unknown,
+            (refused @ Answer::Refused(_), Answer::Refused(_)) => refused,
+        }
+    }
+
+    /// The code of the next mail of this kind.
+    async fn mailed(&self, kind: &str) -> Option<String> {
+        let to = self.who.email();
+        let look = async {
+            loop {
+                if let Some(code) = self.shared.people().read(&to, kind) {
+                    return code;
+                }
+                tokio::time::sleep(MAIL_LOOK).await;
+            }
+        };
+        tokio::time::timeout(MAIL_MAX, look).await.ok()
+    }
+
+    /// Does one thing after the other.
+    pub(super) async fn run(mut self) {
+        loop {
+            let (least, most) = PAUSE_MS;
+            tokio::time::sleep(Duration::from_millis(dice::between(least, most))).await;
+            if !self.shared.quiet() {
+                // On the heap: it holds messages across awaits.
+                Box::pin(self.act()).await;
+            }
+        }
+    }
+
+    async fn act(&mut self) {
+        if self.shared.people().untold_of_restore.remove(self.who.id) {
+            (self.epoch, self.refused) = (0, 0);
+            self.tokens
+                .iter_mut()
+                .for_each(|token| token.has_ended = true);
+        }
+        if dice::once_in(3) {
+            self.look_at_a_token().await;
+        }
+        let Some(window) = self.window().await.filter(|window| window.open) else {
+            return;
+        };
+        let places = places(&window.centre);
+        // In the end every node is to show that it serves: chance would take long to try each.
+        let served_at = |place: &u64| self.shared.people().served_at.get(place).copied();
+        let node = match self.is_calm() {
+            true => places.into_iter().min_by_key(served_at),
+            false => one_of(&places),
+        };
+        self.node = node.unwrap_or(self.node);
+        let carried = CarryForward::CarriedForward;
+        let branch = (window.carry_forward() != carried).then_some(window.session.as_str());
+        match self.choose(branch) {
+            Some(chosen) => self.log_in(&chosen, branch.is_none()).await,
+            None => self.set_up().await,
+        }
+    }
+
+    /// The session that any node knows of.
+    async fn window(&mut self) -> Option<SessionWindow> {
+        let message = ListLandingOptionsRequest {
+            portal: self.who.portal().into(),
+        };
+        let told = self.ask(&message, |channel, request| async move {
+            AuthServiceClient::new(channel)
+                .list_landing_options(request)
+                .await
+        });
+        match told.await {
+            Answer::Told(_, options) => options.session,
+            Answer::Refused(_) | Answer::Unknown => {
+                self.node = dice::between(1, 6);
+                None
+            }
+        }
+    }
+
+    fn is_calm(&self) -> bool {
+        self.shared.desk().mood == Mood::Ending
+    }
+
+    /// What to log in with: what was set last, or was before it if that is refused, which a promotion
+    /// may have lost. Nothing where a second factor is yet to be set up.
+    fn choose(&mut self, branch: Option<&str>) -> Option<Chosen> {
+        let is_calm = self.is_calm();
+        if is_calm && !self.was_calm {
+            self.refused = 0;
+        }
+        self.was_calm = is_calm;
+        let (latest, forgotten) = {
+            let people = self.shared.people();
+            let forgotten = people.last_on_branch(self.who.id);
+            let latest = people.latest(self.who.id, branch, self.epoch);
+            (latest, forgotten)
+        };
+        if !is_calm && dice::once_in(WRONG_ONCE_IN) {
+            let forgotten = forgotten.filter(|_| branch.is_none());
+            let wrong = latest.first().map(|secrets| Secrets {
+                password: "a wrong password".to_owned(),
+                app: secrets.app.clone(),
+            });
+            let secrets = forgotten.or(wrong)?;
+            return Some(Chosen {
+                secrets,
+                is_wrong: true,
+            });
+        }
+        let Some(secrets) = latest.get(self.refused) else {
+            self.refused = 0;
+            return None;
+        };
+        Some(Chosen {
+            secrets: secrets.clone(),
+            is_wrong: false,
+        })
+    }
+
+    async fn log_in(&mut self, chosen: &Chosen, on_main: bool) {
+        let Chosen { secrets, is_wrong } = chosen;
+        let step = self.step();
+        // A code that counted is shown again now and then: it must not.
+        let is_used = secrets.app.is_some() && step <= self.used;
+        if is_used && (self.is_calm() || !dice::once_in(WRONG_ONCE_IN)) {
+            return;
+        }
+        if secrets.app.is_none() {
+            let now = self.shared.time();
+            self.mails.retain(|mailed| now.since(*mailed) < HOUR_MS);
+            let rests = match self.is_calm() {
+                true => !dice::once_in(CALM_MAILS_ONCE_IN),
+                false => self.mails.len() >= MAILS_AN_HOUR,
+            };
+            if rests {
+                return;
+            }
+            self.mails.push(now);
+        }
+        self.shared.people().forget(&self.who.email());
+        let message = BeginLoginRequest {
+            request_id: self.id(),
+            user_id: self.who.id.to_owned(),
+            option: self.who.choice().0.id().to_owned(),
+            password: secrets.password.clone(),
+            client_address: self.address.clone(),
+        };
+        let begun = self.ask(&message, |channel, request| async move {
+            AuthServiceClient::new(channel).begin_login(request).await
+        });
+        let begun = match begun.await {
+            Answer::Told(_, begun) => begun,
+            Answer::Refused(reason) => return self.say(&format!("may not log in: {reason}")),
+            Answer::Unknown => return self.say("has no answer to the password"),
+        };
+        let line = begun.card_challenge.and_then(|challenge| challenge.line);
+        let Some(on) = line.as_ref().map(On::from) else {
+            return;
+        };
+        self.epoch = self.epoch.max(on.epoch);
+        if on.is_main() != on_main {
+            return;
+        }
+        let mut once = vec![format!("login {}", begun.login_id)];
+        let code = match &secrets.app {
+            Some(key) => {
+                once.push(format!("the code of step {step} by {key}"));
+                app_code(key, step)
+            }
+            None => self.mailed("login-code").await,
+        };
+        // Without a mail, the password was wrong.
+        let code = code.unwrap_or_else(|| "00000000".to_owned());
+        let message = |request_id| VerifyFactorRequest {
+            request_id,
+            login_id: begun.login_id.clone(),
+            factor: Some(Factor::Code(code.clone())),
+            client_address: self.address.clone(),
+        };
+        let before = self
+            .generation_at(self.node, &on)
+            .zip(Some(self.shared.time()));
+        let told = self.ask_once(
+            (once.as_slice(), &on),
+            message,
+            |channel, request| async move {
+                AuthServiceClient::new(channel).verify_factor(request).await
+            },
+        );
+        let told = told.await;
+        if !matches!(told, Answer::Refused(_)) {
+            self.used = step;
+        }
+        match told {
+            Answer::Told(node, answer) => {
+                self.refused = 0;
+                self.say(&format!("is logged in by node {node} on {on:?}"));
+                self.logged_in(node, &on, secrets);
+                self.tokens.push(Token {
+                    text: answer.access_token,
+                    on,
+                    has_ended: false,
+                });
+                let surplus = self.tokens.len().saturating_sub(TOKENS_MAX);
+                self.tokens.drain(..surplus);
+                self.show_new_token(before).await;
+                self.go_on(secrets).await;
+            }
+            Answer::Refused(reason) => {
+                self.refused += usize::from(!is_wrong && !is_used);
+                self.say(&format!("is not logged in on {on:?}: {reason}"));
+            }
+            Answer::Unknown => {}
+        }
+    }
+
+    fn logged_in(&self, node: u64, on: &On, secrets: &Secrets) {
+        let at_ms = self.shared.now_ms();
+        let mut people = self.shared.people();
+        self.shared.count("people:logins");
+        people.served_at.insert(node, at_ms);
+        let event = Event::LoggedIn {
+            on: on.clone(),
+            secrets: secrets.clone(),
+            at_ms,
+        };
+        people.note(self.who.id, event);
+    }
+
+    /// Somebody who has just logged in does something with it.
+    async fn go_on(&mut self, secrets: &Secrets) {
+        match dice::below(6) {
+            0 | 1 => self.change_password(secrets).await,
+            2 => self.log_out().await,
+            3 => self.end_tokens().await,
+            _ if self.who.class == Class::DelegatedAdmin => drop(self.suspend().await),
+            _ => {}
+        }
+        self.look_at_a_token().await;
+    }
+
+    /// Notes if the person is not told rightly whether a change stays.
+    fn is_told(&self, on: &On, carry: CarryForward) {
+        if (carry == CarryForward::CarriedForward) != on.is_main() {
+            self.wrong(&format!("a change on {on:?} is said to be {carry:?}"));
+        }
+    }
+
+    /// Notes that these are set, or may be.
+    fn set(&self, on: &On, secrets: Secrets, carry: Option<CarryForward>) {
+        if let Some(carry) = carry {
+            self.is_told(on, carry);
+        }
+        let at_ms = self.shared.now_ms();
+        let event = Event::Set {
+            on: on.clone(),
+            secrets,
+            is_known: carry.is_some(),
+            at_ms,
+        };
+        self.shared.people().note(self.who.id, event);
+    }
+}
