@@ -39,9 +39,10 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Fields that hold what only the person and the service know, or what draws it.
-const SECRETS: [&str; 13] = [
+const SECRETS: [&str; 14] = [
     "access_token",
     "activation_code",
+    "browser_card_proof",
     "card_password",
     "card_verifier",
     "code",

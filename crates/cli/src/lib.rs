@@ -2,6 +2,11 @@
 //! Nothing here decides anything about accounts or sessions; that is the nodes'. Data goes to
 //! stdout, talk to stderr, and the exit codes are an interface.
 
+#![allow(
+    missing_docs,
+    reason = "clap prints the doc comment of a flattened field as help"
+)]
+
 pub mod approval;
 pub mod args;
 pub mod bench;

@@ -100,7 +100,6 @@ pub struct Demo {
 #[derive(Debug, Clone, Args)]
 pub struct Doctor {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -124,6 +123,5 @@ pub struct Status {
     #[arg(long, value_name = "NUMBER", requires = "watch", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }

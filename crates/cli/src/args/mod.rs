@@ -194,7 +194,7 @@ pub struct Confirm {
 }
 
 /// Reads `30s`, `500ms` or `2m`.
-fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let signed: jiff::SignedDuration = text
         .parse()
         .map_err(|_| format!("\"{text}\" is no time: write it as 30s, 500ms or 2m"))?;

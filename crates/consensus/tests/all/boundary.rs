@@ -180,7 +180,6 @@ async fn geneses_come_back_after_snapshots_purges_and_a_power_cut_i9() {
     geneses_come_back().await;
 }
 
-#[cfg(debug_assertions)]
 #[test]
 #[ignore = "its process is of no use after it: scripts/check runs it"]
 fn a_forgotten_genesis_pin_is_seen() {

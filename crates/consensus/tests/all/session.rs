@@ -287,7 +287,6 @@ async fn a_late_node_starts_from_the_boundary_and_not_from_what_it_has_i1() {
     Box::pin(late_node_starts_from_the_boundary()).await;
 }
 
-#[cfg(debug_assertions)]
 async fn discarded() {
     let drill = Drill::running().await;
     drill.open_session_2().await;
@@ -297,7 +296,6 @@ async fn discarded() {
     drill.branch_is_gone().await;
 }
 
-#[cfg(debug_assertions)]
 mod faults {
     use domain::apply::planted::Fault;
 

@@ -1,6 +1,5 @@
-//! Planted faults: switches that a test turns on to show that it would see the fault. They exist
-//! in debug builds, which tests are, and in those of the simulation; in what is released `is` is a
-//! constant. Nothing but a test's own code can turn one on.
+//! Planted faults: switches that a test turns on to prove that it detects the fault. They exist only
+//! with the `planted-faults` feature, which tests and the simulation enable.
 
 use crate::state::State;
 
@@ -64,11 +63,11 @@ pub enum Fault {
     MissingCompletionRecord = 27,
 }
 
-#[cfg(debug_assertions)]
+#[cfg(feature = "planted-faults")]
 static PLANTED: std::sync::atomic::AtomicU8 = std::sync::atomic::AtomicU8::new(0);
 
 /// Turns a fault on for this process; none turns it off.
-#[cfg(debug_assertions)]
+#[cfg(feature = "planted-faults")]
 pub fn plant(fault: Option<Fault>) {
     PLANTED.store(
         fault.map_or(0, |fault| fault as u8),
@@ -78,21 +77,21 @@ pub fn plant(fault: Option<Fault>) {
 
 /// Whether the fault is on.
 #[must_use]
-#[cfg(debug_assertions)]
+#[cfg(feature = "planted-faults")]
 pub fn is(fault: Fault) -> bool {
     PLANTED.load(std::sync::atomic::Ordering::SeqCst) == fault as u8
 }
 
 /// Whether the fault is on: never, in this build.
 #[must_use]
-#[cfg(not(debug_assertions))]
+#[cfg(not(feature = "planted-faults"))]
 pub const fn is(_fault: Fault) -> bool {
     false
 }
 
 /// Whether the fault is on; turns it off, so that one node alone is affected.
 #[must_use]
-#[cfg(debug_assertions)]
+#[cfg(feature = "planted-faults")]
 pub(crate) fn take(fault: Fault) -> bool {
     use std::sync::atomic::Ordering::SeqCst;
     is(fault)
@@ -103,7 +102,7 @@ pub(crate) fn take(fault: Fault) -> bool {
 
 /// Whether the fault is on: never, in this build.
 #[must_use]
-#[cfg(not(debug_assertions))]
+#[cfg(not(feature = "planted-faults"))]
 pub(crate) const fn take(_fault: Fault) -> bool {
     false
 }

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::auth::revocation::SERIAL_BYTES_MAX;
 use crate::primitives::id::{self, NAME_BYTES_MAX};
 use crate::primitives::text::misleads;
+
+/// Most bytes of a certificate's serial number (RFC 5280 §4.1.2.2 allows 20).
+pub const SERIAL_BYTES_MAX: usize = 32;
 
 /// Longest user principal name, in bytes.
 const UPN_BYTES_MAX: usize = 256;

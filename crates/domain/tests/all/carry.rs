@@ -344,7 +344,6 @@ fn what_the_secondary_session_changed_is_gone_and_the_rest_stays_i1_i4_i5_i7_i10
     }
 }
 
-#[cfg(debug_assertions)]
 mod faults {
     use super::*;
 

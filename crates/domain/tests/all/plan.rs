@@ -181,7 +181,6 @@ fn a_code_of_the_branch_is_no_code_of_the_main_line_i6() {
     )));
 }
 
-#[cfg(debug_assertions)]
 #[test]
 #[ignore = "its process is of no use after it: scripts/check runs it"]
 fn a_floor_that_is_not_raised_is_seen() {

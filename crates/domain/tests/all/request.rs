@@ -87,7 +87,6 @@ fn a_retry_does_not_carry_saturdays_change_to_another_line() {
     assert!(main.state.account(&id("AU1")).unwrap().active());
 }
 
-#[cfg(debug_assertions)]
 #[test]
 #[ignore = "its process is of no use after it: scripts/check runs it"]
 fn a_request_that_any_line_takes_is_seen() {

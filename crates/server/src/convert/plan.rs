@@ -97,7 +97,7 @@ fn boundary_message(
     line::Boundary {
         line: Some(line::LineReference {
             epoch: boundary.epoch,
-            ..wire::line_reference(reference)
+            ..convert::line_reference(reference)
         }),
         log_id: Some(convert::log_id(boundary.at)),
         digests: known,

@@ -439,5 +439,6 @@ pub fn challenge(of: &Challenge) -> auth::CardChallenge {
         user_id: of.user_id.clone(),
         nonce: of.nonce.to_vec(),
         expire_unix_ms: of.expires_at.0,
+        browser_url: String::new(),
     }
 }

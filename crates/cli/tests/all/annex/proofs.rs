@@ -132,7 +132,6 @@ async fn a_drill_that_records_no_live_tokens_passes_and_reports_the_weaker_i6() 
     assert!(anomalies.contains("branch-tokens-live"), "{anomalies}");
 }
 
-#[cfg(debug_assertions)]
 mod faults {
     use domain::apply::planted::{Fault, plant};
 

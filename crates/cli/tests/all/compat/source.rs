@@ -9,7 +9,7 @@ use super::{assert_all_exist, file_name, files_below, read};
 use crate::cluster::repository;
 
 /// Where the reasons of refusals, the names of switchover checks and calendar findings are defined.
-const REASON_SOURCES: [&str; 2] = ["crates/server/src", "crates/domain/src/calendar"];
+const REASON_SOURCES: [&str; 2] = ["crates/server/src", "crates/domain/src/schedule/calendar"];
 /// Files that mention reasons without returning them: tests, and the table of translations.
 const IGNORED_FILES: [&str; 2] = ["tests.rs", "words.rs"];
 /// Source text before a field name from which the server builds a `MALFORMED_<FIELD>` reason.

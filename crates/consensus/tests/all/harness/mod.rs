@@ -117,7 +117,6 @@ pub struct Running {
 
 /// Runs a scenario with a fault planted, and says whether the scenario failed. Waits are short:
 /// what the fault prevents does not come.
-#[cfg(debug_assertions)]
 pub fn is_seen<F: Future<Output = ()>>(
     fault: domain::apply::planted::Fault,
     scenario: impl FnOnce() -> F + std::panic::UnwindSafe,

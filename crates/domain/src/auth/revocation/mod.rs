@@ -23,6 +23,7 @@ use crate::apply::outcome::Rejection;
 use crate::auth::card::CardRejection;
 use crate::auth::factor::CardProof;
 use crate::line::Carry;
+pub use crate::primitives::card_number::SERIAL_BYTES_MAX;
 use crate::primitives::digest::Digest;
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
@@ -42,8 +43,6 @@ pub const BRANCH_BYTES_MAX: usize = 6_000_000;
 pub const LISTS_MAX_V1: usize = 64;
 /// Most entries of one list, and of all lists set on a branch, under rules 1.
 pub const REVOKED_MAX_V1: usize = 20_000;
-/// Most bytes of a certificate's serial number (RFC 5280 §4.1.2.2 allows 20).
-pub const SERIAL_BYTES_MAX: usize = 32;
 /// Most letters of an authority's name or a partition's label.
 pub const NAME_LETTERS_MAX: usize = 120;
 

@@ -211,6 +211,7 @@ pub(super) async fn verify_step_up(
             )
             .into_proof(StepUpProof::Card, StepUpProof::RejectedCard)
         }
+        Some(Factor::BrowserCardProof(_)) => return Err(Refusal::CredentialsRejected),
         None => {
             return Err(Refusal::malformed(
                 Field::Required("factor"),

@@ -303,9 +303,10 @@ fn prove(
         (Method::Otp, Some(Factor::Code(code))) => {
             Ok(Proof::Code(code_proof(edge, state, login, code, now)?))
         }
-        (Method::Smartcard | Method::Otp, Some(Factor::Card(_) | Factor::Code(_)) | None) => {
-            Ok(Proof::None)
-        }
+        (
+            Method::Smartcard | Method::Otp,
+            Some(Factor::Card(_) | Factor::Code(_) | Factor::BrowserCardProof(_)) | None,
+        ) => Ok(Proof::None),
     }
 }
 

@@ -15,7 +15,7 @@ use crate::edge::{Edge, Validity};
 use crate::rpc::answered;
 
 /// Largest request to this service: a list, and room for the other fields.
-pub(super) const REQUEST_BYTES_MAX: usize = LIST_BYTES_MAX + 1024;
+pub(crate) const REQUEST_BYTES_MAX: usize = LIST_BYTES_MAX + 1024;
 
 #[tonic::async_trait]
 impl RevocationListService for Edge {

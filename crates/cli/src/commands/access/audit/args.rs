@@ -38,7 +38,6 @@ pub struct Verify {
     #[arg(long, value_name = "HASH")]
     pub head: Option<domain::Digest>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: MaybeConnection,
 }
 
@@ -51,7 +50,6 @@ pub struct Export {
     /// The file to write.
     pub file: PathBuf,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -80,7 +78,6 @@ pub struct List {
     #[arg(long, default_value = "main")]
     pub line: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub filter: Filter,
     /// At this time or later: `2023-06-10 18:00` in Hong Kong.
     #[arg(long, value_name = "TIME", value_parser = local)]
@@ -92,7 +89,6 @@ pub struct List {
     #[arg(long, default_value_t = 1_000)]
     pub limit: usize,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -103,7 +99,6 @@ pub struct Watch {
     #[arg(long)]
     pub line: Option<String>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub filter: Filter,
     /// Go on at a position that an earlier watch printed.
     #[arg(long, value_name = "POSITION")]
@@ -115,7 +110,6 @@ pub struct Watch {
     #[arg(long, value_name = "COUNT")]
     pub count: Option<usize>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 

@@ -32,7 +32,6 @@ pub struct List {
     #[arg(long)]
     pub omit_retired: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -42,7 +41,6 @@ pub struct Show {
     /// Role and id, as `caller list` shows them: `operator/alice`.
     pub caller: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -69,10 +67,8 @@ pub struct Register {
     #[arg(long, value_enum)]
     pub portal: Vec<Portal>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -91,10 +87,8 @@ pub struct Retire {
     /// Role and id, as `caller list` shows them: `front-end/web-1`.
     pub caller: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -102,9 +96,7 @@ pub struct Retire {
 #[derive(Debug, Clone, Args)]
 pub struct Delete {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub of: Retire,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
 }

@@ -27,7 +27,6 @@ pub struct Export {
     /// The file to write.
     pub file: PathBuf,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 

@@ -12,7 +12,7 @@ use crate::operator::{Operator, told};
 use crate::render::Output;
 
 pub mod args;
-mod list;
+pub(crate) mod list;
 
 /// Exports, lists or replays.
 ///

@@ -19,7 +19,6 @@ pub enum Policy {
 #[derive(Debug, Clone, Args)]
 pub struct Show {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -32,9 +31,7 @@ pub struct Set {
     #[arg(long, value_name = "ETAG")]
     pub etag: Option<String>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }

@@ -24,7 +24,6 @@ pub struct List {
     #[arg(long, value_name = "SCRIPT")]
     pub script: Option<String>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -48,10 +47,8 @@ pub struct Grant {
     #[arg(long, value_name = "NUMBER")]
     pub runs: Option<u32>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -76,9 +73,7 @@ pub struct Named {
     /// The grant, as `script list` names it; its first digits are enough if no other begins so.
     pub grant: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }

@@ -14,7 +14,7 @@ use proto::operator::v1::{
 };
 
 use crate::args::Change;
-use crate::commands::access::script::args::{self, List, Named, Script};
+use crate::commands::access::script::args::{List, Named, Script};
 use crate::commands::already;
 use crate::commands::directory::method::moment;
 use crate::commands::sessions::session::entry;

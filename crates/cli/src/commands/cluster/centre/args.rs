@@ -32,13 +32,10 @@ pub struct Reinstate {
     #[arg(long, value_name = "FILE")]
     pub out: Option<std::path::PathBuf>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
 }
 
@@ -68,10 +65,8 @@ pub struct Promote {
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
 }
 
@@ -99,7 +94,6 @@ pub struct Release {
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub reason: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -110,12 +104,9 @@ pub struct Switchover {
     #[arg(long, value_name = "CENTRE")]
     pub to: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
 }

@@ -31,6 +31,5 @@ pub struct Repair {
     #[arg(long)]
     pub ok_if_done: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }

@@ -31,7 +31,6 @@ pub struct List {
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: MaybeConnection,
 }
 
@@ -66,10 +65,8 @@ pub struct Act {
     /// The key's id.
     pub key: u32,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -83,7 +80,6 @@ pub struct Reseal {
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = duration)]
     pub within: Duration,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -93,12 +89,9 @@ pub struct Retire {
     /// The key's id.
     pub key: u32,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }

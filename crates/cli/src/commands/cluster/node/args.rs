@@ -27,7 +27,6 @@ pub enum Node {
 #[derive(Debug, Clone, Args)]
 pub struct List {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -67,10 +66,8 @@ pub struct Add {
     #[arg(long, value_name = "HOST:PORT")]
     pub address: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -81,13 +78,10 @@ pub struct Remove {
     #[arg(value_name = "NODE")]
     pub number: u64,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
 }
 
@@ -101,12 +95,9 @@ pub struct Replace {
     #[arg(long, value_name = "HOST:PORT")]
     pub address: Option<String>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
 }

@@ -48,10 +48,8 @@ pub struct Import {
     #[arg(long)]
     pub skip_imported: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -62,10 +60,8 @@ pub struct Remind {
     #[arg(long, value_name = "ID")]
     pub participant: Option<String>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -79,7 +75,6 @@ pub struct Reviews {
     #[arg(long)]
     pub all: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -90,10 +85,8 @@ pub struct Review {
     #[arg(value_parser = act)]
     pub act: u64,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -114,6 +107,5 @@ pub struct Readiness {
     #[arg(long)]
     pub accounts: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }

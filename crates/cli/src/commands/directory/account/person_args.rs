@@ -53,7 +53,6 @@ pub struct Show {
     /// Its user id, or its resource name.
     pub account: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -73,7 +72,6 @@ pub struct List {
     #[arg(long, value_enum)]
     pub stage: Option<Stage>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -127,10 +125,8 @@ pub struct On {
     /// Its user id, or its resource name.
     pub account: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -138,7 +134,6 @@ pub struct On {
 #[derive(Debug, Clone, Args)]
 pub struct Seen {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub of: On,
     /// Only if the account is still the one that `account show --output json` printed, by its etag.
     #[arg(long)]
@@ -149,7 +144,6 @@ pub struct Seen {
 #[derive(Debug, Clone, Args)]
 pub struct Replace {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub on: Seen,
     /// The former one is lost, or another may have it: asked for in a session at the secondary, it
     /// must be repeated after the rollover. Without this flag it is routine, and forgotten.
@@ -165,7 +159,6 @@ pub struct Suspend {
     #[arg(long)]
     pub main_line: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub on: On,
 }
 
@@ -173,7 +166,6 @@ pub struct Suspend {
 #[derive(Debug, Clone, Args)]
 pub struct Rename {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub on: Seen,
     /// The person's name.
     pub title: String,
@@ -194,13 +186,10 @@ pub struct Create {
     #[arg(long, requires = "card_verifier_file")]
     pub card: Option<String>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub secret: CardSecret,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -216,13 +205,11 @@ pub struct CardSecret {
 #[derive(Debug, Clone, Args)]
 pub struct RegisterCard {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub on: Seen,
     /// The number of the card.
     #[arg(long)]
     pub card: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub secret: CardSecret,
 }
 
@@ -233,7 +220,6 @@ pub struct Unlock {
     #[arg(long, value_enum)]
     pub method: Method,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub on: Seen,
 }
 
@@ -241,7 +227,6 @@ pub struct Unlock {
 #[derive(Debug, Clone, Args)]
 pub struct SetEmail {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub of: Replace,
     /// The address.
     pub email: String,
@@ -251,9 +236,7 @@ pub struct SetEmail {
 #[derive(Debug, Clone, Args)]
 pub struct Delete {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub on: Seen,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
 }

@@ -21,7 +21,6 @@ pub enum Method {
 #[derive(Debug, Clone, Args)]
 pub struct Show {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -66,7 +65,6 @@ pub struct Set {
     /// How.
     pub state: State,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub whose: Whose,
     /// From when on, in Hong Kong: "2023-06-12 00:00"; at once if not said.
     #[arg(long, value_name = "TIME")]
@@ -76,10 +74,8 @@ pub struct Set {
     #[arg(long, requires = "account")]
     pub etag: Option<String>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -102,10 +98,8 @@ pub struct OnDay {
     /// The day in Hong Kong, as 2023-06-12.
     pub day: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -118,10 +112,8 @@ pub struct Approve {
     #[arg(long, value_name = "TEXT")]
     pub reference: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -129,9 +121,7 @@ pub struct Approve {
 #[derive(Debug, Clone, Args)]
 pub struct Withdraw {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }

@@ -23,7 +23,6 @@ pub struct List {
     #[arg(long, value_enum)]
     pub state: Option<State>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -49,9 +48,7 @@ pub struct Enrol {
     #[arg(long)]
     pub withdraw: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }

@@ -27,7 +27,6 @@ pub struct Show {
     /// Its id.
     pub participant: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -39,7 +38,6 @@ pub struct Suspend {
     #[arg(long)]
     pub main_line: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub of: Seen,
 }
 
@@ -49,10 +47,8 @@ pub struct Seen {
     /// Its id.
     pub participant: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -60,10 +56,8 @@ pub struct Seen {
 #[derive(Debug, Clone, Args)]
 pub struct Delete {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub of: Seen,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
 }
 
@@ -75,9 +69,7 @@ pub struct Named {
     /// The firm's name.
     pub title: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }

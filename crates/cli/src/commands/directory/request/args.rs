@@ -31,7 +31,6 @@ pub struct List {
     #[arg(long)]
     pub all: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -41,7 +40,6 @@ pub struct Show {
     /// The request, as it was printed when it was made.
     pub request: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -53,7 +51,6 @@ pub struct Approve {
     #[arg(long, value_name = "FILE")]
     pub card_verifier_file: Option<PathBuf>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub decide: Decide,
 }
 
@@ -63,9 +60,7 @@ pub struct Decide {
     /// The request, as it was printed when it was made.
     pub request: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }

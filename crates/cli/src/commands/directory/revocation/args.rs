@@ -21,7 +21,6 @@ pub enum Revocation {
 #[derive(Debug, Clone, Args)]
 pub struct Show {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -32,9 +31,7 @@ pub struct Set {
     /// authority and a card anchor, in the same PEM, if it is none itself.
     pub list: PathBuf,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }

@@ -28,7 +28,7 @@ pub async fn run(flags: &Revocation, output: Output) -> Result<(), Failure> {
 }
 
 /// The CRL number. A node of release 0.1.0 sends no text.
-pub(super) fn number(list: &RevocationList) -> String {
+pub(crate) fn number(list: &RevocationList) -> String {
     match list.number_text.as_str() {
         "" => list.number.to_string(),
         text => text.to_owned(),
@@ -36,7 +36,7 @@ pub(super) fn number(list: &RevocationList) -> String {
 }
 
 /// The issuer, and the partition if there is one.
-pub(super) fn title(list: &RevocationList) -> String {
+pub(crate) fn title(list: &RevocationList) -> String {
     match list.partition.as_str() {
         "" => list.issuer.clone(),
         partition => format!("{} [{partition}]", list.issuer),

@@ -24,7 +24,6 @@ pub struct List {
     /// The account's user id, or its resource name.
     pub account: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -35,7 +34,6 @@ pub struct Introspect {
     #[arg(long, value_name = "HEX")]
     pub digest: Option<String>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -51,10 +49,8 @@ pub struct End {
     #[arg(long, conflicts_with = "token")]
     pub all: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -65,6 +61,5 @@ pub struct Watch {
     #[arg(long, value_name = "POSITION")]
     pub position: Option<String>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }

@@ -29,7 +29,6 @@ pub struct Lint {
     #[arg(long, requires = "timetable")]
     pub offline: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: MaybeConnection,
 }
 
@@ -40,7 +39,6 @@ pub struct Show {
     #[arg(long)]
     pub timetable: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -54,10 +52,8 @@ pub struct Set {
     #[arg(long, value_name = "FILE")]
     pub holidays: Option<PathBuf>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -71,9 +67,7 @@ pub struct Move {
     #[arg(long, value_name = "CENTRE")]
     pub to: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }

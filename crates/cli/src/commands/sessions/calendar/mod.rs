@@ -120,7 +120,7 @@ async fn ask(
 }
 
 /// Tells what there is to know of the sessions to come, once a centre has another role.
-pub(super) async fn after_the_role_moved(node: &Operator, output: Output) {
+pub(crate) async fn after_the_role_moved(node: &Operator, output: Output) {
     let request = node.request(LintCalendarRequest::default(), None);
     match told(node.calendar().lint_calendar(request).await) {
         Ok(answer) => {

@@ -38,10 +38,8 @@ pub struct Approve {
     #[arg(long, value_enum, default_value_t)]
     pub act: Act,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -65,13 +63,10 @@ pub struct Open {
     #[arg(long)]
     pub unplanned: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
 }
 
@@ -81,13 +76,10 @@ pub struct Close {
     /// The session.
     pub session: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
 }
 
@@ -106,13 +98,10 @@ pub struct Rollover {
     #[arg(long, value_name = "REASON")]
     pub accept_gap: Option<String>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
 }
 
@@ -128,10 +117,8 @@ pub struct AnswerHolds {
     #[arg(long, value_name = "ITEM")]
     pub waive: Vec<String>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
 }
 
@@ -141,13 +128,10 @@ pub struct Abandon {
     /// The session.
     pub session: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub change: Change,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub confirm: Confirm,
 }
 
@@ -160,7 +144,6 @@ pub struct Report {
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -170,7 +153,6 @@ pub struct Show {
     /// The session.
     pub session: String,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }
 
@@ -181,6 +163,5 @@ pub struct List {
     #[arg(long)]
     pub all: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap would print it")]
     pub connection: Connection,
 }

@@ -53,14 +53,14 @@ fn read(path: &Path) -> Result<String, Failure> {
 }
 
 /// An authority that `tidemark init` made, from the founding folder.
-pub(super) fn authority(dir: &Path, name: &str) -> Result<Authority, Failure> {
+pub(crate) fn authority(dir: &Path, name: &str) -> Result<Authority, Failure> {
     let ca = dir.join("ca");
     let certificate = read(&ca.join(format!("{name}.pem")))?;
     let key = zeroize::Zeroizing::new(read(&ca.join(format!("{name}.key")))?);
     Authority::load(&certificate, &key).map_err(not_made)
 }
 
-pub(super) fn not_made(error: credential::pki::authority::Error) -> Failure {
+pub(crate) fn not_made(error: credential::pki::authority::Error) -> Failure {
     Failure::pre_check(format!("the certificate was not made: {error}"))
 }
 

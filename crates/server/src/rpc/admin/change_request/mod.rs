@@ -96,7 +96,7 @@ fn name_of(id: ChangeRequestId) -> String {
     format!("{NAME}{id}")
 }
 
-pub(super) fn read_name(text: &str) -> Result<ChangeRequestId, Refusal> {
+pub(crate) fn read_name(text: &str) -> Result<ChangeRequestId, Refusal> {
     text.strip_prefix(NAME)
         .and_then(|id| id.parse().ok())
         .ok_or_else(|| Refusal::malformed(Field::Other("name"), "changeRequests/{id}"))

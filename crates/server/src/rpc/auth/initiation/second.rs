@@ -41,6 +41,7 @@ impl<'a> Given<'a> {
             Proof::CurrentPassword(text) => password(Method::Otp, text, "current_password"),
             Proof::SecondHalf(text) => Ok(Self::SecondHalf(text)),
             Proof::Card(signed) => Ok(Self::Card(signed)),
+            Proof::BrowserCardProof(_) => Err(Refusal::CredentialsRejected),
         }
     }
 }
