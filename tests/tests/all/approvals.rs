@@ -24,10 +24,10 @@ use tests::cluster::{S1, S2, refused};
 use tidemark::approval::Seen;
 use tidemark::args::{Change, Confirm, Connection};
 use tidemark::commands;
-use tidemark::commands::access::caller::args;
-use tidemark::commands::access::script::args;
-use tidemark::commands::sessions::session::args;
-use tidemark::commands::setup::certificate::args;
+use tidemark::commands::access::caller::args as caller;
+use tidemark::commands::access::script::args as script;
+use tidemark::commands::sessions::session::args as session;
+use tidemark::commands::setup::certificate::args as certificate;
 use tidemark::drill::{call, request, seen};
 use tidemark::exit::{Exit, Failure};
 use tidemark::profile::Identity;
@@ -203,13 +203,13 @@ pub(super) fn output() -> Output {
 
 /// Issues a caller's certificate in the cluster's folder.
 fn issued(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
-    let flags = args::Issue {
+    let flags = certificate::Issue {
         caller: caller.to_owned(),
         dir: cluster.folder().to_path_buf(),
         days: 30,
         dry_run: false,
     };
-    commands::certificate::run(&args::Certificate::Issue(flags), output()).unwrap();
+    commands::setup::certificate::run(&certificate::Certificate::Issue(flags), output()).unwrap();
     let id = caller.rsplit('/').next().unwrap();
     cluster.folder().join(format!("{kind}/{id}.pem"))
 }
@@ -219,13 +219,13 @@ async fn register(
     certificate: &std::path::Path,
     name: &str,
 ) -> Result<(), Failure> {
-    let flags = args::Register {
+    let flags = caller::Register {
         certificate: certificate.to_path_buf(),
         portal: Vec::new(),
         connection: connection(cluster, "profile.toml", Some(name)),
         change: change(),
     };
-    commands::caller::run(&args::Caller::Register(flags), output()).await
+    commands::access::caller::run(&caller::Caller::Register(flags), output()).await
 }
 
 pub(super) async fn registered(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
@@ -237,24 +237,24 @@ pub(super) async fn registered(cluster: &Cluster, caller: &str, kind: &str) -> P
 }
 
 async fn grant(cluster: &Cluster, name: &str, runs: u32) -> Result<(), Failure> {
-    let flags = args::Grant {
+    let flags = script::Grant {
         script: "saturday".to_owned(),
         session: S2.to_owned(),
-        acts: vec![args::Act::Open, args::Act::Close, args::Act::Rollover],
+        acts: vec![script::Act::Open, script::Act::Close, script::Act::Rollover],
         from: "2023-06-10 20:00".to_owned(),
         until: "2023-06-11 02:00".to_owned(),
         runs: Some(runs),
         connection: connection(cluster, "profile.toml", Some(name)),
         change: change(),
     };
-    commands::script::run(&args::Script::Grant(flags), output()).await
+    commands::access::script::run(&script::Script::Grant(flags), output()).await
 }
 
 /// The script's own profile, in which there is nobody else.
 const OWN: &str = "scripts/saturday.profile.toml";
 
 async fn opens(cluster: &Cluster) -> Result<(), Failure> {
-    let flags = args::Open {
+    let flags = session::Open {
         unplanned: false,
         session: S2.to_owned(),
         connection: connection(cluster, OWN, None),
@@ -263,11 +263,11 @@ async fn opens(cluster: &Cluster) -> Result<(), Failure> {
             confirm: Some(S2.to_owned()),
         },
     };
-    commands::session::run(&args::Session::Open(flags), output()).await
+    commands::sessions::session::run(&session::Session::Open(flags), output()).await
 }
 
 async fn closes(cluster: &Cluster) -> Result<(), Failure> {
-    let flags = args::Close {
+    let flags = session::Close {
         session: S2.to_owned(),
         connection: connection(cluster, OWN, None),
         change: change(),
@@ -275,11 +275,11 @@ async fn closes(cluster: &Cluster) -> Result<(), Failure> {
             confirm: Some(S2.to_owned()),
         },
     };
-    commands::session::run(&args::Session::Close(flags), output()).await
+    commands::sessions::session::run(&session::Session::Close(flags), output()).await
 }
 
 async fn rolls_over(cluster: &Cluster) -> Result<(), Failure> {
-    let flags = args::Rollover {
+    let flags = session::Rollover {
         session: S2.to_owned(),
         repeat: Vec::new(),
         waive: Vec::new(),
@@ -290,7 +290,7 @@ async fn rolls_over(cluster: &Cluster) -> Result<(), Failure> {
             confirm: Some(S2.to_owned()),
         },
     };
-    commands::session::run(&args::Session::Rollover(flags), output()).await
+    commands::sessions::session::run(&session::Session::Rollover(flags), output()).await
 }
 
 fn told(done: Result<(), Failure>) -> (Exit, String) {

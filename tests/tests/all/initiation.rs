@@ -108,7 +108,9 @@ async fn is_for_users_alone(cluster: &Cluster, front_end: &str) {
             connection: connection(cluster, "profile.toml", Some(name)),
             change: change(),
         });
-        commands::caller::run(&flags, output()).await.unwrap();
+        commands::access::caller::run(&flags, output())
+            .await
+            .unwrap();
     }
 }
 

@@ -155,7 +155,7 @@ pub(crate) fn reinstate(cluster: &Cluster, operator: &str, out: &Path, dry_run: 
 }
 
 async fn say(flags: &Centre) {
-    let said = commands::centre::run(flags, Output::new(Format::Json)).await;
+    let said = commands::cluster::centre::run(flags, Output::new(Format::Json)).await;
     said.unwrap();
 }
 
@@ -164,7 +164,7 @@ pub(crate) async fn dropped(cluster: &Cluster, folder: &Path) -> (Vec<Listed>, P
     let out = folder.join("dropped.json");
     let flags = reinstate(cluster, "alice", &out, true);
     until("the old primary says what it has", async || {
-        let said = commands::centre::run(&flags, Output::new(Format::Json)).await;
+        let said = commands::cluster::centre::run(&flags, Output::new(Format::Json)).await;
         said.ok()
     })
     .await;

@@ -331,7 +331,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
         },
     };
     let output = Output::new(Format::Json);
-    commands::session::run(&args::Session::Report(report), output)
+    commands::sessions::session::run(&args::Session::Report(report), output)
         .await
         .unwrap();
     for node in 1..=6 {

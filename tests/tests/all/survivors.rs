@@ -142,7 +142,7 @@ fn back(cluster: &Cluster, operator: &str, out: &Path, dead: &[u64]) -> Centre {
 }
 
 async fn said(flags: &Centre) -> Result<(), Failure> {
-    commands::centre::run(flags, Output::new(Format::Json)).await
+    commands::cluster::centre::run(flags, Output::new(Format::Json)).await
 }
 
 /// Both operators add a machine to the east. It is not there yet.
@@ -158,7 +158,7 @@ async fn new_machine(cluster: &Cluster, out: &Path) {
             connection: flags.connection,
             change: flags.change,
         });
-        let said = commands::node::run(&add, Output::new(Format::Json)).await;
+        let said = commands::cluster::node::run(&add, Output::new(Format::Json)).await;
         said.unwrap();
     }
 }

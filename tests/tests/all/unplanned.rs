@@ -240,7 +240,7 @@ async fn ordered(cluster: &Cluster, typed: &str, unplanned: bool) -> Result<(), 
             confirm: Some(typed.to_owned()),
         },
     };
-    commands::session::run(&args::Session::Open(flags), Output::new(Format::Json)).await
+    commands::sessions::session::run(&args::Session::Open(flags), Output::new(Format::Json)).await
 }
 
 async fn rolled_over(cluster: &Cluster) -> Result<(), Failure> {
@@ -256,7 +256,7 @@ async fn rolled_over(cluster: &Cluster) -> Result<(), Failure> {
         },
     };
     let flags = args::Session::Rollover(flags);
-    commands::session::run(&flags, Output::new(Format::Json)).await
+    commands::sessions::session::run(&flags, Output::new(Format::Json)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -333,7 +333,7 @@ async fn what_the_primary_came_back_without_is_listed_and_the_commands_end_with_
         connection: connection(&cluster),
     };
     let flags = args::Session::Report(flags);
-    let told = commands::session::run(&flags, Output::new(Format::Json)).await;
+    let told = commands::sessions::session::run(&flags, Output::new(Format::Json)).await;
     assert_eq!(told.unwrap_err().exit.code(), 6);
     let text = std::fs::read_to_string(out.path().join("report.md")).unwrap();
     for words in [

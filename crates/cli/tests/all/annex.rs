@@ -10,9 +10,9 @@ use tests::cluster;
 use tests::search::{Search, Secrets, files, private};
 use tidemark::args::Connection;
 use tidemark::commands;
-use tidemark::commands::access::audit::args;
-use tidemark::commands::access::log::args;
-use tidemark::commands::sessions::session::args;
+use tidemark::commands::access::audit::args as audit;
+use tidemark::commands::access::log::args as log;
+use tidemark::commands::sessions::session::args as session;
 use tidemark::drill::report::Verdict;
 use tidemark::drill::{Drill, Report, Setting, failure, play};
 use tidemark::exit::Exit;
@@ -58,27 +58,31 @@ async fn files_of_verbs(folder: &Path, out: &Path) {
         node: None,
         timeout: Duration::from_secs(20),
     };
-    let report = args::Report {
+    let report = session::Report {
         session: cluster::S2.to_owned(),
         dir: Some(out.join("session")),
         connection: connection(),
     };
-    let report = args::Session::Report(report);
-    commands::session::run(&report, output()).await.unwrap();
+    let report = session::Session::Report(report);
+    commands::sessions::session::run(&report, output())
+        .await
+        .unwrap();
     for line in ["main", "reads"] {
-        let export = args::Audit::Export(args::Export {
+        let export = audit::Audit::Export(log::Export {
             line: line.to_owned(),
             file: out.join(format!("{line}.audit")),
             connection: connection(),
         });
-        commands::audit::run(&export, output()).await.unwrap();
+        commands::access::audit::run(&export, output())
+            .await
+            .unwrap();
     }
-    let export = args::Log::Export(args::Export {
+    let export = log::Log::Export(log::Export {
         line: "main".to_owned(),
         file: out.join("main.log"),
         connection: connection(),
     });
-    commands::log::run(&export, output()).await.unwrap();
+    commands::access::log::run(&export, output()).await.unwrap();
 }
 
 /// What the people and nodes of a drill kept secret, as far as it is in files: passwords, codes

@@ -24,7 +24,7 @@ pub(super) fn filter(flags: &Filter) -> AuditFilter {
 }
 
 /// An event as JSON: its record, with its hash.
-pub(in crate::commands) fn document(event: &AuditEvent) -> serde_json::Value {
+pub(crate) fn document(event: &AuditEvent) -> serde_json::Value {
     let record: serde_json::Value = serde_json::from_str(&event.detail_json).unwrap_or_default();
     serde_json::json!({
         "sequence": event.sequence,
@@ -40,7 +40,7 @@ pub(in crate::commands) fn document(event: &AuditEvent) -> serde_json::Value {
 }
 
 /// An event's cells for people.
-pub(in crate::commands) fn cells(event: &AuditEvent) -> [String; 6] {
+pub(crate) fn cells(event: &AuditEvent) -> [String; 6] {
     let record: serde_json::Value = serde_json::from_str(&event.detail_json).unwrap_or_default();
     let detail = record.get("detail").and_then(serde_json::Value::as_str);
     let or_none = |text: &str| match text {

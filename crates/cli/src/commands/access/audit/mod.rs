@@ -21,7 +21,7 @@ use crate::render::{Output, Table};
 
 pub mod args;
 mod coverage;
-pub(super) mod list;
+pub(crate) mod list;
 mod progress;
 mod watch;
 

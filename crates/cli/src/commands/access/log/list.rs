@@ -41,7 +41,7 @@ impl Entry {
     }
 }
 
-pub(crate) fn run(flags: &List, output: Output) -> Result<(), Failure> {
+pub(super) fn run(flags: &List, output: Output) -> Result<(), Failure> {
     let damaged = |error: image::Error| Failure::mismatch(error.to_string());
     let log = export::read_log(&flags.file).map_err(damaged)?;
     let header = log.header().clone();

@@ -12,7 +12,7 @@ use crate::operator::{Operator, told};
 use crate::render::Output;
 
 pub mod args;
-pub(crate) mod list;
+mod list;
 
 /// Exports, lists or replays.
 ///
