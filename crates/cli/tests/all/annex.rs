@@ -68,7 +68,7 @@ async fn files_of_verbs(folder: &Path, out: &Path) {
         .await
         .unwrap();
     for line in ["main", "reads"] {
-        let export = audit::Audit::Export(log::Export {
+        let export = audit::Audit::Export(audit::Export {
             line: line.to_owned(),
             file: out.join(format!("{line}.audit")),
             connection: connection(),
