@@ -1,7 +1,7 @@
 //! Nodes that join later get the audit trails that Raft does not replicate.
 
-use consensus::audit::TrailCatalog;
-use consensus::place;
+use consensus::cluster::audit::TrailCatalog;
+use consensus::storage::layout;
 use domain::NodeId;
 use domain::audit::{Head, Kind};
 
@@ -54,7 +54,7 @@ async fn node_added_after_a_drill_and_a_promotion_gets_both_trails() {
     let catalog = TrailCatalog::new(cluster.node(7));
     let sealed = catalog.sealed().pop().unwrap();
     until("it has the drill's trail", async || {
-        let stored = catalog.stored(&place::line_name(&sealed.line)).await;
+        let stored = catalog.stored(&layout::line_name(&sealed.line)).await;
         stored.unwrap().head == Some(sealed.head)
     })
     .await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::harness::hindrance::Hindrance;
 use crate::harness::{Cluster, mark_of, marking, purged, until};
-use consensus::place;
+use consensus::storage::layout;
 use domain::{Digest, NodeId, SessionId, State};
 
 fn west() -> BTreeSet<NodeId> {
@@ -66,8 +66,8 @@ async fn a_branch_runs_beside_the_main_line() {
         cluster.node(id).drop_branch(&session).await.unwrap();
         cluster.node(id).drop_branch(&session).await.unwrap();
         assert!(cluster.node(id).branch().is_none());
-        assert!(place::audit(cluster.node(id).data(), &reference).is_dir());
-        assert!(!place::snapshots(cluster.node(id).data(), &reference).exists());
+        assert!(layout::audit(cluster.node(id).data(), &reference).is_dir());
+        assert!(!layout::snapshots(cluster.node(id).data(), &reference).exists());
     }
     cluster.main(6).propose(marking(3)).await.unwrap();
     cluster.agree().await;

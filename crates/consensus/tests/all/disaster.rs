@@ -1,7 +1,7 @@
 //! The primary is lost in the middle of a drill: the base is promoted, the branch dropped, and what
 //! it did is sealed on the new main line (LINES.md, "A real disaster during a drill").
 
-use consensus::place;
+use consensus::storage::layout;
 use domain::directory::account;
 use domain::schedule::session::unplanned::Found;
 use domain::schedule::session::{Evidence, Phase, Plan, Whose};
@@ -266,8 +266,8 @@ async fn a_node_that_lost_its_genesis_has_the_whole_trail_of_the_branch_before_i
     let evidence = sealed(&drill).await;
     assert_eq!(to_repeat(&evidence), [who(1)]);
     // It was not durable yet, or a power cut took it.
-    let genesis = place::genesis(drill.cluster.data(6), &id("S2"));
-    place::remove_file(&genesis).unwrap();
+    let genesis = layout::genesis(drill.cluster.data(6), &id("S2"));
+    layout::remove_file(&genesis).unwrap();
     drill.cluster.start(6).await;
     serves(&drill.cluster, &[6], 2).await;
     branch_is_dropped(&drill, &evidence).await;

@@ -1,6 +1,6 @@
 //! What a promotion leaves behind, and what only looks so (LINES.md, "Promotion", "Reinstate").
 
-use consensus::genesis;
+use consensus::storage::genesis;
 use domain::NodeId;
 use domain::topology::centre::nodes::Change;
 use domain::topology::promotion::{Certificate, SealId};

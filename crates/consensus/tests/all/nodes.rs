@@ -6,7 +6,8 @@ use std::time::Duration;
 use crate::harness::hindrance::Hindrance;
 use crate::harness::{Cluster, asked, marking, purged, until};
 use crate::promotion::{certified, certified_for, has_mark, seal, seal_of, serves, show, six};
-use consensus::{export, place, wire};
+use consensus::storage::{export, layout};
+use consensus::replication::transport::wire;
 use domain::apply::outcome::Result as Came;
 use domain::directory::account::Command::SetParticipant;
 use domain::topology::centre::Command;
@@ -341,7 +342,7 @@ pub(crate) async fn found_tail(cluster: &Cluster, at: u64) -> Tail {
 
 /// The firms that the kept log of a tail enters.
 fn logged(cluster: &Cluster, id: u64, tail: &Tail) -> Vec<String> {
-    let path = place::dropped_log(cluster.data(id), &place::dropped_name(tail));
+    let path = layout::dropped_log(cluster.data(id), &layout::dropped_name(tail));
     let log = export::read_log(&path).unwrap();
     assert_eq!(log.header().last, tail.last);
     let entries = log.map(Result::unwrap).filter_map(|(_, envelope)| envelope);

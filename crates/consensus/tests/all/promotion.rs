@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::harness::hindrance::Hindrance;
 use crate::harness::{Cluster, approved_by, asked, marking, purged, until};
 use consensus::Proposal;
-use consensus::promotion::{Report, best};
+use consensus::cluster::failover::promotion::{Report, best};
 use domain::access::approval::{Act, LIFE_MS_MAX};
 use domain::access::policy::Policy;
 use domain::apply::outcome::Result as Came;

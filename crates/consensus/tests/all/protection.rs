@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, asked, mark_of, marking, until};
 use consensus::Proposal;
-use consensus::line::Error;
+use consensus::replication::line::Error;
 use domain::access::policy::Policy;
 use domain::apply::outcome::Result as Came;
 use domain::apply::request;

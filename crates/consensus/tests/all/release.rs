@@ -1,7 +1,7 @@
 //! Seals that are taken back between the fence and the certificate: the old primary has stopped for
 //! a line that never begins, and the next promotion is as any other (LINES.md, "Promotion").
 
-use consensus::promotion::{best, stopped};
+use consensus::cluster::failover::promotion::{best, stopped};
 use domain::NodeId;
 use domain::topology::promotion::SealId;
 use domain::topology::protection::Mode;

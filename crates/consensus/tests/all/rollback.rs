@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use consensus::Node;
-use consensus::node::Error;
+use consensus::cluster::node::Error;
 use domain::NodeId;
 use domain::topology::protection::Mode;
 use tempfile::TempDir;
@@ -29,7 +29,7 @@ fn copy_folder(from: &Path, to: &Path) {
 async fn stop(cluster: &mut Cluster, id: u64) {
     cluster.stop(id).await;
     until("the folder is free", async || {
-        consensus::store::Disk::open(cluster.data(id)).is_ok()
+        consensus::storage::store::Disk::open(cluster.data(id)).is_ok()
     })
     .await;
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::harness::drill::{Drill, at, id, who};
 use crate::harness::hindrance::Hindrance;
 use crate::harness::{asked, purged, until};
-use consensus::line;
+use consensus::replication::line;
 use domain::directory::account;
 use domain::schedule::session::{Command, Phase, Reply, Whose};
 use domain::topology::protection::Mode;

@@ -5,7 +5,7 @@ use crate::harness::{Cluster, asked, marking, until};
 use crate::nodes::{address_of, change, found_tail, has_members, say};
 use crate::promotion::{certified, has_mark, running, seal, serves, show};
 use crate::switchover::start_to;
-use consensus::line::Error;
+use consensus::replication::line::Error;
 use domain::apply::outcome::Result as Came;
 use domain::topology::centre::nodes::Change;
 use domain::topology::protection::Mode;

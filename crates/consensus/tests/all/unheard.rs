@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use consensus::genesis;
+use consensus::storage::genesis;
 use domain::schedule::calendar::{Calendar, Timetable};
 use domain::schedule::session::unplanned::Found;
 use domain::schedule::session::{Command, Phase};

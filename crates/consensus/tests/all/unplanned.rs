@@ -1,7 +1,7 @@
 //! Session 2 is opened with the primary switched off, and taken over when it is back (R41;
 //! LINES.md, "Opening, unplanned").
 
-use consensus::unplanned::Wanted;
+use consensus::cluster::session::unplanned::Wanted;
 use domain::schedule::session::Phase;
 use domain::schedule::session::unplanned::{Found, Order, Unplanned};
 use domain::topology::promotion::SealId;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::harness::{Cluster, marking, until};
 use crate::promotion::{has_mark, six};
 use consensus::Node;
-use consensus::versions::Versions;
+use consensus::replication::transport::versions::Versions;
 use domain::state::RULES_VERSION;
 use domain::topology::protection::Mode;
 use proto::peer::v1::GetNodeStatusRequest;

@@ -4,7 +4,7 @@ use super::{crash, ends_at};
 use crate::harness::hindrance::Hindrance;
 use crate::harness::{Cluster, marking, until};
 use crate::promotion::{certified, has_mark, seal, seal_of, serves, show, six};
-use consensus::line::Error;
+use consensus::replication::line::Error;
 use domain::NodeId;
 use domain::apply::outcome::Result as Came;
 use domain::topology::promotion::SealId;
@@ -79,7 +79,7 @@ async fn nodes_lost_after_their_tails_were_read_have_the_same_to_say_and_go_on_f
     let alone = cluster.main(1).propose(marking(4)).await;
     assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
     let again = seal(&cluster, 5).await;
-    let what = |found: &std::collections::BTreeMap<NodeId, consensus::promotion::Report>| {
+    let what = |found: &std::collections::BTreeMap<NodeId, consensus::cluster::failover::promotion::Report>| {
         let reports = found.values();
         let what = reports.map(|one| (one.node, one.seal, one.last, one.digest));
         what.collect::<Vec<_>>()

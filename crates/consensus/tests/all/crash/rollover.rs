@@ -7,8 +7,8 @@ use super::crash;
 use crate::harness::drill::{Drill, at, id};
 use crate::harness::hindrance::Hindrance;
 use crate::harness::{asked, until};
-use consensus::line::Error;
-use consensus::store::Disk;
+use consensus::replication::line::Error;
+use consensus::storage::store::Disk;
 use domain::schedule::session::{Command, Evidence, Phase, Reply};
 use domain::{LineId, NodeId};
 
@@ -156,7 +156,7 @@ async fn drop_begun(drill: &Drill, node: u64, snapshots: bool) {
     let lines = disk.lines().unwrap();
     let branch = lines.iter().find(|line| line.line != LineId::Main);
     let branch = branch.expect("it is there still").clone();
-    let folder = consensus::place::snapshots(data, &branch);
+    let folder = consensus::storage::layout::snapshots(data, &branch);
     disk.forget(&branch).await.unwrap();
     assert!(!folder.exists());
     if !snapshots {

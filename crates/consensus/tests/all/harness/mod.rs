@@ -15,11 +15,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use consensus::clock::OffsetClock;
-use consensus::node::{Config, Error};
-use consensus::peers::Dialer;
-use consensus::service::Service;
-use consensus::versions::Versions;
+use consensus::runtime::clock::OffsetClock;
+use consensus::cluster::node::{Config, Error};
+use consensus::replication::transport::peers::Dialer;
+use consensus::cluster::service::Service;
+use consensus::replication::transport::versions::Versions;
 use consensus::{Line, Node, Proposal};
 use domain::access::approval::{Act, Approval, LIFE_MS_MAX, Signed};
 use domain::access::policy::Policy;
@@ -304,7 +304,7 @@ impl Cluster {
         until("the data folder is free", async || {
             match Node::open(self.config(id)).await {
                 Ok(node) => opened = Some(node),
-                Err(Error::Store(consensus::store::Error::InUse { .. })) => {}
+                Err(Error::Store(consensus::storage::store::Error::InUse { .. })) => {}
                 Err(error) => panic!("node {id}: {error}"),
             }
             opened.is_some()

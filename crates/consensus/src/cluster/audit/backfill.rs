@@ -1,0 +1,238 @@
+//! Copies the audit trails that this node lacks: earlier epochs of the main line, finished
+//! branches, and dropped records. Raft replicates none of them to a node that joins or returns.
+//!
+//! Earlier epochs and sealed branches are verified against heads in the replicated state. For the
+//! other trails the state has no head, so the source's word is taken.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use domain::NodeId;
+use domain::audit::{Head, Row};
+use tokio::time::Instant;
+
+use super::transfer::{PAGE, TrailId, TrailSource};
+use crate::storage::audit::{MainHistory, history};
+use super::TrailCatalog;
+use crate::cluster::node::{Error, Node, blocking};
+use crate::storage::layout;
+use crate::cluster::audit::foreign;
+
+/// How often the node checks whether a pass is due.
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// The first pause after a pass that left something missing. It doubles up to `PAUSE_MAX`.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// The facts whose change starts a pass at once.
+#[derive(PartialEq, Eq)]
+struct PassTrigger {
+    epoch: u64,
+    sealed: Vec<u64>,
+    reachable: Vec<NodeId>,
+    has_branch: bool,
+}
+
+impl PassTrigger {
+    /// None until the node has caught up with the start of its epoch, and after it has stopped.
+    fn read(node: &Node) -> Option<Self> {
+        let main = node.main();
+        let (epoch, state) = (main.reference().epoch, main.state());
+        let has_begun = state.founding().is_some() && state.header().epoch == epoch;
+        let sealed = state.plans().filter_map(|plan| plan.sealed.as_ref());
+        let peers = node.peers().others().into_iter().map(|peer| peer.node);
+        (has_begun && main.running().is_ok()).then(|| Self {
+            epoch,
+            sealed: sealed.map(|sealed| sealed.log.index).collect(),
+            reachable: peers.filter(|peer| node.hears(*peer)).collect(),
+            has_branch: node.branch().is_some(),
+        })
+    }
+}
+
+/// Keeps this node's trails complete, for as long as the node runs.
+pub(crate) async fn run(node: Node) {
+    let (mut last, mut due, mut pause) = (None, Instant::now(), PAUSE_MIN);
+    loop {
+        tokio::time::sleep(POLL_EVERY).await;
+        let Some(trigger) = PassTrigger::read(&node) else {
+            continue;
+        };
+        if last.as_ref() != Some(&trigger) {
+            pause = PAUSE_MIN;
+        } else if Instant::now() < due {
+            continue;
+        }
+        match BackfillPass::run(&node, &trigger.reachable).await {
+            Ok(()) => pause = PAUSE_MAX,
+            Err(error) if (PAUSE_MAX / 8..PAUSE_MAX / 4).contains(&pause) => {
+                tracing::warn!(%error, "audit records are missing at this node; retrying");
+            }
+            Err(error) => tracing::debug!(%error, "audit records are missing at this node"),
+        }
+        (last, due) = (Some(trigger), Instant::now() + pause);
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
+}
+
+/// One attempt to copy everything that is missing.
+struct BackfillPass<'n> {
+    node: &'n Node,
+    catalog: TrailCatalog<'n>,
+    /// Nearest first.
+    sources: Vec<TrailSource>,
+}
+
+impl<'n> BackfillPass<'n> {
+    /// A trail that cannot be copied does not hold up the others. The first error is returned.
+    async fn run(node: &'n Node, reachable: &[NodeId]) -> Result<(), Error> {
+        let data = node.data().to_owned();
+        let former = blocking(move || Ok(layout::former_lives(&data)?)).await?;
+        let centre_of = |id| node.peers().get(id).map(|peer| peer.centre);
+        let mut peers = reachable.to_vec();
+        peers.sort_by_key(|peer| centre_of(*peer) != centre_of(node.id()));
+        let former = former.into_iter().map(TrailSource::FormerNode);
+        let pass = Self {
+            node,
+            catalog: TrailCatalog::new(node),
+            sources: former
+                .chain(peers.into_iter().map(TrailSource::Peer))
+                .collect(),
+        };
+        let mut result = pass.earlier_epochs().await;
+        let mut sealed = BTreeSet::new();
+        for trail in pass.catalog.sealed() {
+            let id = TrailId::Line(trail.line);
+            sealed.insert(id.name());
+            result = result.and(
+                pass.complete(&pass.sources, &id, trail.first, trail.head)
+                    .await,
+            );
+        }
+        for source in &pass.sources {
+            result = result.and(pass.unsealed_trails(*source, &sealed).await);
+        }
+        result
+    }
+
+    async fn earlier_epochs(&self) -> Result<(), Error> {
+        loop {
+            let history = self.catalog.main_history().await?;
+            if let Some(damage) = history.damage {
+                // Overwriting it would destroy the evidence of the damage.
+                return Err(Error::Branch(damage));
+            }
+            if history.missing_prefix().is_none() {
+                return Ok(());
+            }
+            self.page_before(&history).await?;
+        }
+    }
+
+    /// Copies the page of rows that ends where the stored history starts.
+    async fn page_before(&self, history: &MainHistory) -> Result<(), Error> {
+        let end = history.start();
+        let page_start = end.sequence.saturating_sub(PAGE.into());
+        let from = page_start.max(history.origin.sequence);
+        let count = u32::try_from(end.sequence - from).unwrap_or(PAGE);
+        for line in history.candidates_for_prefix() {
+            let id = TrailId::Line(line.clone());
+            for source in &self.sources {
+                let rows = source.read(self.node, &id, from, count).await;
+                let rows = leading_to(rows.unwrap_or_default(), end);
+                if !rows.is_empty() {
+                    let trails = self.node.inner.trails.clone();
+                    let store = move || history::store_earlier(&trails, &line, &rows);
+                    return blocking(move || store().map_err(foreign)).await;
+                }
+            }
+        }
+        Err(Error::Branch(format!(
+            "no reachable node has the main line's audit records before {}",
+            end.sequence
+        )))
+    }
+
+    /// Copies the source's finished trails, except those that the state has a head for.
+    async fn unsealed_trails(
+        &self,
+        source: TrailSource,
+        sealed: &BTreeSet<String>,
+    ) -> Result<(), Error> {
+        let mut result = Ok(());
+        for trail in source.finished(self.node).await? {
+            if !sealed.contains(&trail.name) && self.catalog.is_finished(&trail.name) {
+                let id = TrailId::Folder(trail.name);
+                result = result.and(self.complete(&[source], &id, trail.first, trail.head).await);
+            }
+        }
+        result
+    }
+
+    /// Copies a trail from the first source that has it, unless it is stored here already.
+    async fn complete(
+        &self,
+        sources: &[TrailSource],
+        id: &TrailId,
+        first: u64,
+        head: Head,
+    ) -> Result<(), Error> {
+        let name = id.name();
+        let stored = self.catalog.stored(&name).await?;
+        if let Some(damage) = stored.damage {
+            return Err(Error::Branch(damage));
+        }
+        if stored.missing(first..head.sequence).is_empty() {
+            return Ok(());
+        }
+        let running = self.node.branch();
+        if running.is_some_and(|branch| layout::line_name(&branch.reference()) == name) {
+            return Err(Error::Branch(format!("{name} is still being applied")));
+        }
+        let mut error = Error::Branch(format!("no reachable node has the audit trail {name}"));
+        for source in sources {
+            match source.copy(self.node, id, first, head).await {
+                Ok(()) => {
+                    tracing::info!(trail = %name, %source, "copied an audit trail");
+                    return Ok(());
+                }
+                Err(failed) => error = Error::Branch(format!("{name}: {failed}")),
+            }
+        }
+        Err(error)
+    }
+}
+
+/// The longest chain among the rows that ends in `head`.
+fn leading_to(mut rows: Vec<Row>, mut head: Head) -> Vec<Row> {
+    rows.retain(|row| row.sequence < head.sequence);
+    let mut start = rows.len();
+    for row in rows.iter().rev() {
+        if row.head() != head {
+            break;
+        }
+        head = Head {
+            sequence: row.sequence,
+            hash: row.previous,
+        };
+        start -= 1;
+    }
+    rows.split_off(start)
+}
+
+#[cfg(test)]
+#[allow(clippy::indexing_slicing, reason = "a test may fail loudly")]
+mod tests {
+    use super::*;
+    use crate::storage::audit::tests::rows;
+
+    #[test]
+    fn only_rows_that_chain_to_the_known_head_are_taken() {
+        let all = rows(8);
+        assert_eq!(leading_to(all.clone(), all[5].head()), all[..6]);
+        assert_eq!(leading_to(all[..5].to_vec(), all[5].head()), []);
+        let mut altered = all.clone();
+        altered[2].by = "somebody else".to_owned();
+        assert_eq!(leading_to(altered, all[5].head()), all[3..6]);
+    }
+}

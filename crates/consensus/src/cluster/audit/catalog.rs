@@ -1,0 +1,299 @@
+//! Lists the audit trails that a node should store and the ones that it does store.
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use domain::audit::{Head, Row};
+use domain::schedule::session::Plan;
+use domain::{LineRef, SessionId};
+
+use crate::storage::audit::{MainHistory, Trail, Trails};
+use crate::cluster::node::{Error, Node, blocking};
+use crate::cluster::audit::foreign;
+use crate::storage::{files, layout};
+
+/// A branch's trail whose head the main line has recorded.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SealedTrail {
+    /// The branch.
+    pub line: LineRef,
+    /// The sequence number of its first row.
+    pub first: u64,
+    /// The head after its last row.
+    pub head: Head,
+    /// Whether operators rolled the session over without the rows in both centres.
+    pub gap_accepted: bool,
+}
+
+impl SealedTrail {
+    /// The sequence numbers of its rows.
+    #[must_use]
+    pub fn rows(&self) -> Range<u64> {
+        self.first..self.head.sequence
+    }
+}
+
+/// The rows of a branch, or of dropped records, in one folder.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StoredTrail {
+    /// The name of the folder.
+    pub name: String,
+    /// The sequence numbers that are stored, in order.
+    pub ranges: Vec<Range<u64>>,
+    /// The head after the last stored row.
+    pub head: Option<Head>,
+    /// Why the folder cannot be read, if it cannot.
+    pub damage: Option<String>,
+}
+
+impl StoredTrail {
+    fn inspect(trails: &Trails, root: &Path, name: String) -> Self {
+        let (runs, damage) = match trails.existing(root, &name) {
+            Ok(trail) => (trail.as_ref().map(Trail::runs).unwrap_or_default(), None),
+            Err(error) => (Vec::new(), Some(error.to_string())),
+        };
+        let ranges = runs.iter().map(|(start, end)| start.sequence..end.sequence);
+        Self {
+            name,
+            ranges: ranges.collect(),
+            head: runs.last().map(|(_, end)| *end),
+            damage,
+        }
+    }
+
+    /// How many rows are stored.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.ranges.iter().map(|rows| rows.end - rows.start).sum()
+    }
+
+    /// The parts of `wanted` that are not stored.
+    #[must_use]
+    pub fn missing(&self, wanted: Range<u64>) -> Vec<Range<u64>> {
+        let mut missing = Vec::new();
+        let mut next = wanted.start;
+        for stored in &self.ranges {
+            missing.push(next..stored.start.min(wanted.end));
+            next = next.max(stored.end);
+        }
+        missing.push(next..wanted.end);
+        missing.retain(|rows| !rows.is_empty());
+        missing
+    }
+}
+
+/// Read access to all audit trails of a node.
+#[derive(Debug, Clone, Copy)]
+pub struct TrailCatalog<'n> {
+    node: &'n Node,
+}
+
+impl<'n> TrailCatalog<'n> {
+    /// The catalog of this node.
+    #[must_use]
+    pub fn new(node: &'n Node) -> Self {
+        Self { node }
+    }
+
+    fn trails(self) -> Trails {
+        self.node.inner.trails.clone()
+    }
+
+    /// The head before the cluster's first row.
+    fn origin(self) -> Head {
+        let restored = self.node.founding().restored.as_ref();
+        restored.map_or_else(Head::default, |restored| restored.backup.audit)
+    }
+
+    /// The main line's history, as far as this node stores it.
+    ///
+    /// # Errors
+    /// `Branch` when the current epoch's trail is damaged.
+    #[crate::boxed]
+    pub async fn main_history(&self) -> Result<MainHistory, Error> {
+        let (trails, origin, main) = (self.trails(), self.origin(), self.node.main());
+        let (current, start) = (main.reference(), main.began_with());
+        blocking(move || MainHistory::trace(&trails, origin, current, start).map_err(foreign)).await
+    }
+
+    /// At most `rows_max` rows of that history from a sequence number on. Missing rows are skipped.
+    ///
+    /// # Errors
+    /// `Branch` when a trail is damaged.
+    #[crate::boxed]
+    pub async fn main_rows(
+        &self,
+        history: &MainHistory,
+        from: u64,
+        rows_max: usize,
+    ) -> Result<Vec<Row>, Error> {
+        let history = history.clone();
+        blocking(move || history.rows(from, rows_max).map_err(foreign)).await
+    }
+
+    /// The branches whose evidence the main line holds. A restored cluster has the evidence of the
+    /// old cluster's sessions but never their trails, so these are left out.
+    #[must_use]
+    pub fn sealed(self) -> Vec<SealedTrail> {
+        let origin = self.origin().sequence;
+        let sealed_trail = |plan: &Plan| {
+            let sealed = plan.sealed.as_ref()?;
+            let evidence = sealed.evidence.as_ref()?;
+            (evidence.audit_from > origin).then(|| SealedTrail {
+                line: self
+                    .node
+                    .branch_reference(&evidence.session, evidence.genesis),
+                first: evidence.audit_from,
+                head: evidence.audit,
+                gap_accepted: sealed.gap_accepted.is_some(),
+            })
+        };
+        let state = self.node.main().state();
+        state.plans().filter_map(sealed_trail).collect()
+    }
+
+    /// The stored rows of a branch or of dropped records, by the name of the folder.
+    ///
+    /// # Errors
+    /// When the node is shutting down.
+    #[crate::boxed]
+    pub async fn stored(&self, name: &str) -> Result<StoredTrail, Error> {
+        let (trails, root, name) = (self.trails(), self.root_for(name)?, name.to_owned());
+        blocking(move || Ok(StoredTrail::inspect(&trails, &root, name))).await
+    }
+
+    /// At most `rows_max` rows of such a trail, from a sequence number on.
+    ///
+    /// # Errors
+    /// `Branch` when this node has no such trail, or it is damaged.
+    #[crate::boxed]
+    pub async fn stored_rows(
+        &self,
+        name: &str,
+        from: u64,
+        rows_max: usize,
+    ) -> Result<Vec<Row>, Error> {
+        let root = self.root_for(name)?;
+        self.rows_under(root, name.to_owned(), from, rows_max).await
+    }
+
+    pub(super) async fn rows_under(
+        self,
+        root: PathBuf,
+        name: String,
+        from: u64,
+        rows_max: usize,
+    ) -> Result<Vec<Row>, Error> {
+        let trails = self.trails();
+        blocking(move || {
+            let trail = trails.existing(&root, &name).map_err(foreign)?;
+            let trail = trail.ok_or_else(|| absent(&name))?;
+            trail.rows(from..u64::MAX, rows_max).map_err(foreign)
+        })
+        .await
+    }
+
+    /// Names come from callers and peers, and become paths.
+    fn root_for(self, name: &str) -> Result<PathBuf, Error> {
+        match is_copied(name) {
+            true => Ok(layout::audit_root(self.node.data())),
+            false => Err(absent(name)),
+        }
+    }
+
+    /// The stored trails that no longer grow: dropped records, and branches that are over.
+    ///
+    /// # Errors
+    /// When the audit folder cannot be listed.
+    #[crate::boxed]
+    pub async fn finished(&self) -> Result<Vec<StoredTrail>, Error> {
+        self.finished_under(layout::audit_root(self.node.data()))
+            .await
+    }
+
+    pub(super) async fn finished_under(self, root: PathBuf) -> Result<Vec<StoredTrail>, Error> {
+        let listed = root.clone();
+        let mut names = blocking(move || Ok(folder_names(&listed)?)).await?;
+        names.retain(|name| self.is_finished(name));
+        let trails = self.trails();
+        let inspect = move |name| StoredTrail::inspect(&trails, &root, name);
+        blocking(move || Ok(names.into_iter().map(inspect).collect())).await
+    }
+
+    /// Whether the name is that of dropped records, or of a branch that is over.
+    pub(super) fn is_finished(self, name: &str) -> bool {
+        let Some(session) = layout::branch_session(name) else {
+            return layout::is_dropped(name);
+        };
+        let running = self.node.branch().filter(|at| !at.state().header().ended);
+        if running.is_some_and(|branch| layout::line_name(&branch.reference()) == name) {
+            return false;
+        }
+        let state = self.node.main().state();
+        let plan = state.plan(&session).filter(|plan| plan.boundary.is_some());
+        plan.map_or_else(|| self.node.order(&session).is_none(), Plan::branch_is_over)
+    }
+
+    /// The folder of a session's branch, for sessions so old that the state has no plan of them.
+    ///
+    /// # Errors
+    /// When the audit folder cannot be listed.
+    #[crate::boxed]
+    pub async fn branch_folder(&self, session: &SessionId) -> Result<Option<String>, Error> {
+        let root = layout::audit_root(self.node.data());
+        let names = blocking(move || Ok(folder_names(&root)?)).await?;
+        let is_of_session = |name: &String| layout::branch_session(name).as_ref() == Some(session);
+        Ok(names.into_iter().rfind(is_of_session))
+    }
+}
+
+fn absent(name: &str) -> Error {
+    Error::Branch(format!("this node has no audit trail {name:?}"))
+}
+
+fn is_copied(name: &str) -> bool {
+    layout::is_dropped(name) || layout::branch_session(name).is_some()
+}
+
+/// The folders of branches and of dropped records under `root`, sorted.
+fn folder_names(root: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in files::read_dir(root)? {
+        names.extend(entry?.file_name().into_string().ok());
+    }
+    names.retain(|name| is_copied(name));
+    names.sort();
+    Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_rows_are_those_between_and_around_the_stored_ranges() {
+        let stored = StoredTrail {
+            ranges: vec![3..5, 7..9],
+            ..StoredTrail::default()
+        };
+        assert_eq!(stored.missing(1..12), [1..3, 5..7, 9..12]);
+        assert_eq!(stored.missing(3..5), []);
+        assert_eq!(stored.count(), 4);
+    }
+
+    #[test]
+    fn only_branches_and_dropped_records_can_be_read_by_name() {
+        assert!(is_copied("branch.S2.a-b.0123456789abcdef.e2"));
+        assert!(is_copied("dropped.e1.0123456789abcdef"));
+        for name in [
+            "reads",
+            "main.e1",
+            "branch.S2/x.0123456789abcdef.e1",
+            "branch.S2.0123456789abcde/.e1",
+            "dropped.e1/x",
+        ] {
+            assert!(!is_copied(name), "{name}");
+        }
+    }
+}

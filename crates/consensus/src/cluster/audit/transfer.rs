@@ -1,0 +1,276 @@
+//! Moves audit rows between nodes: both ends of `FetchAudit` and `ListFinishedTrails`.
+
+use std::fmt;
+use std::time::Duration;
+
+use domain::audit::{Head, Row};
+use domain::primitives::encoding;
+use domain::{LineRef, NodeId};
+use proto::peer::v1 as peer;
+use tonic::{Code, Status};
+
+use super::{StoredTrail, TrailCatalog};
+use crate::cluster::node::{Error, Node, blocking};
+use crate::cluster::audit::foreign;
+use crate::storage::layout;
+use crate::replication::transport::wire;
+
+/// Rows that are read or fetched at once.
+pub(crate) const PAGE: u32 = 4096;
+/// How long one request to a peer may take.
+pub(crate) const FETCH_MAX: Duration = Duration::from_secs(30);
+/// Most rows in one message.
+const ROWS_EACH: usize = 256;
+/// Most rows in one response.
+const ROWS_MAX: u32 = 100_000;
+
+/// Identifies a trail.
+#[derive(Debug, Clone)]
+pub(crate) enum TrailId {
+    /// By its line. Nodes of every version understand this.
+    Line(LineRef),
+    /// By the folder name in a [`FinishedTrail`].
+    Folder(String),
+}
+
+impl TrailId {
+    pub(super) fn name(&self) -> String {
+        match self {
+            Self::Line(line) => layout::line_name(line),
+            Self::Folder(name) => name.clone(),
+        }
+    }
+}
+
+/// A trail that a source holds without a gap, and that no longer grows.
+#[derive(Debug, Clone)]
+pub(super) struct FinishedTrail {
+    pub(super) name: String,
+    pub(super) first: u64,
+    pub(super) head: Head,
+}
+
+impl FinishedTrail {
+    fn from_stored(stored: StoredTrail) -> Option<Self> {
+        let [rows] = stored.ranges.as_slice() else {
+            return None;
+        };
+        Some(Self {
+            first: rows.start,
+            head: stored.head?,
+            name: stored.name,
+        })
+    }
+
+    fn from_message(trail: peer::FinishedTrail) -> Option<Self> {
+        let head = trail.head?;
+        Some(Self {
+            name: trail.name,
+            first: trail.first_sequence,
+            head: Head {
+                sequence: head.sequence,
+                hash: wire::read_digest(&head.hash).ok()?,
+            },
+        })
+    }
+
+    fn into_message(self) -> peer::FinishedTrail {
+        peer::FinishedTrail {
+            name: self.name,
+            first_sequence: self.first,
+            head: Some(peer::AuditHead {
+                sequence: self.head.sequence,
+                hash: self.head.hash.0.to_vec().into(),
+            }),
+        }
+    }
+}
+
+/// Where rows are copied from.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum TrailSource {
+    /// Another node.
+    Peer(NodeId),
+    /// The trails that this machine kept when the node with this id was wiped.
+    FormerNode(NodeId),
+}
+
+impl fmt::Display for TrailSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Peer(node) => write!(f, "node {node}"),
+            Self::FormerNode(node) => write!(f, "the folder audit.{node}"),
+        }
+    }
+}
+
+impl TrailSource {
+    fn failed(self, why: &str) -> Error {
+        Error::Branch(format!("audit rows from {self}: {why}"))
+    }
+
+    /// At most `rows_max` rows from a sequence number on, not yet checked against anything.
+    pub(crate) async fn read(
+        self,
+        node: &Node,
+        trail: &TrailId,
+        from: u64,
+        rows_max: u32,
+    ) -> Result<Vec<Row>, Error> {
+        let peer = match self {
+            Self::Peer(peer) => peer,
+            Self::FormerNode(former) => {
+                let root = layout::former_audit(node.data(), former);
+                let catalog = TrailCatalog::new(node);
+                let rows = catalog.rows_under(root, trail.name(), from, rows_max as usize);
+                return rows.await;
+            }
+        };
+        let client = node.peers().file_client(peer);
+        let mut client = client.ok_or_else(|| self.failed("it is not in the directory"))?;
+        let (line, trail_name) = match trail {
+            TrailId::Line(line) => (line.clone(), String::new()),
+            TrailId::Folder(name) => (node.main().reference(), name.clone()),
+        };
+        let request = peer::FetchAuditRequest {
+            line: Some(wire::line_ref(&line)),
+            from_sequence: from,
+            rows_max,
+            trail_name,
+        };
+        let fetch = async {
+            let mut parts = client.fetch_audit(request).await?.into_inner();
+            let mut rows = Vec::new();
+            while let Some(part) = parts.message().await? {
+                for row in part.rows {
+                    let row = encoding::decode(&row)
+                        .map_err(|error| Status::data_loss(error.to_string()))?;
+                    rows.push(row);
+                }
+            }
+            Ok::<Vec<Row>, Status>(rows)
+        };
+        tokio::time::timeout(FETCH_MAX, fetch)
+            .await
+            .map_err(|_| self.failed("it took too long"))?
+            .map_err(|status| self.failed(status.message()))
+    }
+
+    /// The finished trails of this source. A 0.1.0 peer lists none.
+    pub(super) async fn finished(self, node: &Node) -> Result<Vec<FinishedTrail>, Error> {
+        let peer = match self {
+            Self::Peer(peer) => peer,
+            Self::FormerNode(former) => {
+                let root = layout::former_audit(node.data(), former);
+                let stored = TrailCatalog::new(node).finished_under(root).await?;
+                let finished = stored.into_iter().filter_map(FinishedTrail::from_stored);
+                return Ok(finished.collect());
+            }
+        };
+        let client = node.peers().file_client(peer);
+        let mut client = client.ok_or_else(|| self.failed("it is not in the directory"))?;
+        let request = peer::ListFinishedTrailsRequest {
+            cluster: node.cluster().0.to_vec().into(),
+        };
+        match tokio::time::timeout(FETCH_MAX, client.list_finished_trails(request)).await {
+            Ok(Ok(response)) => {
+                let trails = response.into_inner().trails.into_iter();
+                Ok(trails.filter_map(FinishedTrail::from_message).collect())
+            }
+            Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(Vec::new()),
+            Ok(Err(status)) => Err(self.failed(status.message())),
+            Err(_) => Err(self.failed("it took too long")),
+        }
+    }
+
+    /// Copies the rows from `first` up to `head`, durably. An interrupted copy resumes.
+    pub(crate) async fn copy(
+        self,
+        node: &Node,
+        id: &TrailId,
+        first: u64,
+        head: Head,
+    ) -> Result<(), Error> {
+        let (trails, name) = (node.inner.trails.clone(), id.name());
+        let folder = layout::audit_root(node.data()).join(&name);
+        let trail = blocking(move || trails.at(folder, name).map_err(foreign)).await?;
+        loop {
+            // A hole is filled from its end, so that the row after each page verifies it.
+            let hole = trail.missing().pop().filter(|hole| hole.end > first);
+            let wanted = match &hole {
+                Some(hole) => {
+                    let page_start = hole.end.saturating_sub(PAGE.into());
+                    page_start.max(hole.start).max(first)..hole.end
+                }
+                None => trail.head().sequence.max(first)..head.sequence,
+            };
+            if wanted.is_empty() {
+                break;
+            }
+            let count = u32::try_from(wanted.end - wanted.start).map_or(PAGE, |n| n.min(PAGE));
+            let rows = self.read(node, id, wanted.start, count).await?;
+            let Some(row) = rows.first().filter(|row| row.sequence == wanted.start) else {
+                return Err(self.failed(&format!("it lacks row {}", wanted.start)));
+            };
+            trail.skip_to(Head {
+                sequence: row.sequence,
+                hash: row.previous,
+            });
+            let trail = trail.clone();
+            blocking(move || {
+                let stored = match hole {
+                    Some(_) => trail.fill(&rows),
+                    None => trail.append_copied(&rows, &head),
+                };
+                trail.close_file();
+                stored.map_err(foreign)
+            })
+            .await?;
+        }
+        blocking(move || {
+            trail.sync().map_err(foreign)?;
+            match trail.holds(first, &head) {
+                true => Ok(()),
+                false => Err(self.failed("the trail here is of another chain")),
+            }
+        })
+        .await
+    }
+}
+
+/// Answers a peer's `FetchAudit`.
+pub(crate) async fn serve(
+    node: &Node,
+    request: peer::FetchAuditRequest,
+) -> Result<Vec<peer::FetchAuditResponse>, Status> {
+    let line = wire::read_line_ref(request.line)?;
+    let (from, rows_max) = (
+        request.from_sequence,
+        request.rows_max.min(ROWS_MAX) as usize,
+    );
+    let rows = if request.trail_name.is_empty() || line.cluster != node.cluster() {
+        node.audit_rows(&line, from, rows_max).await
+    } else {
+        let catalog = TrailCatalog::new(node);
+        let name = &request.trail_name;
+        catalog.stored_rows(name, from, rows_max).await
+    };
+    let rows = rows.map_err(|error| Status::failed_precondition(error.to_string()))?;
+    let part = |rows: &[Row]| peer::FetchAuditResponse {
+        rows: rows
+            .iter()
+            .map(|row| encoding::encode(row).into())
+            .collect(),
+    };
+    Ok(rows.chunks(ROWS_EACH).map(part).collect())
+}
+
+/// Answers a peer's `ListFinishedTrails`.
+pub(crate) async fn list(node: &Node) -> Result<peer::ListFinishedTrailsResponse, Status> {
+    let stored = TrailCatalog::new(node).finished().await;
+    let stored = stored.map_err(|error| Status::failed_precondition(error.to_string()))?;
+    let trails = stored.into_iter().filter_map(FinishedTrail::from_stored);
+    Ok(peer::ListFinishedTrailsResponse {
+        trails: trails.map(FinishedTrail::into_message).collect(),
+    })
+}

@@ -1,0 +1,140 @@
+//! The log of what is dropped, kept beside its audit trail as an exported log: what was answered, with
+//! the sealed values that the trail does not have.
+
+use std::path::Path;
+
+use domain::topology::centre::nodes::Tail;
+use futures::stream::{self, Stream, StreamExt, TryStreamExt};
+use proto::peer::v1 as peer;
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::failed;
+use crate::storage::export::{self, FORMAT, Header, Writer};
+use crate::cluster::node::{Error, Node, blocking};
+use crate::cluster::failover::promotion::{ANSWER_MAX, answered};
+use crate::storage::store::record;
+use crate::storage::{files, image, layout};
+
+/// Entries that are read from the disk, or written to it, at once.
+const PAGE: usize = 64;
+
+impl Node {
+    /// The entries of a main line that has stopped here for good, from this one on.
+    pub(crate) fn tail_log(
+        &self,
+        epoch: u64,
+        from: u64,
+    ) -> Result<impl Stream<Item = Result<peer::FetchTailLogResponse, Error>> + use<>, Error> {
+        let main = self.fenced()?;
+        if main.reference().epoch != epoch {
+            let id = self.id();
+            return Err(failed(format!(
+                "node {id} has no main line of epoch {epoch}"
+            )));
+        }
+        let log = main.inner.shared.log().clone();
+        let (first, end) = log.range();
+        let pages = stream::try_unfold(from.max(first), move |next| {
+            let log = log.clone();
+            async move {
+                if next >= end {
+                    return Ok::<_, Error>(None);
+                }
+                let upto = next.saturating_add(PAGE as u64).min(end);
+                let entries = blocking(move || {
+                    let entries = log.entries(next, upto - 1)?;
+                    let entries = entries.iter().map(|entry| {
+                        Ok(peer::FetchTailLogResponse {
+                            index: entry.log_id.index,
+                            entry: record::encode_entry(entry)?.into(),
+                        })
+                    });
+                    entries.collect::<Result<Vec<_>, Error>>()
+                })
+                .await?;
+                let entries = stream::iter(entries.into_iter().map(Ok::<_, Error>));
+                Ok(Some((entries, upto)))
+            }
+        });
+        Ok(pages.try_flatten())
+    }
+
+    /// Keeps the log of a tail, from the entry of its first audit record on, as far as the node that
+    /// has it has not purged it; durable when this returns.
+    pub(super) async fn keep_log(&self, tail: &Tail, from: u64) -> Result<(), Error> {
+        let path = layout::dropped_log(self.data(), &layout::dropped_name(tail));
+        let _one_at_a_time = self.inner.promotion.keeping().await;
+        let known = path.clone();
+        if blocking(move || Ok(files::exists(&known) && whole(&known).is_ok())).await? {
+            return Ok(());
+        }
+        let node = tail.node;
+        let request = peer::FetchTailLogRequest {
+            cluster: self.cluster().0.to_vec().into(),
+            epoch: tail.epoch,
+            from_index: from,
+        };
+        let client = self.peers().file_client(node);
+        let mut client =
+            client.ok_or_else(|| failed(format!("node {node} is not in the directory")))?;
+        let entries = answered(node, ANSWER_MAX, client.fetch_tail_log(request)).await?;
+        let mut pages = entries.ready_chunks(PAGE);
+        let mut writer = None;
+        let late = || failed(format!("node {node} took too long"));
+        while let Some(page) = timeout(ANSWER_MAX, pages.next())
+            .await
+            .map_err(|_| late())?
+        {
+            let page: Result<Vec<_>, Status> = page.into_iter().collect();
+            let page =
+                page.map_err(|status| failed(format!("node {node}: {}", status.message())))?;
+            let header = Header {
+                format: FORMAT,
+                reference: self.main_of(tail.epoch),
+                first: page.first().map_or(from, |entry| entry.index),
+                last: tail.last,
+            };
+            writer = Some(Self::written(writer, &path, header, page).await?);
+        }
+        let Some(writer) = writer else {
+            tracing::warn!(%node, "has purged the log of what is dropped: its audit is kept alone");
+            return Ok(());
+        };
+        blocking(move || {
+            writer.finish()?;
+            whole(&path)
+        })
+        .await
+    }
+
+    /// Writes entries to the file, which begins with the first of them.
+    async fn written(
+        writer: Option<Writer>,
+        path: &Path,
+        header: Header,
+        entries: Vec<peer::FetchTailLogResponse>,
+    ) -> Result<Writer, Error> {
+        let path = path.to_owned();
+        blocking(move || {
+            let mut writer = match writer {
+                Some(writer) => writer,
+                None => Writer::begin(&path, &header)?,
+            };
+            for entry in &entries {
+                writer.add(&entry.entry)?;
+            }
+            Ok(writer)
+        })
+        .await
+    }
+}
+
+/// Whether every entry is there and undamaged, up to the last that was described. Blocks.
+fn whole(path: &Path) -> Result<(), Error> {
+    let foreign = |error: image::Error| failed(error.to_string());
+    for entry in export::read_log(path).map_err(foreign)? {
+        entry.map_err(foreign)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,295 @@
+//! Promotion on this node: promising to take part in no older main line, saying what is here,
+//! accepting a certificate, and going on with the new main line (LINES.md, "Promotion").
+//!
+//! Each step is durable before anybody hears of it, and may be repeated after a crash at any point:
+//! what was promised says how to go on. Deliberately absent: who asks the nodes, and what operators
+//! are shown (the server).
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use domain::state::State;
+use domain::topology::promotion::{Begin, Certificate, Terms};
+use domain::{Actor, Command, LineRef, LogId, NodeId};
+use tokio::sync::{MutexGuard, watch};
+use tokio::time::Instant;
+
+use crate::storage::image::{self, Header, Kind};
+use crate::replication::line::{self, Line, PATIENCE};
+use crate::cluster::node::{Error, FIRST_EPOCH, Node, blocking};
+use crate::replication::line::propose::{Attempt, Proposal};
+use crate::storage::raft::Members;
+use crate::cluster::failover::standing::{Seal, Standing};
+use crate::cluster::session::branches;
+use crate::storage::layout;
+
+pub(crate) mod client;
+pub(crate) mod conflict;
+mod promise;
+mod report;
+mod tail;
+
+pub use ask::{ANSWER_MAX, SILENT_MAX};
+pub(crate) use ask::{answered, inform};
+use ask::{main_lines, spread};
+pub(crate) use contest::{Answer, named};
+pub use report::{Accepted, Report, best, stopped};
+use tail::write_rows;
+pub(crate) use tail::{Tail, replay};
+
+/// How often a node looks whether it has to go on with another main line.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// Checks the signatures of a certificate against the state that it is shown to.
+pub type Judge = Arc<dyn Fn(&State, &Certificate) -> Result<(), String> + Send + Sync>;
+
+/// What a node has promised, and the state that it would go on from.
+pub(crate) struct Promotion {
+    standing: watch::Sender<Standing>,
+    tail: Mutex<Option<Tail>>,
+    /// Whether the node has stopped, so that nothing changes any more.
+    change: tokio::sync::Mutex<bool>,
+    keeping: tokio::sync::Mutex<()>,
+    judge: Judge,
+    /// The nodes that accepted the certificate of an epoch when this one showed it to them.
+    accepted: Mutex<BTreeSet<(NodeId, u64)>>,
+}
+
+impl fmt::Debug for Promotion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Promotion")
+            .field("standing", &*self.standing.borrow())
+            .finish_non_exhaustive()
+    }
+}
+
+impl Promotion {
+    pub(crate) fn new(standing: Standing, judge: Judge) -> Self {
+        Self {
+            standing: watch::Sender::new(standing),
+            tail: Mutex::default(),
+            change: tokio::sync::Mutex::new(false),
+            keeping: tokio::sync::Mutex::new(()),
+            judge,
+            accepted: Mutex::default(),
+        }
+    }
+
+    /// What is promised, as it changes.
+    pub(crate) fn promised(&self) -> watch::Receiver<Standing> {
+        self.standing.subscribe()
+    }
+
+    fn accepted(&self) -> std::sync::MutexGuard<'_, BTreeSet<(NodeId, u64)>> {
+        self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn has_accepted(&self, node: NodeId, epoch: u64) -> bool {
+        self.accepted().contains(&(node, epoch))
+    }
+
+    fn note_accepted(&self, node: NodeId, epoch: u64) {
+        self.accepted().insert((node, epoch));
+    }
+
+    /// Held while the log of what an old primary alone had is copied here.
+    pub(crate) async fn keeping(&self) -> MutexGuard<'_, ()> {
+        self.keeping.lock().await
+    }
+
+    /// Held while a promise is made or kept; nobody gets it once the node has stopped.
+    async fn change(&self) -> Result<MutexGuard<'_, bool>, line::Error> {
+        let change = self.change.lock().await;
+        match *change {
+            true => Err(line::Error::Stopped),
+            false => Ok(change),
+        }
+    }
+
+    /// Waits for the change that is under way, and lets none begin after it.
+    pub(crate) async fn end(&self) {
+        *self.change.lock().await = true;
+    }
+}
+
+fn refused(why: impl Into<String>) -> Error {
+    Error::Promotion(why.into())
+}
+
+impl Node {
+    /// What this node has promised.
+    #[must_use]
+    pub fn standing(&self) -> Standing {
+        self.inner.promotion.standing.borrow().clone()
+    }
+
+    /// Whether the main line here stands still on purpose: by a promise, or because one is being
+    /// made, kept or taken back.
+    #[must_use]
+    pub fn stands_still(&self) -> bool {
+        let epoch = self.main().reference().epoch;
+        self.standing().stops(epoch) || self.inner.promotion.change.try_lock().is_err()
+    }
+
+    /// Goes on with the main line that an accepted certificate names.
+    async fn go_on(&self, certificate: &Certificate) -> Result<(), Error> {
+        let _one_at_a_time = self.inner.promotion.change().await?;
+        let old = self.main();
+        let terms = &certificate.terms;
+        let reference = LineRef {
+            epoch: terms.epoch,
+            ..old.reference()
+        };
+        // Another certificate may have come while this one waited for its turn (I12).
+        if old.reference().epoch >= terms.epoch || self.standing().stops(terms.epoch) {
+            return Ok(());
+        }
+        // Who joined has nothing to go on from.
+        let is_new = self.standing().joined >= terms.epoch;
+        let tail = match is_new {
+            true => None,
+            false => self
+                .tail(&old)
+                .await
+                .inspect_err(|error| tracing::warn!(%error, "goes on from another node's"))
+                .ok(),
+        };
+        let own = tail.filter(|tail| tail.last == terms.boundary && tail.digest == terms.genesis);
+        let genesis = if let Some(tail) = own {
+            write_rows(&old, tail.rows.clone()).await?;
+            let path = layout::beginning(self.data(), &reference);
+            let (header, state) = (header(&old.reference(), terms.boundary), tail.state.clone());
+            blocking(move || {
+                branches::make_folder(&path)?;
+                image::write(&path, &header, &state)?;
+                Ok(())
+            })
+            .await?;
+            tail.state
+        } else {
+            self.fetch_beginning(&reference, terms).await?
+        };
+        drop(old);
+        self.replace_main(reference.clone(), genesis).await?;
+        *self.tails() = None;
+        tracing::warn!(epoch = reference.epoch, "the new main line runs here");
+        Ok(())
+    }
+
+    /// The beginning of the new main line from one of those that formed it, or that said lately to have
+    /// it: an old primary behind a link that is cut would be waited for in vain.
+    async fn fetch_beginning(&self, reference: &LineRef, terms: &Terms) -> Result<State, Error> {
+        let mut last = refused("no node of the new main line can be asked");
+        let others = self.peers().others().into_iter().map(|peer| peer.node);
+        let others = others.filter(|other| {
+            let has_it = main_lines(self, *other).any(|said| said.epoch >= terms.epoch);
+            has_it && !terms.voters.contains_key(other)
+        });
+        let from = terms.voters.keys().copied().chain(others);
+        for from in from.filter(|from| *from != self.id()) {
+            match self.receive_beginning(reference, terms, from).await {
+                Ok(state) => return Ok(state),
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+}
+
+impl Standing {
+    /// The promise that can be taken back: who has accepted a certificate goes on with the new main
+    /// line, and never with this one.
+    #[must_use]
+    pub fn releasable(&self) -> Option<Seal> {
+        let sealed = self.sealed;
+        sealed.filter(|seal| self.accepted_epoch() < seal.epoch)
+    }
+
+    fn accepted_epoch(&self) -> u64 {
+        let accepted = self.accepted.as_ref();
+        accepted.map_or(0, |certificate| certificate.terms.epoch)
+    }
+}
+
+fn header(of: &LineRef, last: LogId) -> Header {
+    Header {
+        format: image::FORMAT,
+        kind: Kind::Base,
+        reference: of.clone(),
+        last: Some(last),
+        members: Members::default(),
+        members_at: None,
+    }
+}
+
+/// What the main line of this reference begins with: in the first epoch what the cluster does, later
+/// what was kept when its certificate was accepted.
+pub(crate) async fn base(data: &Path, reference: &LineRef, founded: State) -> Result<State, Error> {
+    if reference.epoch == FIRST_EPOCH {
+        return Ok(founded);
+    }
+    let path = layout::beginning(data, reference);
+    blocking(move || Ok(image::read(&path)?.state)).await
+}
+
+/// Follows what was promised, for as long as the node runs.
+pub(crate) async fn follow(node: Node) {
+    let mut standing = node.inner.promotion.promised();
+    loop {
+        let now = standing.borrow_and_update().clone();
+        if let (Some(accepted), Some(other)) = (&now.accepted, &now.conflicting) {
+            contest::tell(&node, accepted, other).await;
+        } else if let Some(certificate) = &now.accepted {
+            let is_next = certificate.terms.epoch > node.main().reference().epoch;
+            if is_next
+                && !node.is_fenced_by(&certificate.terms, &now)
+                && let Err(error) = Box::pin(node.go_on(certificate)).await
+            {
+                tracing::warn!(%error, "the new main line does not run here yet; will try again");
+            }
+            spread(&node, certificate).await;
+        }
+        let _elapsed = tokio::time::timeout(LOOK_EVERY, standing.changed()).await;
+    }
+}
+
+/// The nodes that form the group of a main line after the first epoch; none here if this is not one
+/// of them.
+pub(crate) fn founders(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
+    let certificate = node.standing().accepted?;
+    let terms = certificate.terms;
+    (terms.epoch == main.reference().epoch && terms.voters.contains_key(&node.id()))
+        .then(|| terms.voters.into_keys().collect())
+}
+
+/// The first entry of a new main line, by whichever node leads first.
+pub(crate) async fn begin(node: &Node, main: &Line) -> Result<(), line::Error> {
+    let reference = main.reference();
+    if main.state().header().epoch == reference.epoch {
+        return Ok(());
+    }
+    // A state that lags behind the log may only look as if it had not begun.
+    main.lead_and_apply(Instant::now() + PATIENCE).await?;
+    let certificate = node.standing().accepted;
+    let certificate = certificate.filter(|one| one.terms.epoch == reference.epoch);
+    let (Some(certificate), true) = (certificate, main.state().header().epoch != reference.epoch)
+    else {
+        return Ok(());
+    };
+    let proposal = Proposal {
+        actor: Actor::Node(node.id()),
+        request: None,
+        command: Command::Promote(Box::new(Begin { certificate })),
+    };
+    match main.write(proposal, Instant::now() + PATIENCE).await {
+        Attempt::Done(at, outcome) => {
+            tracing::warn!(%at, epoch = reference.epoch, result = ?outcome.result, "began");
+            Ok(())
+        }
+        Attempt::Again => Err(line::Error::NoLeader),
+        Attempt::Unclear => Err(line::Error::OutcomeUnknown),
+        Attempt::Refused(error) => Err(error),
+    }
+}

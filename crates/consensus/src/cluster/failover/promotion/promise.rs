@@ -1,0 +1,372 @@
+//! What this node promises for a promotion: to stand still, to go on after all, and which certificate
+//! it accepts.
+//!
+//! Each of these is done to its end, whatever becomes of who asked: given up half-way, it would leave
+//! a main line stopped that nobody starts again, or a promise being written that the next one writes
+//! over.
+
+use domain::apply::planted::{self, Fault};
+use domain::state::State;
+use domain::topology::promotion::{Certificate, SealId, Terms, ends_at};
+use domain::{Digest, Rejection};
+
+use super::{Accepted, Answer, LOOK_EVERY, Report, refused};
+use crate::runtime::blocking::to_its_end;
+use crate::replication::line::Line;
+use crate::cluster::node::{Error, Node, blocking};
+use crate::cluster::failover::standing::{self, Seal, Standing};
+
+#[allow(
+    clippy::needless_pass_by_value,
+    reason = "it is what an error is turned into"
+)]
+fn does_not_hold(rejection: Rejection) -> Error {
+    refused(format!("the certificate does not hold: {rejection:?}"))
+}
+
+impl Node {
+    /// Promises durably to take part in no main line of an epoch below `epoch`, stops the one that
+    /// runs, and says what is here. A node that is sealed for that epoch says so again, under the
+    /// name that its promise has. Who asks names its own main line where it has a name.
+    ///
+    /// # Errors
+    /// `Promotion` when the epoch is not the next one, the line is another or has not begun here, or
+    /// a certificate was accepted; else the disk's.
+    #[crate::boxed]
+    pub async fn seal(
+        &self,
+        epoch: u64,
+        id: SealId,
+        line: Option<Digest>,
+    ) -> Result<Report, Error> {
+        let node = self.clone();
+        to_its_end(async move { node.promise_to_stop(epoch, id, line).await }).await
+    }
+
+    async fn promise_to_stop(
+        &self,
+        epoch: u64,
+        id: SealId,
+        line: Option<Digest>,
+    ) -> Result<Report, Error> {
+        let _one_at_a_time = self.inner.promotion.change().await?;
+        let main = self.main();
+        let mine = main.reference().epoch;
+        if line.is_some() && main.inner.beginning != line {
+            return Err(refused(format!(
+                "node {} has another main line of epoch {mine}",
+                self.id()
+            )));
+        }
+        if epoch != mine.saturating_add(1) {
+            return Err(refused(format!(
+                "node {} is in epoch {mine}, and cannot be sealed for epoch {epoch}",
+                self.id()
+            )));
+        }
+        let mut standing = self.standing();
+        if self.stands_for_good(epoch, &standing) {
+            // A promise would add nothing, and what it has is asked for: the centre whose certificate
+            // it accepted took its own promises back, and is promoted anew.
+            main.stop().await;
+            let tail = self.tail(&main).await?;
+            return Ok(Report::of(self.id(), Seal { epoch, id }, &tail));
+        }
+        if standing.accepted_epoch() >= epoch {
+            return Err(refused(format!(
+                "node {} has accepted a certificate for epoch {epoch}",
+                self.id()
+            )));
+        }
+        let seal = match standing.sealed {
+            Some(seal) if seal.epoch == epoch => seal,
+            Some(_) | None => {
+                // Else it would stand still with nothing to go on from.
+                self.judging(&main).await?;
+                if planted::is(Fault::ReadBeforeSeal) {
+                    self.tail(&main).await?;
+                    tokio::time::sleep(LOOK_EVERY).await;
+                }
+                let seal = Seal { epoch, id };
+                standing.sealed = Some(seal);
+                self.promise(standing).await?;
+                tracing::warn!(epoch, seal = %id, "sealed: the main line stops here");
+                seal
+            }
+        };
+        // After this nothing is written to its log any more, and nothing acknowledged.
+        main.stop().await;
+        let tail = self.tail(&main).await?;
+        Ok(Report::of(self.id(), seal, &tail))
+    }
+
+    /// Takes a promise back that no certificate followed, and goes on with the main line.
+    ///
+    /// # Errors
+    /// `Promotion` when the promise is another or a certificate was accepted; else the disk's.
+    #[crate::boxed]
+    pub async fn release(&self, id: SealId) -> Result<(), Error> {
+        if self.let_go(Some(id)).await? {
+            return Ok(());
+        }
+        let node = self.id();
+        Err(refused(format!(
+            "node {node} has no seal {id} that could be released"
+        )))
+    }
+
+    /// Takes the promise of this name back, or whichever stands; whether there was one.
+    pub(crate) async fn let_go(&self, id: Option<SealId>) -> Result<bool, Error> {
+        let node = self.clone();
+        to_its_end(async move { node.take_back(id).await }).await
+    }
+
+    async fn take_back(&self, id: Option<SealId>) -> Result<bool, Error> {
+        let _one_at_a_time = self.inner.promotion.change().await?;
+        let mut standing = self.standing();
+        let sealed = standing
+            .releasable()
+            .filter(|seal| id.is_none_or(|id| id == seal.id));
+        let Some(Seal { id, .. }) = sealed else {
+            return Ok(false);
+        };
+        standing.sealed = None;
+        self.write_standing(&standing).await?;
+        *self.tails() = None;
+        let main = self.main();
+        let reference = main.reference();
+        if standing.stops(reference.epoch) {
+            tracing::warn!(seal = %id, "the seal is released: the main line stands still");
+        } else {
+            let base = main.inner.shared.base().clone();
+            drop(main);
+            tracing::warn!(seal = %id, "the seal is released: the main line goes on here");
+            self.replace_main(reference, base).await?;
+        }
+        // Only now: where the line could not be started, the seal can be released again.
+        self.inner.promotion.standing.send_replace(standing);
+        Ok(true)
+    }
+
+    /// Accepts a certificate durably: a node of the centre that it names goes on with the new main
+    /// line, every other stops for good. Accepting it again is fine.
+    ///
+    /// # Errors
+    /// `Promotion` when it does not hold, `OtherCertificate` when another was accepted for the same
+    /// epoch; else the disk's.
+    #[crate::boxed]
+    pub async fn accept(&self, certificate: Certificate) -> Result<Accepted, Error> {
+        let epoch = certificate.terms.epoch;
+        self.be_shown(certificate, false, None)
+            .await?
+            .accepted(self.id(), epoch)
+    }
+
+    /// As `accept`, by who says whether a line has begun with it, and under which promise this node
+    /// was read; gives the certificate that was accepted before where that is another one.
+    pub(crate) async fn be_shown(
+        &self,
+        certificate: Certificate,
+        has_begun: bool,
+        read: Option<SealId>,
+    ) -> Result<Answer, Error> {
+        let node = self.clone();
+        to_its_end(async move { node.answer(certificate, has_begun, read).await }).await
+    }
+
+    async fn answer(
+        &self,
+        certificate: Certificate,
+        has_begun: bool,
+        read: Option<SealId>,
+    ) -> Result<Answer, Error> {
+        let _one_at_a_time = self.inner.promotion.change().await?;
+        let main = self.main();
+        let terms = &certificate.terms;
+        let (epoch, is_voter) = (terms.epoch, terms.voters.contains_key(&self.id()));
+        if planted::is(Fault::SkipFence) && !is_voter {
+            return Ok(Answer::Accepted(Accepted {
+                fenced: true,
+                degraded: false,
+            }));
+        }
+        let mut standing = self.standing();
+        let known = standing.accepted.clone();
+        let known = known.filter(|known| known.terms.epoch == epoch);
+        // Nothing began with the one that it had: it stands still for this one as it did for that.
+        let is_replaced = known.as_ref().is_some_and(|known| {
+            self.stands_for_good(epoch, &standing)
+                && self.is_fenced_by(terms, &standing)
+                && known.terms != *terms
+                && terms.replaces(&known.terms)
+        });
+        match known.filter(|_| !is_replaced) {
+            Some(known) if known.terms == *terms => {}
+            Some(known) => {
+                self.contest(&known, certificate, has_begun).await?;
+                return Ok(Answer::Another(Box::new(known)));
+            }
+            None => {
+                // What it has stopped for counts, whichever line it had come to (I12).
+                let later = standing.accepted_epoch();
+                if later > epoch {
+                    let id = self.id();
+                    return Err(refused(format!(
+                        "node {id} has accepted a certificate for epoch {later}"
+                    )));
+                }
+                let mine = main.reference().epoch;
+                if mine >= epoch {
+                    let id = self.id();
+                    return Err(refused(format!("node {id} is in epoch {mine} already")));
+                }
+                if has_begun && self.comes_late_with_nothing(&main, epoch).await? {
+                    standing.joined = epoch;
+                } else {
+                    self.check(&main, &certificate, &mut standing, has_begun)
+                        .await?;
+                }
+                // What was read here bounds the loss, and no longer does once this node went on.
+                let sealed = standing.sealed.map(|seal| seal.id);
+                if !is_replaced && read.is_some() && read != sealed {
+                    return Err(refused(format!(
+                        "node {} has gone on since it was read: its seal was taken back",
+                        self.id()
+                    )));
+                }
+                standing.accepted = Some(certificate.clone());
+                standing.conflicting = None;
+                self.promise(standing.clone()).await?;
+            }
+        }
+        if main.reference().epoch < epoch {
+            main.stop().await;
+        }
+        let fenced = self.is_fenced_by(terms, &standing);
+        Ok(Answer::Accepted(Accepted {
+            fenced,
+            degraded: fenced && self.gave_up(&main).await,
+        }))
+    }
+
+    /// Whether a certificate that was never seen here holds, for a node that has something to judge it
+    /// by.
+    async fn check(
+        &self,
+        main: &Line,
+        certificate: &Certificate,
+        standing: &mut Standing,
+        has_begun: bool,
+    ) -> Result<(), Error> {
+        let terms = &certificate.terms;
+        let named = terms.voters.get(&self.id());
+        if named.is_none() && self.has_another_line(terms) {
+            standing.apart = terms.epoch;
+        }
+        let state = self.judging(main).await?;
+        self.judge(&state, certificate, standing, has_begun)?;
+        let sealed = standing.sealed.map(|seal| seal.id);
+        // Once a majority has begun without it, it goes on from what they have, as one does that
+        // comes late.
+        if !has_begun && named.is_some_and(|seal| Some(*seal) != sealed) {
+            return Err(refused(format!(
+                "node {} is not sealed as the certificate says",
+                self.id()
+            )));
+        }
+        Ok(())
+    }
+
+    /// Whether this is a node of the line that began, and had joined the one before it without ever
+    /// hearing of it. It takes the word of who runs the line, as one that joins now does.
+    async fn comes_late_with_nothing(&self, main: &Line, epoch: u64) -> Result<bool, Error> {
+        let is_among = self.lives_heard(epoch).contains(&self.id());
+        Ok(is_among && !self.has_yet_to_begin() && self.is_blank(main).await?)
+    }
+
+    /// Whether the secondary was given up in what is in the log of a line that has stopped, applied
+    /// or not: what was answered since is nowhere else. A node that cannot say counts as if it was.
+    async fn gave_up(&self, main: &Line) -> bool {
+        match self.tail(main).await {
+            Ok(tail) => tail.state.header().protection.degraded_since.is_some(),
+            Err(error) => {
+                tracing::error!(%error, "cannot say whether the secondary was given up");
+                true
+            }
+        }
+    }
+
+    /// Whether the certificate stops this node for good.
+    pub(super) fn is_fenced_by(&self, terms: &Terms, standing: &Standing) -> bool {
+        // One that lags behind may not find itself in what it has.
+        let is_elsewhere = !terms.names(self.id()) && !self.is_at(&terms.centre);
+        standing.joined < terms.epoch && (is_elsewhere || standing.apart >= terms.epoch)
+    }
+
+    /// Whether a certificate has stopped the main line here for good: the node begins no later one
+    /// until its place has another id.
+    #[must_use]
+    pub fn is_fenced(&self) -> bool {
+        let standing = self.standing();
+        let accepted = standing.accepted.as_ref();
+        accepted.is_some_and(|one| self.stands_for_good(one.terms.epoch, &standing))
+    }
+
+    /// Whether a certificate of this epoch has stopped the main line here, an older one, for good.
+    fn stands_for_good(&self, epoch: u64, standing: &Standing) -> bool {
+        let accepted = standing.accepted.as_ref();
+        let stopped = accepted.is_some_and(|accepted| {
+            accepted.terms.epoch == epoch && self.is_fenced_by(&accepted.terms, standing)
+        });
+        stopped && self.main().reference().epoch < epoch && !standing.is_contested(epoch)
+    }
+
+    pub(super) fn holds(&self, state: &State, certificate: &Certificate) -> Result<(), Error> {
+        let certified = state.is_certified(certificate);
+        certified.map_err(does_not_hold)?;
+        (self.inner.promotion.judge)(state, certificate).map_err(Error::Promotion)
+    }
+
+    fn judge(
+        &self,
+        state: &State,
+        certificate: &Certificate,
+        standing: &Standing,
+        has_begun: bool,
+    ) -> Result<(), Error> {
+        let is_later = certificate.terms.epoch > state.header().epoch.saturating_add(1);
+        if is_later && self.is_fenced_by(&certificate.terms, standing) {
+            // Which nodes those epochs had it cannot know; to stop is all that it is asked.
+            let overtaken = state.is_overtaken(certificate);
+            overtaken.map_err(does_not_hold)?;
+            return (self.inner.promotion.judge)(state, certificate).map_err(Error::Promotion);
+        }
+        self.holds(state, certificate)?;
+        let is_apart = standing.apart >= certificate.terms.epoch;
+        if self.is_fenced_by(&certificate.terms, standing) && !is_apart && !has_begun {
+            // The old primary knows who protected what it answered. It may have changed the other
+            // centre's nodes since, and stops for a line that has begun without that.
+            let whole = state.may_promote(&certificate.terms);
+            whole.map_err(does_not_hold)?;
+        }
+        // Who comes late is shown it long after: others have accepted it in time then.
+        let is_voter = certificate.terms.voters.contains_key(&self.id());
+        let is_over = ends_at(certificate) <= self.time();
+        if is_voter && is_over && !self.hears_of(certificate.terms.epoch) {
+            return Err(refused("the certificate has expired: sign anew"));
+        }
+        Ok(())
+    }
+
+    /// Makes a promise durable, then known.
+    pub(super) async fn promise(&self, standing: Standing) -> Result<(), Error> {
+        self.write_standing(&standing).await?;
+        self.inner.promotion.standing.send_replace(standing);
+        Ok(())
+    }
+
+    async fn write_standing(&self, standing: &Standing) -> Result<(), Error> {
+        let (data, written) = (self.data().to_owned(), standing.clone());
+        blocking(move || Ok(standing::write(&data, &written)?)).await
+    }
+}

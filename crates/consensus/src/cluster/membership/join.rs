@@ -1,0 +1,384 @@
+//! Who a node is: its place is configured, its id is what the main line says (`centre::nodes`).
+//!
+//! A node with nothing on its disk asks the others before it takes part in anything. One that
+//! hears that its place has another id now gives up what is on its disk, all but the audit, and
+//! comes back as that. Deliberately absent: who decides it (two operators, in the log).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use domain::primitives::encoding;
+use domain::topology::centre::Centres;
+use domain::topology::cluster::Founding;
+use domain::topology::promotion::Certificate;
+use domain::{CentreName, ClusterId, LineId, NodeId};
+use futures::future::join_all;
+use proto::peer::v1 as peer;
+use tonic::{Code, Status};
+
+use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
+use crate::cluster::node::{Error, FIRST_EPOCH, Node, blocking};
+use crate::replication::transport::peers::{Dialer, Peer, Peers};
+use crate::cluster::membership::rollback::{self, RolledBack};
+use crate::cluster::failover::standing::{self, Standing};
+use crate::replication::transport::versions::Versions;
+use crate::storage::{files, identity, layout, store};
+use crate::replication::transport::wire;
+
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+/// How often a node asks that nobody knows yet.
+const ASK_EVERY: Duration = Duration::from_secs(1);
+
+/// What a node without anything on its disk is told.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Told {
+    /// Its id; none where the centres have no node at its place.
+    node: Option<NodeId>,
+    epoch: u64,
+    certificate: Option<Certificate>,
+    nodes: Vec<Peer>,
+    had_log: bool,
+}
+
+/// The directory that the founding record gives, and who is asked first: where other machines came
+/// since, those that the configuration names.
+pub(crate) fn founders(founding: &Founding) -> Vec<Peer> {
+    peers_of(&Centres::founded(founding))
+}
+
+/// The node that forms the group of the first main line, and no other does: the primary's first.
+pub(crate) fn first(founding: &Founding) -> Option<NodeId> {
+    founding.primary.nodes.iter().map(|node| node.id).min()
+}
+
+/// The nodes of both centres.
+fn peers_of(centres: &Centres) -> Vec<Peer> {
+    let nodes = centres.all().flat_map(|centre| {
+        centre.nodes.iter().map(|node| Peer {
+            node: node.id,
+            centre: centre.name.clone(),
+            address: node.address.clone(),
+        })
+    });
+    nodes.collect()
+}
+
+/// The node that the folder belongs to, or that it is to belong to, with the nodes that it begins
+/// to talk to. Waits until somebody says who that is. Where nobody can be asked, only the first node of
+/// all begins: else no cluster would.
+pub(crate) async fn settle(
+    data: &Path,
+    place: NodeId,
+    founding: &Founding,
+    dialer: &Dialer,
+    versions: &Versions,
+    others: Vec<Peer>,
+) -> Result<(NodeId, Vec<Peer>), Error> {
+    let data = data.to_owned();
+    let mut directory = founders(founding);
+    directory.extend(others);
+    let connect = || {
+        let asked = directory.clone().into_iter();
+        let asked = asked.filter(|peer| peer.node.place() != place);
+        Peers::new(founding.cluster, place, dialer.clone(), versions, asked)
+    };
+    let rolled_back = {
+        let data = data.clone();
+        blocking(move || {
+            finish_wipe(&data)?;
+            Ok(RolledBack::read(&data)?)
+        })
+        .await?
+    };
+    if let Some(rolled_back) = rolled_back {
+        wipe_if_replaced(&data, rolled_back, &connect()?).await?;
+    }
+    let owner = {
+        let data = data.clone();
+        blocking(move || Ok(identity::of(&data)?)).await?
+    };
+    let former = {
+        let data = data.clone();
+        blocking(move || Ok(layout::former_lives(&data)?)).await?
+    };
+    // Whose disk was given up has promised what it does not know any more: it begins as nobody
+    // that it was, and not by itself.
+    let is_first = former.is_empty() && first(founding) == Some(place);
+    if let Some(owner) = owner {
+        // Another cluster's or machine's folder is refused when it is claimed.
+        let same_place = owner.place() == place;
+        return Ok((if same_place { owner } else { place }, directory));
+    }
+    let peers = connect()?;
+    let mut pace = tokio::time::interval(ASK_EVERY);
+    loop {
+        pace.tick().await;
+        let mut told = ask(&peers, place).await;
+        let named = told.iter().filter_map(|told| told.node).max();
+        if let Some(node) = named.filter(|node| former.contains(node)) {
+            // A promotion may have dropped its replacement.
+            tracing::warn!("if this stays so, {}", lost_disk(node));
+        }
+        // Who says that has not heard yet.
+        told.retain(|told| told.node.is_none_or(|node| !former.contains(&node)));
+        let lost = told.iter().find(|told| told.had_log);
+        if let Some(node) = lost.and_then(|told| told.node) {
+            // As if it had never promised anything, it could vote twice.
+            tracing::error!("{}", lost_disk(node));
+            continue;
+        }
+        let told = told.into_iter().max_by_key(|told| told.epoch);
+        let node = told.as_ref().and_then(|told| told.node);
+        match (told, node) {
+            (Some(told), Some(node)) => {
+                if told.epoch > FIRST_EPOCH || node != place {
+                    take(&data, &told).await?;
+                }
+                return Ok((node, told.nodes));
+            }
+            // The cluster begins, or this disk was lost, which the first message shows (`service`).
+            (None, _) if is_first => return Ok((place, directory)),
+            (None, _) => {
+                tracing::warn!(%place, "nobody says yet who the node at this place is now");
+            }
+            (Some(_), None) => {
+                tracing::warn!(%place, "the centres have no node at this place: register it");
+            }
+        }
+    }
+}
+
+/// Wipes a folder that was found to be an older copy, once operators have replaced its node.
+async fn wipe_if_replaced(data: &Path, found: RolledBack, peers: &Peers) -> Result<(), Error> {
+    let answers = ask(peers, found.node.place()).await;
+    if !answers.iter().any(|answer| answer.node > Some(found.node)) {
+        return Err(found.into());
+    }
+    let data = data.to_owned();
+    blocking(move || {
+        identity::write_record(&data.join(WIPING), WIPING_CONTEXT, &found.node)?;
+        finish_wipe(&data)
+    })
+    .await
+}
+
+/// What is told of a node that has forgotten what it promised.
+pub(crate) fn lost_disk(node: NodeId) -> String {
+    format!(
+        "the disk of node {node} is lost: it does not come back under this id; \
+         tidemark node replace {node}"
+    )
+}
+
+/// Keeps what was told: the node belongs to the main line of that epoch.
+async fn take(data: &Path, told: &Told) -> Result<(), Error> {
+    let standing = Standing {
+        accepted: told.certificate.clone(),
+        joined: told.epoch,
+        ..Standing::default()
+    };
+    let data = data.to_owned();
+    blocking(move || {
+        layout::create_folder(&data)?;
+        Ok(standing::write(&data, &standing)?)
+    })
+    .await
+}
+
+/// What the founded nodes say that answer.
+async fn ask(peers: &Peers, place: NodeId) -> Vec<Told> {
+    let asked = peers.others().into_iter().map(|peer| async move {
+        let mut client = peers.client(peer.node)?;
+        let request = peer::JoinRequest {
+            cluster: peers.cluster().0.to_vec().into(),
+            place: place.0,
+        };
+        let answer = tokio::time::timeout(ANSWER_MAX, client.join(request)).await;
+        let answer = match answer.ok()? {
+            // Nobody is let in whom the centres do not have. Whoever knows more is believed.
+            Err(status) if status.code() == Code::PermissionDenied => return Some(Told::default()),
+            answer => answer.ok()?,
+        };
+        match read(answer.into_inner()) {
+            Ok(told) => Some(told),
+            Err(error) => {
+                tracing::warn!(node = %peer.node, %error, "answers in another form");
+                None
+            }
+        }
+    });
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
+fn read(answer: peer::JoinResponse) -> Result<Told, Status> {
+    let malformed = |error: &dyn std::fmt::Display| Status::data_loss(error.to_string());
+    let certificate = match answer.certificate.as_ref() {
+        [] => None,
+        bytes => Some(encoding::decode(bytes).map_err(|error| malformed(&error))?),
+    };
+    let nodes = answer.nodes.into_iter().map(|node| {
+        Ok(Peer {
+            node: NodeId(node.node),
+            centre: CentreName::parse(&node.centre).map_err(|error| malformed(&error))?,
+            address: node.address,
+        })
+    });
+    Ok(Told {
+        node: (answer.node != 0).then_some(NodeId(answer.node)),
+        epoch: answer.epoch,
+        certificate,
+        nodes: nodes.collect::<Result<_, Status>>()?,
+        had_log: answer.had_log,
+    })
+}
+
+impl Node {
+    /// Whether this node forms the group of the first main line, and has not. Where that line is all the
+    /// same, this node formed it with a disk that is lost.
+    pub(crate) fn has_yet_to_begin(&self) -> bool {
+        let main = self.main();
+        first(self.founding()) == Some(self.id())
+            && main.reference().epoch == FIRST_EPOCH
+            && main.last_log_index().is_none()
+    }
+
+    /// What a node at this place is told that has nothing on its disk.
+    pub(crate) fn told(&self, place: NodeId) -> Result<peer::JoinResponse, Status> {
+        let main = self.main();
+        let state = main.state();
+        let epoch = main.reference().epoch;
+        let centres = match state.centres() {
+            Some(centres) => Some(centres.clone()).filter(|_| state.header().epoch == epoch),
+            // Nothing is founded here yet: it will be as the record says.
+            None => (epoch == FIRST_EPOCH).then(|| Centres::founded(self.founding())),
+        };
+        let (Some(centres), false) = (centres, self.stands_still()) else {
+            return Err(Status::unavailable("this node is in no main line now"));
+        };
+        let certificate = self.standing().accepted;
+        let certificate = certificate.filter(|one| one.terms.epoch == epoch);
+        if certificate.is_none() && epoch > FIRST_EPOCH {
+            return Err(Status::unavailable(
+                "this node has no certificate of its epoch",
+            ));
+        }
+        let nodes = peers_of(&centres).into_iter().map(|node| peer::JoinPeer {
+            node: node.node.0,
+            centre: node.centre.to_string(),
+            address: node.address,
+        });
+        let node = centres.at_place(place).map(|node| node.id);
+        Ok(peer::JoinResponse {
+            node: node.map_or(0, |node| node.0),
+            had_log: node.is_some_and(|node| self.has_seen(node)),
+            // Whoever knows of a main line is believed before one that knows of none.
+            epoch: state.centres().map_or(0, |_| epoch),
+            certificate: certificate
+                .map(|one| encoding::encode(&one).into())
+                .unwrap_or_default(),
+            nodes: nodes.collect(),
+        })
+    }
+
+    /// Keeps the directory that of the centres as the main line has them.
+    pub(crate) fn follow_centres(&self) {
+        let state = self.main().state();
+        let Some(centres) = state.centres() else {
+            return;
+        };
+        // Who has its place now is not the node that is gone.
+        let gone = centres.retired.iter().filter_map(|(node, was)| {
+            let left = centres.at_place(*node).is_none();
+            left.then(|| Peer {
+                node: *node,
+                centre: was.centre.clone(),
+                address: was.address.clone(),
+            })
+        });
+        // Of two lives at one place the last is there, if any.
+        let gone: BTreeMap<NodeId, Peer> = gone.map(|peer| (peer.node.place(), peer)).collect();
+        self.peers()
+            .follow(peers_of(centres), gone.into_values().collect());
+    }
+
+    /// The id that the main line has for this node's place, if it is another than its own: by the
+    /// word of a node that runs the main line of this node's epoch or a later one.
+    pub(crate) fn another_life_heard(&self) -> Option<NodeId> {
+        let epoch = self.standing().epoch().max(self.main().reference().epoch);
+        let lives = self.lives_heard(epoch).into_iter();
+        lives.filter(|node| *node > self.id()).max()
+    }
+
+    /// The ids that this node's place has, by the word of those that run the main line of this epoch
+    /// or a later one.
+    pub(crate) fn lives_heard(&self, epoch: u64) -> BTreeSet<NodeId> {
+        let others = self.peers().others().into_iter();
+        let words = others.filter_map(|peer| self.heard().from(peer.node));
+        words
+            .filter(|(ago, _)| *ago <= WORD_AGE_MAX)
+            .filter(|(_, said)| leads_to(said, self.cluster(), epoch))
+            .flat_map(|(_, said)| said.registered)
+            .map(NodeId)
+            .filter(|node| node.place() == self.id().place())
+            .collect()
+    }
+
+    /// Begins to give up what is on this node's disk: whichever process opens the folder next
+    /// finishes it, and the node comes back under its new id.
+    pub(crate) async fn begin_wipe(&self) -> Result<(), Error> {
+        let (data, own) = (self.data().to_owned(), self.id());
+        blocking(move || {
+            Ok(identity::write_record(
+                &data.join(WIPING),
+                WIPING_CONTEXT,
+                &own,
+            )?)
+        })
+        .await
+    }
+}
+
+/// Whether what a node says of itself is the word of the main line of this epoch or a later one.
+fn leads_to(said: &peer::GetNodeStatusResponse, cluster: ClusterId, epoch: u64) -> bool {
+    said.lines.iter().any(|line| {
+        let of = line.line.clone();
+        let of = of.and_then(|of| wire::read_line_ref(Some(of)).ok());
+        line.running
+            && of.is_some_and(|of| {
+                of.line == LineId::Main && of.cluster == cluster && of.epoch >= epoch
+            })
+    })
+}
+
+const WIPING: &str = "wiping";
+const WIPING_CONTEXT: &[u8] = b"wiping";
+
+/// Ends what `begin_wipe` began, if it did. The audit trails stay, under the former id. Blocks.
+fn finish_wipe(data: &Path) -> Result<(), Error> {
+    let marker = data.join(WIPING);
+    let Some(former) = identity::read_record::<NodeId>(&marker, WIPING_CONTEXT)? else {
+        return Ok(());
+    };
+    // Another process may still have it open.
+    let _lock = store::take_lock(data)?;
+    let audit = data.join("audit");
+    let kept = layout::former_audit(data, former);
+    if files::is_dir(&audit) {
+        layout::rename(&audit, &kept)?;
+    } else {
+        // It also says whose the folder was.
+        layout::create_folder(&kept)?;
+    }
+    for folder in ["store", "snapshots", "genesis"] {
+        layout::remove_folder(&data.join(folder))?;
+    }
+    for file in ["acknowledged", "standing", "identity", rollback::MARKER] {
+        layout::remove_file(&data.join(file))?;
+    }
+    layout::sync_folder(data)?;
+    layout::remove_file(&marker)?;
+    layout::sync_folder(data)?;
+    tracing::warn!(%former, "what this node had is gone, all but its audit: it asks who it is");
+    Ok(())
+}

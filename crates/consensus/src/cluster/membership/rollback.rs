@@ -1,0 +1,268 @@
+//! Stops a node whose data folder was replaced by an older copy, such as a restored VM snapshot.
+//!
+//! Such a node has forgotten votes, acknowledged entries and promotion promises. As a voter it could
+//! vote twice in a term or elect a leader that lacks committed entries. As a learner it would count
+//! towards synchronous replication and a loss-free promotion without the data. So it does not catch
+//! up under its old id: it stops, and operators replace it like a node with a lost disk.
+//!
+//! Nothing in the folder shows that it is old, so the evidence comes from peers' status reports:
+//!
+//! - Every node remembers the highest count of durable write batches that each peer has reported.
+//! - A leader reports the last entry that each member acknowledged. This covers the last second,
+//!   which the counts miss.
+//!
+//! After a start, Raft messages wait until these reports have been compared with the folder.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use domain::NodeId;
+use proto::peer::v1 as peer;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tonic::Status;
+
+use crate::replication::line::Line;
+use crate::cluster::node::{Error, Node, blocking};
+use crate::replication::transport::peers::Peers;
+use crate::storage::raft::Vote;
+use crate::storage::store::Disk;
+use crate::storage::identity;
+use crate::replication::transport::wire;
+
+/// The file that keeps a rolled-back node from starting again.
+pub(crate) const MARKER: &str = "rolled-back";
+const PROGRESS: &str = "peer-progress";
+/// How often peers' progress is written to disk while it changes.
+const SAVE_EVERY: Duration = Duration::from_secs(2);
+/// How long Raft messages wait for their sender's status. The link may work in one direction only.
+const ADMIT_WITHIN: Duration = Duration::from_secs(2);
+
+/// A node's data folder is older than the state that its peers have seen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error(
+    "the data folder of node {node} is an older copy, such as a restored snapshot: node {witness} \
+     has seen writes that it lacks. It may have lost votes and acknowledged entries, so it cannot \
+     rejoin under this id. Run tidemark node replace {node}, then start it again"
+)]
+pub struct RolledBack {
+    /// The node with the older copy.
+    pub node: NodeId,
+    /// The peer whose report showed it.
+    pub witness: NodeId,
+}
+
+impl RolledBack {
+    /// Reads the finding of an earlier run. Blocks.
+    pub(crate) fn read(data: &Path) -> Result<Option<Self>, identity::Error> {
+        identity::read_record(&data.join(MARKER), MARKER.as_bytes())
+    }
+}
+
+/// A node's record of its peers' progress, and the result of checking its own.
+#[derive(Debug)]
+pub(crate) struct RollbackGuard {
+    /// The highest batch count of each peer.
+    progress: Mutex<BTreeMap<NodeId, u64>>,
+    check: watch::Sender<RollbackCheck>,
+    /// When each peer first sent a Raft message.
+    first_contact: Mutex<BTreeMap<NodeId, Instant>>,
+}
+
+#[derive(Debug, Default)]
+struct RollbackCheck {
+    /// The peers whose reports were compared with this folder since the start.
+    compared: BTreeSet<NodeId>,
+    found: Option<RolledBack>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl RollbackGuard {
+    /// Reads the saved progress of peers. Blocks.
+    pub(crate) fn open(disk: &Disk) -> Result<Self, Error> {
+        let saved = identity::read_record(&disk.data().join(PROGRESS), PROGRESS.as_bytes())?;
+        Ok(Self {
+            progress: Mutex::new(saved.unwrap_or_default()),
+            check: watch::Sender::default(),
+            first_contact: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn found(&self) -> Option<RolledBack> {
+        self.check.borrow().found
+    }
+
+    /// The progress of current members, for this node's status report.
+    pub(crate) fn peer_progress(&self, peers: &Peers) -> Vec<peer::StoreProgress> {
+        let members = peers.all();
+        let progress = lock(&self.progress);
+        let of_member = |node: NodeId| {
+            Some(peer::StoreProgress {
+                node: node.0,
+                batches: *progress.get(&node)?,
+            })
+        };
+        members.iter().filter_map(|at| of_member(at.node)).collect()
+    }
+
+    /// Records a peer's progress, and returns whether it rose.
+    fn record(&self, report: &peer::GetNodeStatusResponse) -> bool {
+        // As in `seen`: a node that has applied nothing may still rejoin with an empty disk.
+        if report.lines.iter().all(|line| line.applied.is_none()) {
+            return false;
+        }
+        let mut progress = lock(&self.progress);
+        let highest = progress.entry(NodeId(report.node)).or_default();
+        let rose = report.store_batches > *highest;
+        *highest = report.store_batches.max(*highest);
+        rose
+    }
+}
+
+/// The batch count that this node reports. A killed process can leave a batch that is readable but
+/// not synced, so nothing is reported before the first sync of this run.
+pub(crate) fn durable_batches(node: &Node) -> u64 {
+    match node.inner.disk.syncs() {
+        0 => 0,
+        _ => node.inner.disk.batches(),
+    }
+}
+
+/// The last entry that each member has acknowledged, if this node leads the line.
+pub(crate) fn acknowledged(line: &Line) -> Vec<peer::AcknowledgedEntry> {
+    let members = line.replication().into_iter();
+    members
+        .map(|(node, entry)| peer::AcknowledgedEntry {
+            node: node.0,
+            entry: entry.map(wire::log_id),
+        })
+        .collect()
+}
+
+/// Holds a Raft message back until its sender's report has been compared with this node's folder.
+pub(crate) async fn admit(node: &Node, vote: &Vote) -> Result<(), Status> {
+    let guard = &node.inner.rollback;
+    let sender = NodeId(vote.leader_id.node_id);
+    if !node.inner.disk.opened_empty() {
+        let first = *lock(&guard.first_contact)
+            .entry(sender.place())
+            .or_insert_with(Instant::now);
+        let mut check = guard.check.subscribe();
+        let compared =
+            check.wait_for(|check| check.found.is_some() || check.compared.contains(&sender));
+        let _in_time = tokio::time::timeout_at(first + ADMIT_WITHIN, compared)
+            .await
+            .is_ok();
+    }
+    match guard.found() {
+        Some(found) => Err(Status::failed_precondition(found.to_string())),
+        None => Ok(()),
+    }
+}
+
+/// Compares the peers' latest reports with this node's folder.
+pub(crate) fn detect(node: &Node) -> Option<RolledBack> {
+    let found = node.inner.rollback.found();
+    found.or_else(|| compare(node, &reports(node)))
+}
+
+fn reports(node: &Node) -> Vec<peer::GetNodeStatusResponse> {
+    let peers = node.peers().others().into_iter();
+    let heard = peers.filter_map(|peer| node.heard().from(peer.node));
+    heard.map(|(_, report)| report).collect()
+}
+
+fn compare(node: &Node, reports: &[peer::GetNodeStatusResponse]) -> Option<RolledBack> {
+    let (_, last) = node.main().inner.shared.log().bounds();
+    if last.is_none() && node.has_yet_to_begin() {
+        // An empty first node refuses Raft messages anyway, and waits to be replaced (`join`).
+        return None;
+    }
+    let witness = reports.iter().find(|report| {
+        let mut lines = std::iter::once(node.main()).chain(node.branch());
+        let own = report
+            .peer_progress
+            .iter()
+            .find(|of| of.node == node.id().0);
+        own.is_some_and(|own| own.batches > node.inner.disk.batches())
+            || lines.any(|line| lacks_acknowledged_entry(&line, node.id(), report))
+    })?;
+    Some(RolledBack {
+        node: node.id(),
+        witness: NodeId(witness.node),
+    })
+}
+
+fn lacks_acknowledged_entry(line: &Line, me: NodeId, report: &peer::GetNodeStatusResponse) -> bool {
+    let named = Some(line.named());
+    let statuses = report.lines.iter().filter(|status| status.line == named);
+    let mut acknowledged = statuses.flat_map(|status| &status.acknowledged);
+    let own = acknowledged.find(|of| of.node == me.0);
+    let Some(entry) = own.and_then(|own| own.entry).map(wire::read_log_id) else {
+        return false;
+    };
+    let log = line.inner.shared.log();
+    let (purged, last) = log.bounds();
+    let last = last.max(purged).max(*line.applied().borrow());
+    // A later leader may rightly have removed the entry. Its vote is stored before it removes
+    // anything, so the vote is read second. A branch that was just dropped has no log either.
+    last < Some(entry)
+        && log.voted_for() <= Some((entry.term, entry.node))
+        && line.running().is_ok()
+}
+
+/// Checks every report and records peers' progress, for as long as the node runs.
+pub(crate) async fn watch(node: Node) {
+    let guard = &node.inner.rollback;
+    let mut heard = node.heard().watch();
+    if !node.inner.disk.opened_empty() {
+        // The first sender may know nothing, so every reachable peer is asked before it is admitted.
+        node.hear().await;
+    }
+    let (mut unsaved, mut save_at) = (false, Instant::now());
+    let found = loop {
+        heard.mark_unchanged();
+        let reports = reports(&node);
+        if let Some(found) = compare(&node, &reports) {
+            break found;
+        }
+        for report in &reports {
+            unsaved |= guard.record(report);
+            let peer = NodeId(report.node);
+            guard
+                .check
+                .send_if_modified(|check| check.compared.insert(peer));
+        }
+        if unsaved && Instant::now() >= save_at {
+            let progress = lock(&guard.progress).clone();
+            unsaved = !save(&node, PROGRESS, progress).await;
+            save_at = Instant::now() + SAVE_EVERY;
+        }
+        let _elapsed = tokio::time::timeout(SAVE_EVERY, heard.changed()).await;
+    };
+    tracing::error!("{found}");
+    // The peers that know may be down at the next start.
+    save(&node, MARKER, found).await;
+    guard.check.send_modify(|check| check.found = Some(found));
+    for line in std::iter::once(node.main()).chain(node.branch()) {
+        line.stop().await;
+    }
+    // The node's owner sees the finding and stops the node, which ends this task.
+    std::future::pending::<()>().await;
+}
+
+/// Writes a record to the data folder durably, and returns whether that worked.
+async fn save(node: &Node, name: &'static str, record: impl Serialize + Send + 'static) -> bool {
+    let file = node.data().join(name);
+    let saved = blocking(move || Ok(identity::write_record(&file, name.as_bytes(), &record)?));
+    saved
+        .await
+        .inspect_err(|error| tracing::warn!(%error, "cannot write to the data folder"))
+        .is_ok()
+}

@@ -1,0 +1,233 @@
+//! The canary of each node: how old is what it has of the main line.
+//!
+//! By how many entries a node trails says nothing on a quiet line: one that is sent nothing any
+//! more trails by none, until somebody writes. So the node that leads the line notes, time and
+//! again, how far the line is: that is a canary. It has arrived at a node that has answered a
+//! message which was sent later, and has persisted the line that far: whatever was answered before
+//! the canary left is there. One at a time is on its way to each node, however long it takes.
+//!
+//! Deliberately absent: entries of its own. A leader sends messages all the time anyway.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use domain::{LogId, NodeId};
+use openraft::async_runtime::watch::WatchReceiver as _;
+use proto::peer::v1 as peer;
+use tokio::time::Instant;
+
+use crate::replication::line::Line;
+use crate::cluster::node::Node;
+use crate::storage::raft;
+
+/// How far the line was when it left.
+#[derive(Debug, Clone, Copy)]
+struct Canary {
+    /// By the clock that messages are noted by.
+    left: raft::Instant,
+    /// The same moment.
+    at: Instant,
+    index: u64,
+}
+
+/// What a member's answers show.
+#[derive(Debug, Clone, Copy)]
+struct Answered {
+    /// When the latest message left that it answered.
+    sent: raft::Instant,
+    /// How far it has persisted the line.
+    upto: u64,
+}
+
+/// The canaries of one member.
+#[derive(Debug, Clone, Copy, Default)]
+struct Flight {
+    /// When the latest left that has arrived.
+    arrived: Option<Instant>,
+    under_way: Option<Canary>,
+}
+
+impl Flight {
+    fn look(self, answered: Option<Answered>, next: Canary) -> Self {
+        let arrived = self.under_way.filter(|canary| {
+            answered.is_some_and(|answered| {
+                canary.left <= answered.sent && canary.index <= answered.upto
+            })
+        });
+        match arrived {
+            Some(canary) => Self {
+                arrived: Some(canary.at),
+                under_way: Some(next),
+            },
+            None => Self {
+                arrived: self.arrived,
+                under_way: self.under_way.or(Some(next)),
+            },
+        }
+    }
+}
+
+/// The canaries of the main line, at the node that leads it.
+#[derive(Debug, Default)]
+pub(crate) struct Canaries(Mutex<Led>);
+
+#[derive(Debug, Default)]
+struct Led {
+    /// The epoch and the term; none while this node does not lead.
+    since: Option<(u64, u64)>,
+    flights: BTreeMap<NodeId, Flight>,
+}
+
+impl Canaries {
+    fn led(&self) -> MutexGuard<'_, Led> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Line {
+    /// What each member has answered; empty unless this node leads.
+    fn answered(&self) -> BTreeMap<NodeId, Option<Answered>> {
+        let metrics = self.inner.raft.data_metrics();
+        let metrics = metrics.borrow_watched();
+        let members = metrics.replication.iter().flatten();
+        members
+            .map(|(node, upto)| {
+                let sent = metrics.heartbeat.as_ref().and_then(|sent| sent.get(node));
+                let sent = sent.and_then(Option::as_ref);
+                let answered = sent.zip(upto.as_ref()).map(|(sent, upto)| Answered {
+                    sent: **sent,
+                    upto: raft::log_id(upto).index,
+                });
+                (NodeId(*node), answered)
+            })
+            .collect()
+    }
+}
+
+impl Node {
+    /// Sees which canaries have arrived, and sends the next; for a node that leads the main line.
+    pub(crate) fn look_for_canaries(&self) {
+        let main = self.main();
+        if !main.is_leader() {
+            *self.inner.canaries.led() = Led::default();
+            return;
+        }
+        let since = Some((main.reference().epoch, main.term()));
+        if self.inner.canaries.led().since != since {
+            // What the last leader knew goes on: a node that is away stays away.
+            let flights = self.canaries_heard().into_iter().map(|(node, age)| {
+                let flight = Flight {
+                    arrived: Instant::now().checked_sub(age),
+                    under_way: None,
+                };
+                (node, flight)
+            });
+            let flights = flights.collect();
+            *self.inner.canaries.led() = Led { since, flights };
+        }
+        // In this order: what was answered before it left is in it.
+        let (at, left) = (Instant::now(), raft::now());
+        let applied: Option<LogId> = *main.applied().borrow();
+        let next = Canary {
+            left,
+            at,
+            index: applied.map_or(0, |at| at.index),
+        };
+        let answered = main.answered();
+        let mut led = self.inner.canaries.led();
+        let flights = answered.into_iter().map(|(node, answered)| {
+            let flight = led.flights.get(&node).copied().unwrap_or_default();
+            (node, flight.look(answered, next))
+        });
+        let flights = flights.collect();
+        led.flights = flights;
+    }
+
+    /// How old the latest canary is that has arrived at each node, by the node that leads the main
+    /// line, or led it when it was last heard. A node that none has arrived at is not there.
+    #[must_use]
+    pub fn canaries(&self) -> BTreeMap<NodeId, Duration> {
+        let own = self.canaries_sent();
+        if own.is_empty() {
+            self.canaries_heard()
+        } else {
+            own
+        }
+    }
+
+    /// What this node says of them to the others: nothing, unless it leads.
+    pub(crate) fn canaries_told(&self) -> Vec<peer::CanaryAge> {
+        let told = self.canaries_sent().into_iter();
+        told.map(|(node, age)| peer::CanaryAge {
+            node: node.0,
+            age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
+        })
+        .collect()
+    }
+
+    fn canaries_sent(&self) -> BTreeMap<NodeId, Duration> {
+        let led = self.inner.canaries.led();
+        if led.since.is_none() {
+            return BTreeMap::new();
+        }
+        let others = led.flights.iter().filter(|(node, _)| **node != self.id());
+        let others = others.filter_map(|(node, flight)| Some((*node, flight.arrived?.elapsed())));
+        // What the line has is what its leader has.
+        others.chain([(self.id(), Duration::ZERO)]).collect()
+    }
+
+    fn canaries_heard(&self) -> BTreeMap<NodeId, Duration> {
+        let others = self.peers().others().into_iter();
+        let words = others.filter_map(|peer| self.heard().from(peer.node));
+        let leaders = words.filter(|(_, said)| !said.canaries.is_empty());
+        // One that was cut off may still think that it leads.
+        let latest = leaders.max_by_key(|(_, said)| {
+            let main = said.lines.first();
+            main.map(|main| {
+                let epoch = main.line.as_ref().map_or(0, |line| line.epoch);
+                (epoch, main.term)
+            })
+        });
+        let told = latest.into_iter().flat_map(|(ago, said)| {
+            let ages = said.canaries.into_iter();
+            ages.map(move |told| {
+                let age = ago.saturating_add(Duration::from_millis(told.age_ms));
+                (NodeId(told.node), age)
+            })
+        });
+        told.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_canary_arrives_with_an_answer_to_what_was_sent_later_and_the_entries_before_it() {
+        let (start, began) = (Instant::now(), raft::now());
+        let at = |ms| start + Duration::from_millis(ms);
+        let left = |ms| began + Duration::from_millis(ms);
+        let canary = |ms, index| Canary {
+            left: left(ms),
+            at: at(ms),
+            index,
+        };
+        let answered = |ms, upto| {
+            let sent = left(ms);
+            Some(Answered { sent, upto })
+        };
+        let away = Flight::default().look(None, canary(0, 7));
+        assert_eq!(away.arrived, None);
+        // It has every entry, and answers nothing any more.
+        let silent = away.look(answered(0, 7), canary(1, 7));
+        let silent = silent.look(answered(0, 7), canary(9_000, 7));
+        assert_eq!(silent.arrived, Some(at(0)));
+        // It answers, and lacks an entry.
+        let behind = away.look(answered(500, 6), canary(600, 9));
+        assert_eq!(behind.arrived, None);
+        let there = behind.look(answered(700, 7), canary(800, 9));
+        assert_eq!(there.arrived, Some(at(0)), "the one that left first");
+    }
+}

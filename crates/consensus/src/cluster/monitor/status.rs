@@ -1,0 +1,124 @@
+//! What a node says of itself to its peers.
+
+use domain::LogId;
+use domain::primitives::encoding;
+use proto::peer::v1 as peer;
+
+use crate::runtime::clock::ClockVerdict;
+use crate::cluster::monitor::facts::VERSION;
+use crate::replication::line::{Line, Role};
+use crate::cluster::node::Node;
+use crate::cluster::membership::rollback;
+use crate::replication::transport::wire;
+
+impl Node {
+    /// How far the line's clock is ahead of this node's, if that affects logins. A node whose own
+    /// clock disagrees with its peers' reports nothing: the line is probably right.
+    #[must_use]
+    pub fn line_clock_ahead_ms(&self, line: &Line) -> Option<u64> {
+        let state = line.state();
+        if state.header().ended || matches!(self.clock_verdict(), ClockVerdict::Off { .. }) {
+            return None;
+        }
+        state.clock_ahead_ms(self.time())
+    }
+}
+
+/// The node's status now.
+pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
+    let verdict = match node.clock_verdict() {
+        ClockVerdict::Unknown => peer::ClockVerdict::Unknown,
+        ClockVerdict::Good { .. } => peer::ClockVerdict::Good,
+        ClockVerdict::Off { .. } => peer::ClockVerdict::Off,
+    };
+    peer::GetNodeStatusResponse {
+        node: node.id().0,
+        clock_base_ms: node.base_time().0,
+        clock_now_ms: node.time().0,
+        clock_verdict: verdict.into(),
+        lines: std::iter::once(node.main())
+            .chain(node.branch())
+            .map(|line| of_line(node, &line))
+            .collect(),
+        geneses: node
+            .verified()
+            .into_iter()
+            .map(|(session, genesis)| peer::GenesisStatus {
+                session: session.as_str().to_owned(),
+                digest: genesis.digest.0.to_vec().into(),
+                boundary: Some(wire::log_id(genesis.boundary)),
+            })
+            .collect(),
+        version: VERSION.to_owned(),
+        copied: node
+            .copied()
+            .all()
+            .into_iter()
+            .map(|evidence| peer::CopiedTrail {
+                session: evidence.session.as_str().to_owned(),
+                sequence: evidence.audit.sequence,
+                hash: evidence.audit.hash.0.to_vec().into(),
+            })
+            .collect(),
+        mailed: node.mailed().iter().map(ToString::to_string).collect(),
+        facts: Some(node.facts().message()),
+        registered: registered(node),
+        rules: node.versions().rules,
+        unplanned: node
+            .orders()
+            .iter()
+            .map(|order| encoding::encode(order).into())
+            .collect(),
+        canaries: node.canaries_told(),
+        fenced: node.is_fenced(),
+        frozen: Some(node.standing().releasable().is_some()),
+        clock_step_held_ms: node.clock_step_held_ms(),
+        store_batches: rollback::durable_batches(node),
+        peer_progress: node.inner.rollback.peer_progress(node.peers()),
+    }
+}
+
+fn registered(node: &Node) -> Vec<u64> {
+    let state = node.main().state();
+    let centres = state
+        .centres()
+        .into_iter()
+        .flat_map(|centres| centres.all());
+    let nodes = centres.flat_map(|centre| &centre.nodes);
+    nodes.map(|node| node.id.0).collect()
+}
+
+fn of_line(node: &Node, line: &Line) -> peer::LineStatus {
+    let applied: Option<LogId> = *line.applied().borrow();
+    let digests = applied.and_then(|log_id| line.digests_at(log_id));
+    let head = line.state().header().audit;
+    let members = line.membership();
+    let role = match line.role() {
+        Role::Learner => peer::LineRole::Learner,
+        Role::Follower => peer::LineRole::Follower,
+        Role::Candidate => peer::LineRole::Candidate,
+        Role::Leader => peer::LineRole::Leader,
+        Role::Stopped => peer::LineRole::Unspecified,
+    };
+    peer::LineStatus {
+        line: Some(line.named()),
+        applied: applied.map(wire::log_id),
+        term: line.term(),
+        leader: line.leader().map_or(0, |node| node.0),
+        role: role.into(),
+        digests: digests.map(|digests| peer::Digests {
+            account: digests.account.0.to_vec().into(),
+            full: digests.full.0.to_vec().into(),
+        }),
+        audit_head: Some(peer::AuditHead {
+            sequence: head.sequence,
+            hash: head.hash.0.to_vec().into(),
+        }),
+        voters: members.voters.iter().map(|node| node.0).collect(),
+        learners: members.learners.iter().map(|node| node.0).collect(),
+        last_log_index: line.last_log_index().unwrap_or(0),
+        running: line.running().is_ok(),
+        clock_ahead_ms: node.line_clock_ahead_ms(line),
+        acknowledged: rollback::acknowledged(line),
+    }
+}

@@ -1,0 +1,152 @@
+//! Which branches have no notice left to mail. A branch is dropped once its notices have left, so
+//! that neither a close nor a mail server that is down swallows them (LOGIN.md, "Mail"); but never
+//! later than `KEPT_FOR_MS_MAX`.
+//!
+//! What its leader mailed after the close is in no log: nodes tell each other. Deliberately absent:
+//! the mailing itself, which is the edge's.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use domain::schedule::session::Plan;
+use domain::{NodeId, SessionId, UnixMs};
+use tokio::time::Instant;
+
+use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
+use crate::cluster::node::Node;
+
+/// How long a branch that is over is kept for its notices, by the main line's clock: as long as a
+/// mail server tries (RFC 5321 §4.5.4.1).
+pub const KEPT_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
+/// How long most of a branch's nodes have had none of it, by the real clock, before the others
+/// believe it. One that has just started reads first what it has.
+pub const ALONE_MAX: Duration = Duration::from_secs(10);
+/// Most sessions that are remembered; the first by name goes, whose branch went long ago.
+const SESSIONS_MAX: usize = 16;
+
+#[derive(Debug, Default)]
+struct Known {
+    /// Whether somebody mails notices on this node.
+    attended: bool,
+    /// Whose notices have left.
+    mailed: BTreeSet<SessionId>,
+    /// Since when most others have had none of a branch.
+    alone: BTreeMap<SessionId, Instant>,
+}
+
+/// What this node knows of it.
+#[derive(Debug)]
+pub(crate) struct Mailed(Mutex<Known>);
+
+impl Mailed {
+    pub(crate) fn new(attended: bool) -> Self {
+        Self(Mutex::new(Known {
+            attended,
+            ..Known::default()
+        }))
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether most others have had none of the session's branch for long enough.
+    fn was_alone(&self, session: &SessionId, is_alone: bool, now: Instant) -> bool {
+        let mut known = self.known();
+        if !is_alone {
+            known.alone.remove(session);
+            return false;
+        }
+        let since = *known.alone.entry(session.clone()).or_insert(now);
+        now.saturating_duration_since(since) >= ALONE_MAX
+    }
+}
+
+/// Whether the plan's branch was kept for as long as one is.
+fn was_kept(plan: &Plan, now: UnixMs) -> bool {
+    let ended = plan.sealed.as_ref().map(|sealed| sealed.at);
+    ended.is_some_and(|ended| now.since(ended) >= KEPT_FOR_MS_MAX)
+}
+
+impl Node {
+    /// Says that the branch's notices have left, or that there are none.
+    pub fn note_mailed(&self, session: &SessionId) {
+        let mut known = self.inner.mailed.known();
+        known.alone.remove(session);
+        known.mailed.insert(session.clone());
+        while known.mailed.len() > SESSIONS_MAX {
+            known.mailed.pop_first();
+        }
+    }
+
+    /// The sessions whose notices have left, as far as this node knows.
+    pub(crate) fn mailed(&self) -> Vec<SessionId> {
+        self.inner.mailed.known().mailed.iter().cloned().collect()
+    }
+
+    /// Whether the plan's branch, which is over, need not be kept for its notices.
+    pub(crate) fn needs_no_mail(&self, plan: &Plan, voters: &BTreeSet<NodeId>) -> bool {
+        let session = &plan.session.id;
+        if !self.inner.mailed.known().attended || self.mailed().contains(session) {
+            return true;
+        }
+        let said = |node: &NodeId| {
+            let heard = self.heard().from(*node);
+            let mut mailed = heard.into_iter().flat_map(|(_, status)| status.mailed);
+            mailed.any(|of| of == session.as_str())
+        };
+        if voters.iter().any(said) {
+            // Who is asked next may not reach the one that said it.
+            self.note_mailed(session);
+            return true;
+        }
+        let is_alone = self.is_alone(session, voters);
+        if self
+            .inner
+            .mailed
+            .was_alone(session, is_alone, Instant::now())
+        {
+            tracing::info!(%session, "most nodes have dropped the branch: it mails nothing any more");
+            return true;
+        }
+        let was_kept = was_kept(plan, self.time());
+        if was_kept {
+            tracing::error!(%session, "the branch goes though not all of its notices have left");
+        }
+        was_kept
+    }
+
+    /// Whether so many others have none of the session's branch that it can have no leader.
+    fn is_alone(&self, session: &SessionId, voters: &BTreeSet<NodeId>) -> bool {
+        let has_none = |node: &&NodeId| {
+            let heard = self.heard().from(**node);
+            heard.is_some_and(|(age, status)| {
+                let mut geneses = status.geneses.iter();
+                age <= WORD_AGE_MAX && !geneses.any(|of| of.session == session.as_str())
+            })
+        };
+        let others = voters.iter().filter(|node| **node != self.id());
+        2 * others.filter(has_none).count() >= voters.len()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_branch_that_most_have_dropped_for_ten_seconds_is_not_kept_for_its_mail() {
+        let mailed = Mailed::new(true);
+        let session = SessionId::parse("S2").unwrap();
+        let began = Instant::now();
+        assert!(!mailed.was_alone(&session, true, began));
+        let almost = ALONE_MAX.checked_sub(Duration::from_secs(1)).unwrap();
+        assert!(!mailed.was_alone(&session, true, began + almost));
+        assert!(mailed.was_alone(&session, true, began + ALONE_MAX));
+        // One that was only starting has it after all.
+        assert!(!mailed.was_alone(&session, false, began + ALONE_MAX));
+        assert!(!mailed.was_alone(&session, true, began + ALONE_MAX));
+    }
+}

@@ -1,0 +1,120 @@
+//! What the main line's leader does after a rollover: it has people told which of their changes were
+//! forgotten, from the branch's audit records, a bounded number with each entry.
+
+use domain::apply::outcome;
+use domain::directory::notice::forgotten::{Changes, Gathering, Part, TOLD_MAX};
+use domain::directory::notice::{self, NOTICES_MAX};
+use domain::schedule::session::{Evidence, Plan};
+use domain::{Actor, Command, State};
+
+use super::evidence;
+use crate::replication::line::Line;
+use crate::cluster::node::{Error, Node};
+use crate::replication::line::propose::Proposal;
+
+/// Most accounts that one pass over the records gathers.
+const GATHERED_MAX: usize = 20_000;
+/// A pass begins while no more notices wait than this: none pushes another out.
+const WAITING_MAX: usize = NOTICES_MAX / 2 - GATHERED_MAX;
+/// Records that are read at once.
+const PAGE: usize = 4_096;
+/// How long after its rollover a branch's records are looked for, where a gap was accepted.
+const SOUGHT_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
+
+pub(super) async fn round(node: &Node) -> Result<(), Error> {
+    let main = node.main();
+    let state = main.state();
+    if !main.is_leader() || !main.clock_is_ok() || !is_begun(&main, &state) {
+        return Ok(());
+    }
+    // As fast as mail leaves.
+    if state.outbox().len() > WAITING_MAX {
+        return Ok(());
+    }
+    let mut failed = None;
+    for plan in state.plans().filter(|plan| plan.telling().is_some()) {
+        let (changes, is_whole) = match gather(node, plan).await {
+            Ok(gathered) => gathered,
+            Err(error) if !is_sought(node, plan) => {
+                let session = &plan.session.id;
+                tracing::error!(%session, %error, "people are not told what was forgotten: nobody has the records");
+                (Changes::new(), true)
+            }
+            // Those of another session do not wait for these records.
+            Err(error) => {
+                failed = Some(error);
+                continue;
+            }
+        };
+        return tell(node, &main, plan, changes, is_whole).await;
+    }
+    failed.map_or(Ok(()), Err)
+}
+
+/// A main line of a later epoch is the old one's state until its first entry is there.
+fn is_begun(main: &Line, state: &State) -> bool {
+    state.header().epoch == main.reference().epoch
+}
+
+fn is_sought(node: &Node, plan: &Plan) -> bool {
+    let sealed = plan.sealed.as_ref();
+    sealed.is_some_and(|sealed| node.time().since(sealed.at) < SOUGHT_FOR_MS_MAX)
+}
+
+/// The next accounts that the branch changed, and whether there are none after them.
+async fn gather(node: &Node, plan: &Plan) -> Result<(Changes, bool), Error> {
+    let sealed = plan.sealed.as_ref();
+    let evidence: Option<&Evidence> = sealed.and_then(|sealed| sealed.evidence.as_ref());
+    let (Some(evidence), Some(telling)) = (evidence, plan.telling()) else {
+        return Ok((Changes::new(), true));
+    };
+    evidence::complete(node, plan).await?;
+    let branch = node.branch_reference(&evidence.session, evidence.genesis);
+    let mut gathering = Gathering::new(telling, GATHERED_MAX);
+    let mut at = evidence.audit_from;
+    while at < evidence.audit.sequence {
+        let rows = node.audit_rows(&branch, at, PAGE).await?;
+        let Some(last) = rows.last() else { break };
+        let next = last.sequence.saturating_add(1);
+        let own = rows
+            .iter()
+            .filter(|row| row.sequence < evidence.audit.sequence);
+        own.for_each(|row| gathering.add(row));
+        at = next;
+    }
+    Ok(gathering.done())
+}
+
+async fn tell(
+    node: &Node,
+    main: &Line,
+    plan: &Plan,
+    mut changes: Changes,
+    is_whole: bool,
+) -> Result<(), Error> {
+    loop {
+        let rest = changes.keys().nth(TOLD_MAX).cloned();
+        let rest = rest.map_or_else(Changes::new, |first| changes.split_off(&first));
+        let is_last = rest.is_empty();
+        let part = Part {
+            session: plan.session.id.clone(),
+            changes,
+            last: is_last && is_whole,
+        };
+        let proposal = Proposal {
+            actor: Actor::Node(node.id()),
+            request: None,
+            command: Command::Notice(notice::Command::TellForgotten(part)),
+        };
+        if let outcome::Result::Rejected(rejection) = main.propose(proposal).await?.result {
+            // Another leader came first, or will go on.
+            return Err(Error::Branch(format!(
+                "people are not told what was forgotten: {rejection:?}"
+            )));
+        }
+        if is_last {
+            return Ok(());
+        }
+        changes = rest;
+    }
+}

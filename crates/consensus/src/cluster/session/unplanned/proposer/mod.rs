@@ -1,0 +1,214 @@
+//! The proposer's I/O: sends the requests of a `paxos::Proposer` to the centre's nodes.
+
+use std::time::Duration;
+
+use domain::primitives::encoding;
+use domain::schedule::session::unplanned::{Order, USED_MAX};
+use domain::topology::cluster::Centre;
+use domain::{LogId, NodeId, SessionId};
+use futures::future::join_all;
+use paxos::{Failure, Proposer, Reply, Request, Step};
+use proto::peer::v1 as peer;
+use tonic::Status;
+
+use super::{Ballot, Promise, Wanted, refused};
+use crate::cluster::node::{Error, Node};
+use crate::replication::transport::peers::Client;
+
+/// How long a node may take to read the main line's tail, or to note a decision.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// How long a node may take to make a genesis durable.
+const ACCEPT_MAX: Duration = Duration::from_secs(60);
+
+/// An order as the value of a Paxos attempt.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Proposed(Order);
+
+impl paxos::Value for Proposed {
+    type Position = LogId;
+
+    fn boundary(&self) -> LogId {
+        self.0.boundary
+    }
+
+    fn committed(&self) -> LogId {
+        self.0.committed
+    }
+
+    fn set_committed(&mut self, committed: LogId) {
+        let order = &mut self.0;
+        order.committed = committed;
+        // Entries that any node knows to be committed are not in doubt.
+        if usize::try_from(order.used_count).is_ok_and(|count| count <= USED_MAX) {
+            order.used.retain(|used| committed < used.at);
+            order.used_count = order.used.len() as u64;
+        }
+    }
+}
+
+impl Node {
+    /// Opens the session at this node's centre without the primary: from the best node's last
+    /// entry, once a majority of the centre has the genesis and the order durably. May be repeated,
+    /// and then goes on with the order that was begun, if a majority may have accepted that.
+    ///
+    /// # Errors
+    /// `Branch` when too few nodes take part, and why each of them does not.
+    #[crate::boxed]
+    pub async fn open_unplanned(&self, wanted: &Wanted) -> Result<Order, Error> {
+        let centres = self.centres();
+        let centre = centres
+            .of_node(self.id())
+            .ok_or_else(|| refused(format!("node {} belongs to no centre", self.id())))?;
+        let ballot = self.next_ballot(&wanted.session);
+        let nodes = centre.nodes.iter().map(|node| node.id.0).collect();
+        let (mut proposer, mut step) = Proposer::start(nodes);
+        let failure = loop {
+            match step {
+                Step::Finish(Ok(Proposed(order))) => return Ok(order),
+                Step::Finish(Err(failure)) => break failure,
+                Step::Send(nodes, request) => {
+                    let send = |node: &u64| self.send(NodeId(*node), wanted, ballot, &request);
+                    let replies = join_all(nodes.iter().map(send)).await;
+                    step = proposer.on_replies(nodes.into_iter().zip(replies).collect());
+                }
+            }
+        };
+        Err(explain(failure, centre, &wanted.session))
+    }
+
+    async fn send(
+        &self,
+        node: NodeId,
+        wanted: &Wanted,
+        ballot: Ballot,
+        request: &Request<Proposed>,
+    ) -> Reply<Proposed, LogId, Error> {
+        let reply = match request {
+            Request::Prepare => {
+                let promise = self.ask_to_promise(node, wanted, ballot).await;
+                promise.map(|promise| Reply::Promise(promise.map(Proposed)))
+            }
+            Request::Accept { value, source } => {
+                let accepted = self.ask_to_accept(node, &value.0, ballot, NodeId(*source));
+                accepted.await.map(|()| Reply::Done)
+            }
+            Request::Decide(Proposed(order)) => {
+                let decided = self.ask_to_decide(node, order).await;
+                if let Err(error) = &decided {
+                    tracing::info!(session = %order.session.id, %error, "it will learn it later");
+                }
+                decided.map(|()| Reply::Done)
+            }
+        };
+        reply.unwrap_or_else(Reply::Failed)
+    }
+
+    fn next_ballot(&self, session: &SessionId) -> Ballot {
+        let promised = self.acceptor(session).promised();
+        // Two nodes' clocks are near one another, so that a repeat elsewhere comes later too.
+        let round = promised.round.saturating_add(1);
+        Ballot {
+            round: round.max(self.base_time().0),
+            node: self.id().0,
+        }
+    }
+
+    async fn ask_to_promise(
+        &self,
+        node: NodeId,
+        wanted: &Wanted,
+        ballot: Ballot,
+    ) -> Result<Promise, Error> {
+        if node == self.id() {
+            return self.promise_unplanned(wanted, ballot).await;
+        }
+        let request = peer::PromiseUnplannedRequest {
+            cluster: self.cluster().0.to_vec().into(),
+            wanted: encoding::encode(wanted).into(),
+            ballot: encoding::encode(&ballot).into(),
+        };
+        let mut client = self.client_of(node)?;
+        let answer = within(node, ANSWER_MAX, client.promise_unplanned(request)).await?;
+        encoding::decode(&answer.promise)
+            .map_err(|error| refused(format!("node {node} answers in another form: {error}")))
+    }
+
+    async fn ask_to_accept(
+        &self,
+        node: NodeId,
+        order: &Order,
+        ballot: Ballot,
+        source: NodeId,
+    ) -> Result<(), Error> {
+        if node == self.id() {
+            return self.accept_unplanned(order.clone(), ballot, source).await;
+        }
+        let request = peer::AcceptUnplannedRequest {
+            cluster: self.cluster().0.to_vec().into(),
+            order: encoding::encode(order).into(),
+            ballot: encoding::encode(&ballot).into(),
+            source: source.0,
+        };
+        let mut client = self.client_of(node)?;
+        within(node, ACCEPT_MAX, client.accept_unplanned(request)).await?;
+        Ok(())
+    }
+
+    async fn ask_to_decide(&self, node: NodeId, order: &Order) -> Result<(), Error> {
+        if node == self.id() {
+            return self.decide_unplanned(order.clone()).await;
+        }
+        let request = peer::DecideUnplannedRequest {
+            cluster: self.cluster().0.to_vec().into(),
+            order: encoding::encode(order).into(),
+        };
+        let mut client = self.client_of(node)?;
+        within(node, ANSWER_MAX, client.decide_unplanned(request)).await?;
+        Ok(())
+    }
+
+    fn client_of(&self, node: NodeId) -> Result<Client, Error> {
+        let client = self.peers().file_client(node);
+        client.ok_or_else(|| refused(format!("node {node} is not in the directory")))
+    }
+}
+
+fn explain(failure: Failure<Error>, centre: &Centre, session: &SessionId) -> Error {
+    let (size, name) = (centre.nodes.len(), &centre.name);
+    let list = |errors: Vec<Error>| {
+        let texts: Vec<String> = errors.iter().map(ToString::to_string).collect();
+        texts.join("; ")
+    };
+    match failure {
+        Failure::TooFewPromises { count, errors } => refused(format!(
+            "{count} of the {size} nodes of {name} take part in opening {session}, and a majority \
+             is needed: {}",
+            list(errors)
+        )),
+        Failure::NoValue(reason) => refused(reason),
+        Failure::SourceFailed(mut errors) => errors
+            .pop()
+            .unwrap_or_else(|| refused("the node with the genesis did not reply; repeat it")),
+        Failure::TooFewAccepts { count, errors } => refused(format!(
+            "the genesis is durable at {count} of the {size} nodes of {name}, and a majority is \
+             needed; repeat it: {}",
+            list(errors)
+        )),
+        Failure::NotLearnt => refused("no node could note that it is open; repeat it"),
+    }
+}
+
+async fn within<T>(
+    node: NodeId,
+    limit: Duration,
+    answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
+) -> Result<T, Error> {
+    match tokio::time::timeout(limit, answer).await {
+        Ok(Ok(answer)) => Ok(answer.into_inner()),
+        Ok(Err(status)) => Err(refused(format!("node {node}: {}", status.message()))),
+        Err(_) => Err(refused(format!("node {node} took too long"))),
+    }
+}
+
+#[cfg(test)]
+mod tests;

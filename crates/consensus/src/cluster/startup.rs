@@ -1,0 +1,62 @@
+//! Opens a node's store, and the main line's files in it.
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use domain::state::State;
+use domain::{ClusterId, LineId, LineRef, NodeId};
+
+use super::node::{Error, FIRST_EPOCH, blocking};
+use crate::storage::audit::Trails;
+use crate::replication::machine::{self, Machine};
+use crate::storage::store::{Disk, Log};
+use crate::cluster::session::boundary;
+use crate::storage::{identity, layout};
+
+/// Opens the log, the audit trail and the state machine of a main line.
+pub(super) async fn open_main(
+    disk: &Disk,
+    trails: &Trails,
+    boundaries: &boundary::Sender,
+    reference: &LineRef,
+    base: State,
+) -> Result<(Log, Machine), Error> {
+    let (disk, trails, reference) = (disk.clone(), trails.clone(), reference.clone());
+    let line = Arc::new(OnceLock::new());
+    let hook = boundary::hook(boundaries.clone(), Arc::clone(&line));
+    blocking(move || {
+        let log = disk.log(&reference)?;
+        let trail = trails.of(&reference).map_err(machine::Error::from)?;
+        let machine = Machine::open(log.clone(), trail, base, hook)?;
+        line.get_or_init(|| machine.shared());
+        Ok((log, machine))
+    })
+    .await
+}
+
+/// Opens the store, and finds the latest main line in it.
+pub(super) async fn open_disk(
+    data: PathBuf,
+    cluster: ClusterId,
+    node: NodeId,
+) -> Result<(Disk, LineRef), Error> {
+    blocking(move || {
+        layout::create_folder(&data)?;
+        // Opening takes the folder's lock; nothing in it is believed before its owner is known.
+        let disk = Disk::open(&data)?;
+        identity::claim(&data, cluster, node)?;
+        let epoch = disk
+            .lines()?
+            .into_iter()
+            .filter(|line| line.line == LineId::Main && line.cluster == cluster)
+            .map(|line| line.epoch)
+            .max();
+        let reference = LineRef {
+            cluster,
+            line: LineId::Main,
+            epoch: epoch.unwrap_or(FIRST_EPOCH),
+        };
+        Ok((disk, reference))
+    })
+    .await
+}

@@ -1,0 +1,156 @@
+//! Proposals on their way from a node to the leader of a line, and their attempts there: those that
+//! come at one moment go in one message. Each is answered by itself, as soon as its outcome is known.
+
+use std::mem;
+
+use domain::primitives::encoding::{self, Undecodable};
+use domain::{Actor, NodeId};
+use futures::stream::{BoxStream, FuturesUnordered};
+use proto::peer::v1 as peer;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+use tonic::Status;
+
+use crate::replication::line::{Line, PATIENCE, PROPOSALS_MAX};
+use crate::replication::transport::peers::Client;
+use crate::replication::line::propose::{self, Attempt, Proposal};
+use crate::replication::transport::wire;
+
+/// Bytes of proposals after which a message takes no further one. The largest proposal that comes
+/// after one byte less still fits into `peers::MESSAGE_BYTES_MAX`.
+const MESSAGE_BYTES: usize = 1 << 20;
+
+/// A proposal that waits for the leader's answer.
+pub(crate) struct Waiting {
+    leader: NodeId,
+    proposal: peer::Proposal,
+    answer: oneshot::Sender<Attempt>,
+}
+
+impl Line {
+    /// Has the leader attempt it.
+    pub(crate) async fn forward(
+        &self,
+        leader: NodeId,
+        proposal: peer::Proposal,
+        deadline: Instant,
+    ) -> Attempt {
+        let (answer, answered) = oneshot::channel();
+        let waiting = Waiting {
+            leader,
+            proposal,
+            answer,
+        };
+        if self.inner.forwards.send(waiting).await.is_err() {
+            return Attempt::Again;
+        }
+        match tokio::time::timeout_at(deadline, answered).await {
+            Ok(Ok(attempt)) => attempt,
+            // It was sent, and the answer is lost or late.
+            Ok(Err(_)) | Err(_) => Attempt::Unclear,
+        }
+    }
+}
+
+/// Sends what is to be forwarded, for as long as the line runs.
+pub(crate) async fn run(line: Line, mut queue: mpsc::Receiver<Waiting>) {
+    let mut waiting = Vec::new();
+    while queue.recv_many(&mut waiting, PROPOSALS_MAX).await > 0 {
+        // Whoever is about to ask goes along.
+        tokio::task::yield_now().await;
+        while let Ok(next) = queue.try_recv() {
+            waiting.push(next);
+        }
+        for (leader, together) in messages(mem::take(&mut waiting)) {
+            let client = line.inner.peers.client(leader);
+            // Without the line: it may be stopped, and opened again, before the leader answers.
+            tokio::spawn(send(client, line.named(), together));
+        }
+    }
+}
+
+/// What goes together. Whoever gave up in the meantime does not go at all.
+fn messages(waiting: Vec<Waiting>) -> Vec<(NodeId, Vec<Waiting>)> {
+    let mut messages: Vec<(NodeId, Vec<Waiting>)> = Vec::new();
+    let mut bytes = 0;
+    for next in waiting.into_iter().filter(|next| !next.answer.is_closed()) {
+        let size = next.proposal.command.len();
+        match messages.last_mut() {
+            Some((leader, together)) if *leader == next.leader && bytes < MESSAGE_BYTES => {
+                together.push(next);
+                bytes += size;
+            }
+            Some(_) | None => {
+                messages.push((next.leader, vec![next]));
+                bytes = size;
+            }
+        }
+    }
+    messages
+}
+
+async fn send(client: Option<Client>, line: peer::LineRef, together: Vec<Waiting>) {
+    let (proposals, mut waiting): (Vec<_>, Vec<_>) = together
+        .into_iter()
+        .map(|one| (one.proposal, Some(one.answer)))
+        .unzip();
+    let not_sent = |waiting: Vec<Option<oneshot::Sender<Attempt>>>| {
+        for waits in waiting.into_iter().flatten() {
+            let _gone = waits.send(Attempt::Again);
+        }
+    };
+    let Some(mut client) = client else {
+        return not_sent(waiting);
+    };
+    let message = peer::ProposeRequest {
+        line: Some(line),
+        proposals,
+    };
+    let mut answers = match tokio::time::timeout(PATIENCE, client.propose(message)).await {
+        Ok(Ok(answers)) => answers.into_inner(),
+        Ok(Err(status)) if propose::was_not_sent(&status) => return not_sent(waiting),
+        // Those who wait see that their answers are lost.
+        Ok(Err(_)) | Err(_) => return,
+    };
+    while let Ok(Ok(Some(answer))) = tokio::time::timeout(PATIENCE, answers.message()).await {
+        let place = usize::try_from(answer.place).unwrap_or(usize::MAX);
+        if let Some(waits) = waiting.get_mut(place).and_then(Option::take) {
+            let _gone = waits.send(propose::read_answer(answer));
+        }
+    }
+}
+
+/// Attempts here what another node sent in one message, if it may speak in the name of all who ask.
+pub(crate) fn attempts(
+    line: &Line,
+    proposals: Vec<peer::Proposal>,
+    may_speak: impl Fn(&Actor) -> Result<(), Status>,
+) -> Result<BoxStream<'static, Result<peer::ProposeResponse, Status>>, Status> {
+    let attempts = FuturesUnordered::new();
+    for (place, message) in (0..).zip(proposals) {
+        let deadline = wire::deadline(message.deadline_ms);
+        let proposal = read(&message);
+        if let Ok(proposal) = &proposal {
+            may_speak(&proposal.actor)?;
+        }
+        let line = line.clone();
+        attempts.push(async move {
+            let attempt = match proposal {
+                Ok(proposal) => line.write(proposal, deadline).await,
+                // A node of another version may understand it, once it leads.
+                Err(_) => Attempt::Again,
+            };
+            Ok(propose::answer(place, attempt, line.leader()))
+        });
+    }
+    Ok(Box::pin(attempts))
+}
+
+fn read(message: &peer::Proposal) -> Result<Proposal, Undecodable> {
+    let request = message.request.as_deref();
+    Ok(Proposal {
+        actor: encoding::decode(&message.actor)?,
+        request: request.map(encoding::decode).transpose()?,
+        command: encoding::decode(&message.command)?,
+    })
+}

@@ -1,0 +1,316 @@
+//! Reads that are never stale: the leader confirms by a quorum that it still leads, and this
+//! node waits until it has applied all that was committed before.
+//!
+//! Callers that come while a round is under way share the next one, and so do the rounds of all
+//! nodes at the leader: a quorum is asked once for all who wait.
+
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use domain::apply::planted::{self, Fault};
+use domain::state::State;
+use domain::{LineId, LogId, NodeId};
+use openraft::ReadPolicy;
+use openraft::errors::RaftError;
+use proto::peer::v1 as peer;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use crate::replication::line::{Error, Line, PATIENCE};
+use crate::storage::raft;
+use crate::replication::transport::wire;
+
+/// Most callers that may wait for a round.
+pub(crate) const READS_QUEUED_MAX: usize = 8192;
+/// How long one round may look for a leader.
+const ROUND_MAX: Duration = Duration::from_secs(2);
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
+/// How long after a confirmation that several callers shared the leader begins the next one: under load
+/// it is for more of them then, and each costs every member a message.
+const PAUSE: Duration = Duration::from_millis(1);
+/// Most rounds that may wait for a confirmation at the leader: each node has one under way.
+pub(crate) const CONFIRMATIONS_QUEUED_MAX: usize = 256;
+/// How long before its deadline the leader says that the secondary does not confirm, so that the
+/// word arrives in time.
+const WORD_MAX: Duration = Duration::from_millis(250);
+
+/// What was read, and when that was asked for.
+pub(crate) struct Recent {
+    asked: Instant,
+    state: Arc<State>,
+}
+
+/// A caller that waits for a round.
+pub(crate) type Waiting = oneshot::Sender<Result<LogId, Error>>;
+
+/// A node's round that waits for this node to confirm that it leads.
+pub(crate) struct Round {
+    callers: u32,
+    deadline: Instant,
+    told: Waiting,
+}
+
+impl Line {
+    /// Waits until `state` shows everything that was committed anywhere before this call, and
+    /// says up to which entry that is.
+    ///
+    /// # Errors
+    /// `NoLeader` when no leader could confirm that it leads, `SecondaryUnreachable` when one did
+    /// and what is read is not protected; `Stopped`, `Storage`.
+    #[crate::boxed]
+    pub async fn read_index(&self) -> Result<LogId, Error> {
+        let deadline = Instant::now() + PATIENCE;
+        let mut why = Error::NoLeader;
+        while Instant::now() < deadline {
+            let (sender, receiver) = oneshot::channel();
+            let queued = tokio::time::timeout_at(deadline, self.inner.reads.send(sender)).await;
+            let Ok(queued) = queued else {
+                break;
+            };
+            queued.map_err(|_| Error::Stopped)?;
+            let Ok(round) = tokio::time::timeout_at(deadline, receiver).await else {
+                break;
+            };
+            match round.map_err(|_| Error::Stopped)? {
+                Ok(log_id) if self.wait_applied(log_id.index, deadline).await => return Ok(log_id),
+                Ok(_) => {}
+                Err(error @ (Error::NoLeader | Error::SecondaryUnreachable)) => why = error,
+                Err(error) => return Err(error),
+            }
+        }
+        Err(why)
+    }
+
+    /// The state, for an answer that must not be stale: it shows everything that was committed
+    /// anywhere before this call, and nothing that the secondary could still lose.
+    ///
+    /// # Errors
+    /// As `read_index`.
+    #[crate::boxed]
+    pub async fn read_state(&self) -> Result<Arc<State>, Error> {
+        if planted::is(Fault::StaleRead) {
+            return Ok(self.state());
+        }
+        let mut at = self.read_index().await?;
+        let state = self.state();
+        if self.inner.reference.line == LineId::Main {
+            let (header, mode) = (state.header(), state.policy().protection);
+            let needed = header.protection.needed(mode, header.applied.index);
+            // What was applied here since is not protected yet: a round that begins now covers it.
+            while at.index < needed {
+                at = self.read_index().await?;
+            }
+        }
+        Ok(state)
+    }
+
+    /// As `read_state`, of at most this age: what was read for one call serves those after it.
+    ///
+    /// # Errors
+    /// As `read_index`, once there is nothing that new.
+    #[crate::boxed]
+    pub async fn read_recent(&self, age_max: Duration) -> Result<Arc<State>, Error> {
+        let recent = self.recent().as_ref().and_then(|recent| {
+            let is_new = recent.asked.elapsed() <= age_max;
+            is_new.then(|| Arc::clone(&recent.state))
+        });
+        if let Some(state) = recent {
+            return Ok(state);
+        }
+        let asked = Instant::now();
+        let state = self.read_state().await?;
+        let latest = Recent {
+            asked,
+            state: Arc::clone(&state),
+        };
+        if self.recent().replace(latest).is_none() {
+            tokio::spawn(forget(self.clone(), age_max));
+        }
+        Ok(state)
+    }
+
+    fn recent(&self) -> MutexGuard<'_, Option<Recent>> {
+        let recent = &self.inner.recent;
+        recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The log id that a read must wait for, if this node leads, a quorum says so, and what is read
+    /// is protected. So many callers wait for it.
+    pub(crate) async fn confirm_leading(
+        &self,
+        callers: u32,
+        deadline: Instant,
+    ) -> Result<LogId, Error> {
+        let (told, answer) = oneshot::channel();
+        let round = Round {
+            callers,
+            deadline,
+            told,
+        };
+        let answer = async {
+            let queued = self.inner.rounds.send(round).await;
+            queued.map_err(|_| Error::Stopped)?;
+            answer.await.map_err(|_| Error::Stopped)?
+        };
+        let answered = tokio::time::timeout_at(deadline, answer).await;
+        answered.unwrap_or(Err(Error::NoLeader))
+    }
+
+    async fn confirm(&self, deadline: Instant) -> Result<LogId, Error> {
+        let (term, asked) = (self.term(), raft::now());
+        // What is waited for depends on the entries up to there.
+        let at = self.lead_and_apply(deadline).await?;
+        if planted::is(Fault::UnprotectedRead) {
+            return Ok(at);
+        }
+        let until = deadline.checked_sub(WORD_MAX).unwrap_or(deadline);
+        let protected = async {
+            let at = self.protect(at, term, until).await?;
+            self.followed_since(asked, term, until).await?;
+            Ok(at)
+        };
+        protected.await.map_err(|error| match error {
+            Error::SecondaryUnreachable => error,
+            Error::NoLeader
+            | Error::OutcomeUnknown
+            | Error::WrongLine { .. }
+            | Error::ClockOff
+            | Error::Stopped
+            | Error::Storage(_)
+            | Error::TooLarge { .. } => Error::NoLeader,
+        })
+    }
+
+    /// As `confirm_leading`, protected or not: for what the leader itself decides by.
+    pub(crate) async fn lead_and_apply(&self, deadline: Instant) -> Result<LogId, Error> {
+        let at = self.leading_at().await?;
+        if self.wait_applied(at.index, deadline).await {
+            Ok(at)
+        } else {
+            Err(Error::NoLeader)
+        }
+    }
+
+    async fn leading_at(&self) -> Result<LogId, Error> {
+        let read = self.inner.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+        match self.unless_stopped(read).await.ok_or(Error::Stopped)? {
+            Ok(linearizer) => Ok(raft::log_id(linearizer.read_log_id().log_id())),
+            Err(RaftError::APIError(_)) => Err(Error::NoLeader),
+            Err(RaftError::Fatal(fatal)) => Err(fatal.into()),
+        }
+    }
+
+    async fn round(&self, callers: usize) -> Result<LogId, Error> {
+        let callers = u32::try_from(callers).unwrap_or(u32::MAX);
+        let deadline = Instant::now() + ROUND_MAX;
+        while Instant::now() < deadline {
+            let asked = async {
+                if self.is_leader() {
+                    return self.confirm_leading(callers, deadline).await;
+                }
+                match self.leader() {
+                    Some(leader) if leader != self.inner.peers.me() => {
+                        self.ask_leader(leader, callers, deadline).await
+                    }
+                    Some(_) | None => self.running().and(Err(Error::NoLeader)),
+                }
+            };
+            match tokio::time::timeout_at(deadline, asked).await {
+                Ok(Ok(log_id)) => return Ok(log_id),
+                Ok(Err(Error::NoLeader)) => {}
+                Ok(Err(error)) => return Err(error),
+                Err(_) => break,
+            }
+            let _elapsed = tokio::time::timeout(LOOK_AGAIN, self.changed()).await;
+        }
+        Err(Error::NoLeader)
+    }
+
+    async fn ask_leader(
+        &self,
+        leader: NodeId,
+        callers: u32,
+        deadline: Instant,
+    ) -> Result<LogId, Error> {
+        let mut client = self.inner.peers.client(leader).ok_or(Error::NoLeader)?;
+        let message = peer::ReadIndexRequest {
+            line: Some(self.named()),
+            deadline_ms: wire::millis_until(deadline),
+            callers,
+        };
+        let answer = client
+            .read_index(message)
+            .await
+            .map_err(|_| Error::NoLeader)?
+            .into_inner();
+        match answer.result {
+            Some(peer::read_index_response::Result::LogId(log_id)) => Ok(wire::read_log_id(log_id)),
+            Some(peer::read_index_response::Result::Refusal(refusal)) => {
+                use peer::refusal::Reason;
+                Err(match refusal.reason() {
+                    Reason::SecondaryUnreachable => Error::SecondaryUnreachable,
+                    Reason::Unspecified
+                    | Reason::NotLeader
+                    | Reason::OutcomeUnknown
+                    | Reason::ClockOff
+                    | Reason::Stopped
+                    | Reason::Storage
+                    | Reason::TooLarge => Error::NoLeader,
+                })
+            }
+            None => Err(Error::NoLeader),
+        }
+    }
+}
+
+/// Lets go of what was read once it is too old: it holds all that the line has dropped since.
+async fn forget(line: Line, age_max: Duration) {
+    loop {
+        tokio::time::sleep(age_max).await;
+        let mut recent = line.recent();
+        if recent
+            .as_ref()
+            .is_none_or(|recent| recent.asked.elapsed() >= age_max)
+        {
+            *recent = None;
+            return;
+        }
+    }
+}
+
+/// Runs rounds for as long as the line does, each for all who wait when it starts.
+pub(crate) async fn rounds(line: Line, mut queue: mpsc::Receiver<Waiting>) {
+    while let Some(first) = queue.recv().await {
+        let mut waiting = vec![first];
+        while let Ok(next) = queue.try_recv() {
+            waiting.push(next);
+        }
+        let result = line.round(waiting.len()).await;
+        for caller in waiting {
+            // A caller that lost patience is gone.
+            let _gone = caller.send(result.clone());
+        }
+    }
+}
+
+/// Confirms that this node leads, for as long as the line runs, each time for all who wait then.
+pub(crate) async fn confirmations(line: Line, mut queue: mpsc::Receiver<Round>) {
+    while let Some(first) = queue.recv().await {
+        // Whoever has waited longest hears in time that the secondary does not confirm.
+        let (mut callers, mut deadline) = (first.callers, first.deadline);
+        let mut waiting = vec![first.told];
+        while let Ok(next) = queue.try_recv() {
+            callers = callers.saturating_add(next.callers);
+            deadline = deadline.min(next.deadline);
+            waiting.push(next.told);
+        }
+        let confirmed = tokio::time::timeout_at(deadline, line.confirm(deadline)).await;
+        let result = confirmed.unwrap_or(Err(Error::NoLeader));
+        for round in waiting {
+            let _gone = round.send(result.clone());
+        }
+        if callers > 1 {
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! Peer transport: the node directory, gRPC channels and message conversion.
+
+pub(crate) mod network;
+pub mod peers;
+pub mod wire;
+pub(crate) mod transfer;
+pub mod versions;

@@ -1,0 +1,523 @@
+//! How openraft speaks to the other members of a line: over the peer service, each message
+//! marked with its line.
+//!
+//! Appends go over one bidirectional stream, so that many are under way at once. Every wait has
+//! a limit: an answer that does not come is a time-out, a node that cannot be reached is
+//! `Unreachable`, and openraft then backs off.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use domain::primitives::encoding;
+use domain::{CentreName, NodeId};
+use futures::stream::{self, BoxStream, StreamExt};
+use futures::{
+    Stream,
+    future::{self, BoxFuture},
+};
+use openraft::errors::{
+    NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
+};
+use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use proto::peer::v1 as peer;
+use serde::de::DeserializeOwned;
+use tokio::sync::{oneshot, watch};
+use tonic::{Code, Status};
+
+use crate::replication::transport::peers::{self, Client, Peers};
+use crate::storage::raft::{self, Snapshot, TypeConfig, Vote};
+use crate::storage::store::Log;
+use crate::storage::snapshot;
+use crate::replication::transport::transfer;
+
+/// How long a stream of appends may take to be accepted.
+const STREAM_SETUP_MAX: Duration = Duration::from_secs(2);
+/// How long a peer that refuses a stream is left alone: it may refuse at once.
+const STREAM_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// How many requests in a row may carry nothing of what the follower lacks.
+const EMPTY_MAX: u32 = 3;
+/// How long an append may stay unanswered: a follower answers once its disk has it, and disks
+/// pause under load.
+const APPEND_ANSWER_MAX: Duration = Duration::from_secs(4);
+/// What a snapshot may take, however small, and how much longer for each mebibyte.
+const SNAPSHOT_BASE: Duration = Duration::from_secs(60);
+const SNAPSHOT_EACH_MIB: Duration = Duration::from_secs(2);
+
+type Answer<T> = Result<T, RPCError<TypeConfig>>;
+
+/// Makes the links from this node to the other members of one line.
+#[derive(Debug, Clone)]
+pub(crate) struct Network {
+    peers: Peers,
+    line: peer::LineRef,
+    log: Log,
+    stopped: watch::Receiver<bool>,
+}
+
+impl Network {
+    /// The links of a line. `stopped` turns true before the line's engine is shut down.
+    #[must_use]
+    pub(crate) fn new(
+        peers: Peers,
+        line: peer::LineRef,
+        log: Log,
+        stopped: watch::Receiver<bool>,
+    ) -> Self {
+        Self {
+            peers,
+            line,
+            log,
+            stopped,
+        }
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = Link;
+
+    async fn new_client(&mut self, target: u64, node: &raft::Peer) -> Link {
+        let target = NodeId(target);
+        // The directory is what people configured; the membership entry is for the nodes that
+        // joined since.
+        if self.peers.get(target).is_none()
+            && let Ok(centre) = CentreName::parse(&node.centre)
+            && let Err(error) = self.peers.register(peers::Peer {
+                node: target,
+                centre,
+                address: node.address.clone(),
+            })
+        {
+            tracing::warn!(node = %target, %error, "a member cannot be reached");
+        }
+        Link {
+            peers: self.peers.clone(),
+            // Meant for this node alone: another one may have its address by now.
+            line: peer::LineRef {
+                node: target.0,
+                ..self.line.clone()
+            },
+            target,
+            log: self.log.clone(),
+            heartbeats_until: None,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &raft::Peer) -> Link {
+        let mut link = self.new_client(target, node).await;
+        link.heartbeats_until = Some(self.stopped.clone());
+        link
+    }
+}
+
+/// The way from this node to one other member of one line.
+#[derive(Debug)]
+pub(crate) struct Link {
+    peers: Peers,
+    line: peer::LineRef,
+    target: NodeId,
+    log: Log,
+    /// Set on a link that carries heartbeats: whether the line is stopped on this node.
+    heartbeats_until: Option<watch::Receiver<bool>>,
+}
+
+impl Link {
+    fn client(&self) -> Answer<Client> {
+        self.peers
+            .client(self.target)
+            .ok_or_else(|| self.unreachable("the node is not in the directory"))
+    }
+
+    fn unreachable(&self, why: &str) -> RPCError<TypeConfig> {
+        Unreachable::from_string(format!("node {}: {why}", self.target)).into()
+    }
+
+    fn timeout(&self, action: RPCTypes, timeout: Duration) -> RPCError<TypeConfig> {
+        Timeout {
+            action,
+            id: self.peers.me().0,
+            target: self.target.0,
+            timeout,
+        }
+        .into()
+    }
+
+    /// Sends one message and decodes its answer.
+    async fn ask<T: DeserializeOwned>(
+        &self,
+        action: RPCTypes,
+        limit: Duration,
+        call: impl Future<Output = Result<Vec<u8>, Status>>,
+    ) -> Answer<T> {
+        let bytes = tokio::time::timeout(limit, call)
+            .await
+            .map_err(|_| self.timeout(action, limit))?
+            .map_err(|status| failed(self.target, &status))?;
+        decoded(&bytes)
+    }
+}
+
+/// A refusal or a broken connection: either way, asking again at once would not help.
+fn failed(target: NodeId, status: &Status) -> RPCError<TypeConfig> {
+    if status.code() == Code::FailedPrecondition {
+        tracing::debug!(node = %target, reason = status.message(), "a peer refused a message");
+    }
+    Unreachable::from_string(format!(
+        "node {target}: {:?}: {}",
+        status.code(),
+        status.message()
+    ))
+    .into()
+}
+
+fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> Answer<T> {
+    encoding::decode(bytes).map_err(|error| NetworkError::from_string(error).into())
+}
+
+impl RaftNetworkV2<TypeConfig> for Link {
+    type SnapshotData = snapshot::File;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Answer<AppendEntriesResponse<TypeConfig>> {
+        let unanswered = self.unreachable("the stream ended without an answer");
+        let mut answers = self
+            .stream_append(Box::pin(stream::once(async { request })), option)
+            .await?;
+        let result = answers.next().await.unwrap_or(Err(unanswered))?;
+        Ok(result.into())
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        _option: RPCOption,
+    ) -> BoxFuture<'s, Answer<BoxStream<'s, Answer<StreamAppendResult<TypeConfig>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    {
+        Box::pin(async move {
+            let mut client = match self.client() {
+                Ok(client) => client,
+                Err(error) => {
+                    // A member that the directory does not have yet, or not any more.
+                    tokio::time::sleep(STREAM_AGAIN_AFTER).await;
+                    return Err(error);
+                }
+            };
+            let sent = Arc::new(AtomicU64::new(0));
+            let counted = Arc::clone(&sent);
+            let line = self.line.clone();
+            // The transport reads the requests by itself, and would go on waiting for one after
+            // the answers are gone: with it, openraft's place in the log would stay taken.
+            let (unanswered, dropped) = oneshot::channel::<()>();
+            let input = until_deposed(input, self.log.clone(), self.peers.me());
+            let requests = until_purged(input).take_until(dropped).map(move |request| {
+                counted.fetch_add(1, Ordering::SeqCst);
+                peer::AppendRequest {
+                    line: Some(line.clone()),
+                    request: encoding::encode(&request).into(),
+                }
+            });
+            let begun = tokio::time::timeout(STREAM_SETUP_MAX, client.append(requests))
+                .await
+                .map_err(|_| self.timeout(RPCTypes::AppendEntries, STREAM_SETUP_MAX))?;
+            let inbound = match begun {
+                Ok(answer) => answer.into_inner(),
+                Err(status) => {
+                    // openraft's own pause is among the requests, of which none was taken.
+                    tokio::time::sleep(STREAM_AGAIN_AFTER).await;
+                    return Err(failed(self.target, &status));
+                }
+            };
+            let link: &'s Self = self;
+            let answers = Answers {
+                link,
+                inbound,
+                sent,
+                received: 0,
+                _unanswered: unanswered,
+            };
+            let answers: BoxStream<'s, _> =
+                Box::pin(stream::unfold(Some(answers), |answers| async move {
+                    answers?.next().await
+                }));
+            let Some(stopped) = &link.heartbeats_until else {
+                return Ok(answers);
+            };
+            // openraft's heartbeat worker outlives the engine, and logs an error if it then has a
+            // response to report. It reads the stream to its end first, so check after the end.
+            let responses: Vec<_> = answers.collect().await;
+            if *stopped.borrow() {
+                return Err(link.unreachable("the line is stopped on this node"));
+            }
+            Ok(stream::iter(responses).boxed())
+        })
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Answer<VoteResponse<TypeConfig>> {
+        self.ask_for_vote(&request, false, &option).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Answer<VoteResponse<TypeConfig>> {
+        self.ask_for_vote(&request, true, &option).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let file = snapshot.snapshot;
+        let length = file.bytes();
+        let mut client = self
+            .peers
+            .file_client(self.target)
+            .ok_or_else(|| self.unreachable("the node is not in the directory"))?;
+        let header = peer::SnapshotHeader {
+            line: Some(self.line.clone()),
+            vote: encoding::encode(&vote).into(),
+            meta: encoding::encode(&snapshot.meta).into(),
+            length,
+        };
+        let parts =
+            stream::once(async move { peer::install_snapshot_request::Part::Header(header) })
+                .chain(
+                    transfer::chunks(move |offset, buffer| file.read_at(offset, buffer), length)
+                        // A file that cannot be read to its end is a stream that ends too early, which
+                        // the other side refuses.
+                        .filter_map(|chunk| async { chunk.ok() })
+                        .map(|chunk| peer::install_snapshot_request::Part::Chunk(chunk.into())),
+                )
+                .map(|part| peer::InstallSnapshotRequest { part: Some(part) });
+        let limit = snapshot_limit(length);
+        let sent = tokio::select! {
+            closed = cancel => return Err(closed.into()),
+            sent = tokio::time::timeout(limit, client.install_snapshot(Box::pin(parts))) => sent,
+        };
+        let answer = sent
+            .map_err(|_| self.timeout(RPCTypes::InstallSnapshot, limit))?
+            .map_err(|status| failed(self.target, &status))?
+            .into_inner();
+        Ok(decoded(&answer.response)?)
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Answer<TransferLeaderResponse<TypeConfig>> {
+        let mut client = self.client()?;
+        let message = peer::TransferLeaderRequest {
+            line: Some(self.line.clone()),
+            request: encoding::encode(&request).into(),
+        };
+        self.ask(RPCTypes::TransferLeader, option.soft_ttl(), async move {
+            let answer = client.transfer_leader(message).await?;
+            Ok(answer.into_inner().response.into())
+        })
+        .await
+    }
+}
+
+impl Link {
+    async fn ask_for_vote(
+        &self,
+        request: &VoteRequest<TypeConfig>,
+        pre_vote: bool,
+        option: &RPCOption,
+    ) -> Answer<VoteResponse<TypeConfig>> {
+        let mut client = self.client()?;
+        let message = peer::VoteRequest {
+            line: Some(self.line.clone()),
+            request: encoding::encode(request).into(),
+            pre_vote,
+        };
+        self.ask(RPCTypes::Vote, option.soft_ttl(), async move {
+            let answer = client.vote(message).await?;
+            Ok(answer.into_inner().response.into())
+        })
+        .await
+    }
+}
+
+/// What a snapshot of this length may take.
+pub(crate) fn snapshot_limit(length: u64) -> Duration {
+    let mebibytes = u32::try_from(length >> 20).unwrap_or(u32::MAX);
+    SNAPSHOT_BASE.saturating_add(SNAPSHOT_EACH_MIB.saturating_mul(mebibytes))
+}
+
+/// The requests until this node follows another. The transport may ask for one long after, when the
+/// log has become shorter than what was sent: openraft asserts that it has not before it looks who leads.
+fn until_deposed<S>(mut requests: S, log: Log, me: NodeId) -> impl Stream<Item = S::Item>
+where
+    S: Stream + Unpin,
+{
+    stream::poll_fn(move |context| match log.follows_another(me) {
+        true => Poll::Ready(None),
+        false => requests.poll_next_unpin(context),
+    })
+}
+
+/// The requests until the log lacks what comes next. From there on openraft would send nothing again
+/// and again, and looks for another order, of a snapshot, only once the stream has ended.
+fn until_purged<S>(requests: S) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>>
+where
+    S: Stream<Item = AppendEntriesRequest<TypeConfig>>,
+{
+    let mut empty = 0;
+    requests.take_while(move |request| {
+        // At the end of the log, all that is committed is before it.
+        let lacks = request.entries.is_empty() && request.leader_commit > request.prev_log_id;
+        empty = if lacks { empty + 1 } else { 0 };
+        future::ready(empty < EMPTY_MAX)
+    })
+}
+
+/// Whether the entries of a request follow on what it says is before them, and on one another.
+/// openraft looks only in builds with assertions, and would take them.
+pub(crate) fn has_no_hole(request: &AppendEntriesRequest<TypeConfig>) -> bool {
+    let before = request.prev_log_id.as_ref();
+    let first = before.map_or(0, |prev| raft::log_id(prev).index.saturating_add(1));
+    let mut entries = (first..).zip(&request.entries);
+    entries.all(|(index, entry)| entry.log_id.index == index)
+}
+
+/// The answers to a stream of appends.
+struct Answers<'s> {
+    link: &'s Link,
+    inbound: tonic::Streaming<peer::AppendResponse>,
+    sent: Arc<AtomicU64>,
+    received: u64,
+    /// Dropped with the answers, it ends the requests.
+    _unanswered: oneshot::Sender<()>,
+}
+
+impl<'s> Answers<'s> {
+    /// The next answer; after an error or a refusal the stream is over.
+    async fn next(
+        mut self,
+    ) -> Option<(Answer<StreamAppendResult<TypeConfig>>, Option<Answers<'s>>)> {
+        loop {
+            // A stream with nothing to answer may be silent for as long as it likes.
+            let waiting = self.sent.load(Ordering::SeqCst) > self.received;
+            match tokio::time::timeout(APPEND_ANSWER_MAX, self.inbound.message()).await {
+                Ok(Ok(Some(answer))) => {
+                    self.received = self.received.saturating_add(1);
+                    let result = decoded::<StreamAppendResult<TypeConfig>>(&answer.result);
+                    let goes_on = matches!(result, Ok(Ok(_)));
+                    return Some((result, goes_on.then_some(self)));
+                }
+                Ok(Ok(None)) => return None,
+                Ok(Err(status)) => return Some((Err(failed(self.link.target, &status)), None)),
+                Err(_) if waiting => {
+                    let error = self
+                        .link
+                        .timeout(RPCTypes::AppendEntries, APPEND_ANSWER_MAX);
+                    return Some((Err(error), None));
+                }
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail loudly")]
+mod tests {
+    use openraft::storage::RaftLogStorage;
+    use tempfile::TempDir;
+    use tokio::time::Instant;
+
+    use super::*;
+    use crate::replication::transport::peers::Dialer;
+    use crate::storage::sample;
+    use crate::storage::store::Disk;
+    use crate::replication::transport::versions::Versions;
+
+    fn request(prev: u64, indexes: &[u64], commit: u64) -> AppendEntriesRequest<TypeConfig> {
+        AppendEntriesRequest {
+            vote: Vote::new_committed(1, 1),
+            prev_log_id: Some(raft::raft_log_id(sample::at(prev))),
+            entries: indexes.iter().map(|index| sample::blank(*index)).collect(),
+            leader_commit: Some(raft::raft_log_id(sample::at(commit))),
+        }
+    }
+
+    fn empty_log() -> (TempDir, Log) {
+        let folder = tempfile::tempdir().unwrap();
+        let log = Disk::open(folder.path()).unwrap().log(&sample::main_line());
+        (folder, log.unwrap())
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_follows_another_is_asked_for_no_more_appends() {
+        let (_folder, mut log) = empty_log();
+        log.save_vote(&Vote::new_committed(1, 1)).await.unwrap();
+        let mut all = stream::iter(1..);
+        let mut sent = until_deposed(&mut all, log.clone(), NodeId(1));
+        assert_eq!(sent.next().await, Some(1));
+        log.save_vote(&Vote::new_committed(2, 4)).await.unwrap();
+        assert_eq!(sent.next().await, None);
+        drop(sent);
+        assert_eq!(all.next().await, Some(2), "it was not even made");
+    }
+
+    #[test]
+    fn an_append_with_a_hole_is_told_from_one_without() {
+        assert!(has_no_hole(&request(3, &[], 3)));
+        assert!(has_no_hole(&request(3, &[4, 5], 3)));
+        assert!(!has_no_hole(&request(3, &[5, 6], 3)));
+        assert!(!has_no_hole(&request(3, &[4, 6], 3)));
+    }
+
+    #[tokio::test]
+    async fn a_stream_of_which_the_log_lacks_the_rest_ends() {
+        let whole = [
+            request(3, &[], 9),
+            request(3, &[4, 5], 9),
+            request(5, &[], 5),
+        ];
+        let lacking = std::iter::repeat_with(|| request(5, &[], 9)).take(100);
+        let all = stream::iter(whole.into_iter().chain(lacking));
+        assert_eq!(until_purged(all).count().await, 3 + 2);
+        let idle = std::iter::repeat_with(|| request(9, &[], 9)).take(100);
+        assert_eq!(until_purged(stream::iter(idle)).count().await, 100);
+    }
+
+    #[tokio::test]
+    async fn a_member_that_is_not_in_the_directory_is_left_alone_for_a_while() {
+        let (cluster, me) = (sample::main_line().cluster, NodeId(1));
+        let peers = Peers::new(cluster, me, Dialer::plaintext(), &Versions::default(), []);
+        let (_folder, log) = empty_log();
+        let mut link = Link {
+            peers: peers.unwrap(),
+            line: peer::LineRef::default(),
+            target: NodeId(1_003),
+            log,
+            heartbeats_until: None,
+        };
+        let began = Instant::now();
+        let option = RPCOption::new(STREAM_SETUP_MAX);
+        assert!(link.stream_append(stream::empty(), option).await.is_err());
+        assert!(began.elapsed() >= STREAM_AGAIN_AFTER);
+    }
+}

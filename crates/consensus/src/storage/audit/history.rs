@@ -1,0 +1,271 @@
+//! The main line's audit across epochs.
+//!
+//! Each epoch has its own trail, whose first row follows the previous epoch's row at the promotion
+//! boundary. The history is found by following those hashes backwards. An old trail may go on past
+//! the boundary with rows that the promotion dropped; they are not part of the history.
+
+use std::ops::Range;
+
+use domain::LineRef;
+use domain::audit::{Head, Row};
+
+use super::{Error, Trail, Trails};
+use crate::cluster::node::FIRST_EPOCH;
+
+/// The rows that an earlier epoch contributes to the history.
+#[derive(Debug, Clone)]
+pub struct EpochSpan {
+    /// The main line of that epoch.
+    pub line: LineRef,
+    /// The head before its first row that is stored here.
+    pub start: Head,
+    /// The head at the promotion boundary.
+    pub end: Head,
+    trail: Trail,
+}
+
+/// The part of the main line's history that this node stores.
+#[derive(Debug, Clone)]
+pub struct MainHistory {
+    /// The head before the cluster's first row. Only a restored cluster has rows before that.
+    pub origin: Head,
+    /// Earlier epochs, oldest first. They form one chain that ends at `current_start`.
+    pub earlier: Vec<EpochSpan>,
+    /// The main line of the current epoch.
+    pub current: LineRef,
+    /// The head before the current epoch's first row.
+    pub current_start: Head,
+    /// Why an earlier epoch's trail cannot be read, if that cuts the history short.
+    pub damage: Option<String>,
+    trail: Trail,
+}
+
+impl MainHistory {
+    /// Follows the chain back from the current epoch as far as the stored rows reach. Blocks.
+    pub(super) fn trace(
+        trails: &Trails,
+        origin: Head,
+        current: LineRef,
+        current_start: Head,
+    ) -> Result<Self, Error> {
+        let mut history = Self {
+            origin,
+            earlier: Vec::new(),
+            trail: trails.of(&current)?,
+            current,
+            current_start,
+            damage: None,
+        };
+        for line in history.lines_before(history.current.epoch) {
+            if history.missing_prefix().is_none() {
+                break;
+            }
+            if let Err(error) = history.extend(trails, line) {
+                history.damage = Some(error.to_string());
+                break;
+            }
+        }
+        Ok(history)
+    }
+
+    fn extend(&mut self, trails: &Trails, line: LineRef) -> Result<(), Error> {
+        if !trails.has(&line) {
+            return Ok(());
+        }
+        let (trail, end) = (trails.of(&line)?, self.start());
+        if let Some(start) = trail.run_leading_to(&end)? {
+            let span = EpochSpan {
+                line,
+                start,
+                end,
+                trail,
+            };
+            self.earlier.insert(0, span);
+        }
+        Ok(())
+    }
+
+    /// The main lines of the epochs below `epoch`, newest first.
+    fn lines_before(&self, epoch: u64) -> Vec<LineRef> {
+        let line = |epoch| LineRef {
+            epoch,
+            ..self.current.clone()
+        };
+        (FIRST_EPOCH..epoch).rev().map(line).collect()
+    }
+
+    /// The main lines that can hold the row before `start`, newest first.
+    pub(super) fn candidates_for_prefix(&self) -> Vec<LineRef> {
+        let oldest = self.earlier.first();
+        self.lines_before(oldest.map_or(self.current.epoch, |span| span.line.epoch + 1))
+    }
+
+    /// The head before the oldest row that the chain reaches.
+    #[must_use]
+    pub fn start(&self) -> Head {
+        let oldest = self.earlier.first();
+        oldest.map_or(self.current_start, |span| span.start)
+    }
+
+    /// The rows of earlier epochs that this node lacks.
+    #[must_use]
+    pub fn missing_prefix(&self) -> Option<Range<u64>> {
+        Some(self.origin.sequence..self.start().sequence).filter(|rows| !rows.is_empty())
+    }
+
+    /// The rows of the current epoch that this node lacks, because it installed a snapshot.
+    #[must_use]
+    pub fn missing_in_current(&self) -> Vec<Range<u64>> {
+        self.trail.missing()
+    }
+
+    /// How many rows are stored here.
+    #[must_use]
+    pub fn stored_count(&self) -> u64 {
+        let earlier = self.earlier.iter().map(|span| (span.start, span.end));
+        let runs = earlier.chain(self.trail.runs());
+        runs.map(|(start, end)| end.sequence - start.sequence).sum()
+    }
+
+    /// The sequence number at which the history leaves an earlier epoch. If that epoch is not
+    /// stored here, this is the start of the oldest one that is.
+    #[must_use]
+    pub fn end_of_epoch(&self, epoch: u64) -> u64 {
+        let next = self.earlier.iter().find(|span| span.line.epoch > epoch);
+        next.map_or(self.current_start, |span| span.start).sequence
+    }
+
+    /// At most `rows_max` stored rows from a sequence number on, in order. Blocks.
+    pub(super) fn rows(&self, from: u64, rows_max: usize) -> Result<Vec<Row>, Error> {
+        let mut rows = Vec::new();
+        let earlier = self.earlier.iter();
+        let earlier = earlier.map(|span| (&span.trail, span.start.sequence..span.end.sequence));
+        let current = (&self.trail, self.current_start.sequence..u64::MAX);
+        for (trail, range) in earlier.chain([current]) {
+            if from < range.end && rows.len() < rows_max {
+                let wanted = from.max(range.start)..range.end;
+                rows.extend(trail.rows(wanted, rows_max - rows.len())?);
+            }
+        }
+        Ok(rows)
+    }
+}
+
+/// Stores rows of an earlier epoch, which the caller has checked to lead to a head of the history.
+/// Blocks.
+///
+/// A node that was left out of a promotion can hold other rows under the same numbers. Its trail is
+/// then set aside, and the rows go into a new one.
+pub(super) fn store_earlier(trails: &Trails, line: &LineRef, rows: &[Row]) -> Result<(), Error> {
+    let Some(last) = rows.last() else {
+        return Ok(());
+    };
+    let fill = || {
+        let trail = trails.of(line)?;
+        trail.skip_to(last.head());
+        let mut gaps = trail.missing().into_iter();
+        let gap = gaps.find(|gap| gap.contains(&last.sequence));
+        let stored =
+            rows.partition_point(|row| gap.as_ref().is_some_and(|gap| row.sequence < gap.start));
+        trail.fill(rows.split_at(stored).1)
+    };
+    match fill() {
+        Err(error @ Error::Foreign { .. }) => {
+            let kept = trails.set_aside(line)?;
+            tracing::warn!(%error, kept = %kept.display(), "set aside a diverged audit trail");
+            fill()
+        }
+        result => result,
+    }
+}
+
+#[cfg(test)]
+#[allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test may fail loudly"
+)]
+mod tests {
+    use super::*;
+    use crate::storage::audit::tests::rows;
+    use crate::storage::sample;
+
+    fn line(epoch: u64) -> LineRef {
+        LineRef {
+            epoch,
+            ..sample::main_line()
+        }
+    }
+
+    fn write(trails: &Trails, epoch: u64, rows: &[Row]) {
+        let trail = trails.of(&line(epoch)).unwrap();
+        let start = Head {
+            sequence: rows[0].sequence,
+            hash: rows[0].previous,
+        };
+        trail.begin_at(start).unwrap();
+        trail.append(rows).unwrap();
+    }
+
+    /// The rows, with another chain from `at` on.
+    fn diverged(rows: &[Row], at: usize) -> Vec<Row> {
+        let mut rows = rows.to_vec();
+        for index in at..rows.len() {
+            rows[index].by = "dropped".to_owned();
+            rows[index].previous = rows[index - 1].hash();
+        }
+        rows
+    }
+
+    fn trace(trails: &Trails, epoch: u64, after: &Row) -> MainHistory {
+        MainHistory::trace(trails, Head::default(), line(epoch), after.head()).unwrap()
+    }
+
+    #[test]
+    fn history_spans_epochs_and_leaves_out_rows_past_a_boundary() {
+        let folder = tempfile::tempdir().unwrap();
+        let (trails, all) = (Trails::new(folder.path()), rows(12));
+        write(&trails, 1, &diverged(&all, 4)[..7]);
+        // Epoch 2 wrote no row.
+        write(&trails, 3, &all[4..9]);
+        write(&trails, 4, &all[9..]);
+        let history = trace(&trails, 4, &all[8]);
+        assert_eq!(history.missing_prefix(), None);
+        assert_eq!(history.rows(0, 100).unwrap(), all);
+        assert_eq!(history.rows(3, 7).unwrap(), all[3..10]);
+        assert_eq!(history.stored_count(), 12);
+        assert_eq!([1, 2, 3].map(|at| history.end_of_epoch(at)), [4, 4, 9]);
+    }
+
+    #[test]
+    fn missing_epoch_is_reported_until_its_rows_are_stored() {
+        let folder = tempfile::tempdir().unwrap();
+        let (trails, all) = (Trails::new(folder.path()), rows(10));
+        write(&trails, 1, &all[..2]);
+        write(&trails, 2, &all[8..]);
+        let history = trace(&trails, 2, &all[7]);
+        assert_eq!(history.missing_prefix(), Some(0..8));
+        assert_eq!(history.rows(0, 100).unwrap(), all[8..]);
+        store_earlier(&trails, &line(1), &all[5..8]).unwrap();
+        assert_eq!(trace(&trails, 2, &all[7]).missing_prefix(), Some(0..5));
+        // The node restarts in the middle of the copy.
+        let trails = Trails::new(folder.path());
+        store_earlier(&trails, &line(1), &all[..5]).unwrap();
+        assert_eq!(trace(&trails, 2, &all[7]).rows(0, 100).unwrap(), all);
+    }
+
+    #[test]
+    fn diverged_local_trail_is_set_aside_and_replaced() {
+        for local_rows in [5, 6, 9] {
+            let folder = tempfile::tempdir().unwrap();
+            let (trails, all) = (Trails::new(folder.path()), rows(10));
+            write(&trails, 1, &diverged(&all, 3)[..local_rows]);
+            write(&trails, 2, &all[6..]);
+            assert_eq!(trace(&trails, 2, &all[5]).missing_prefix(), Some(0..6));
+            store_earlier(&trails, &line(1), &all[..6]).unwrap();
+            assert_eq!(trace(&trails, 2, &all[5]).rows(0, 100).unwrap(), all);
+            let folders = std::fs::read_dir(folder.path().join("audit")).unwrap();
+            assert_eq!(folders.count(), 3, "the diverged rows are kept");
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! A file of consecutive audit rows, framed. Only the newest one of a trail is ever appended to.
+
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+
+use domain::audit::{Head, Kind, Row, Verdict};
+use domain::primitives::encoding;
+use domain::{Digest, UnixMs};
+
+use super::Error;
+use crate::storage::files::File;
+use crate::storage::frame::{self, Later, Next, Unreadable};
+
+/// What is known of a segment.
+#[derive(Debug, Clone)]
+pub(super) struct Segment {
+    pub(super) path: PathBuf,
+    /// The sequence number of its first row.
+    pub(super) first: u64,
+    /// What the first row follows.
+    pub(super) previous: Digest,
+    /// The end of the chain after its last row.
+    pub(super) head: Head,
+    pub(super) bytes: u64,
+    /// When its first row was made.
+    pub(super) began: UnixMs,
+    /// When the last backup of which it has a row was taken.
+    pub(super) backup: Option<UnixMs>,
+}
+
+/// When the last backup of which there is a row among these was taken.
+pub(super) fn backed_up(rows: &[Row]) -> Option<UnixMs> {
+    let taken = |row: &&Row| row.kind == Kind::BackupTaken && row.verdict == Verdict::Done;
+    rows.iter().rfind(taken).map(|row| row.at)
+}
+
+/// Whether a segment may end in the middle of a row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Tail {
+    /// It was being written when the power went: the rest comes again by replay.
+    MayBeTorn,
+    /// It was complete.
+    Whole,
+}
+
+pub(super) fn context(line: &str, sequence: u64) -> Vec<u8> {
+    let mut context = b"audit\0".to_vec();
+    context.extend_from_slice(line.as_bytes());
+    context.push(0);
+    context.extend_from_slice(&sequence.to_be_bytes());
+    context
+}
+
+/// The framed rows, to be appended.
+pub(super) fn encode(line: &str, rows: &[Row]) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    for row in rows {
+        frame::write(
+            &mut bytes,
+            &context(line, row.sequence),
+            &encoding::encode(row),
+        )?;
+    }
+    Ok(bytes)
+}
+
+/// What a disk writes whole or not at all.
+const SECTOR_BYTES: u64 = 512;
+
+/// Reads the rows of a file one by one.
+pub(super) struct Rows<'a> {
+    line: &'a str,
+    path: &'a Path,
+    from: BufReader<File>,
+    sequence: u64,
+    /// Bytes of the whole rows read so far.
+    good: u64,
+    /// The last of them, as it stands in the file.
+    written: Vec<u8>,
+}
+
+pub(super) enum Found {
+    Row(Box<Row>),
+    End,
+    /// The file ends within a row.
+    Torn,
+}
+
+impl<'a> Rows<'a> {
+    pub(super) fn open(line: &'a str, path: &'a Path, first: u64) -> Result<Self, Error> {
+        let file = File::open(path).map_err(|source| Error::file(path, source))?;
+        Ok(Self {
+            line,
+            path,
+            from: BufReader::new(file),
+            sequence: first,
+            good: 0,
+            written: Vec::new(),
+        })
+    }
+
+    fn unreadable(&self, why: Unreadable) -> Error {
+        let (file, sequence) = (self.path.to_owned(), self.sequence);
+        match why {
+            Unreadable::Damaged(why) => Error::Damaged {
+                file,
+                sequence,
+                why,
+            },
+            Unreadable::Later(source) => Error::Later {
+                file,
+                sequence,
+                source,
+            },
+        }
+    }
+
+    fn damaged(&self, why: String) -> Error {
+        self.unreadable(Unreadable::Damaged(why))
+    }
+
+    pub(super) fn next(&mut self) -> Result<Found, Error> {
+        let context = context(self.line, self.sequence);
+        let next = frame::read(&mut self.from, &context)
+            .map_err(|source| Error::file(self.path, source))?;
+        match next {
+            Next::Payload(payload) => {
+                let row: Row = frame::decode(&payload).map_err(|why| self.unreadable(why))?;
+                if row.sequence != self.sequence {
+                    return Err(self.damaged(format!("the row says {}", row.sequence)));
+                }
+                self.sequence += 1;
+                let length = payload.len() + frame::HEAD_BYTES + 4;
+                self.good += u64::try_from(length).unwrap_or(u64::MAX);
+                self.written = payload;
+                Ok(Found::Row(Box::new(row)))
+            }
+            Next::End => Ok(Found::End),
+            Next::Torn => Ok(Found::Torn),
+            Next::Unreadable(Unreadable::Damaged(why)) => match self.never_arrived() {
+                Ok(true) => Ok(Found::Torn),
+                Ok(false) => Err(self.damaged(why)),
+                Err(source) => Err(Error::file(self.path, source)),
+            },
+            Next::Unreadable(later @ Unreadable::Later(_)) => Err(self.unreadable(later)),
+        }
+    }
+
+    /// Passes over the rows before this one, unread.
+    pub(super) fn pass_to(&mut self, sequence: u64) -> Result<(), Error> {
+        while self.sequence < sequence {
+            let passed = frame::pass(&mut self.from);
+            self.good += passed.map_err(|source| {
+                if source.kind() == io::ErrorKind::UnexpectedEof {
+                    self.cut_short()
+                } else {
+                    Error::file(self.path, source)
+                }
+            })?;
+            self.sequence += 1;
+        }
+        Ok(())
+    }
+
+    /// That the file ends before the next row.
+    pub(super) fn cut_short(&self) -> Error {
+        self.damaged("the file is cut short".to_owned())
+    }
+
+    /// Whether the row that was just read, or its end from some sector on, is zeros, and so is all
+    /// that follows: a file can grow before its bytes arrive, and a power cut or a full disk leaves
+    /// that.
+    fn never_arrived(&mut self) -> io::Result<bool> {
+        let row_end = self.from.stream_position()?;
+        let mut at = self.from.seek(SeekFrom::Start(self.good))?;
+        let mut arrived = None;
+        let mut buffer = [0_u8; 4096];
+        loop {
+            let count = self.from.read(&mut buffer)?;
+            if count == 0 {
+                break;
+            }
+            let read = buffer.iter().take(count);
+            for (byte, at) in read.zip(at..) {
+                if *byte != 0 {
+                    arrived = Some(at);
+                }
+            }
+            at += u64::try_from(count).unwrap_or(u64::MAX);
+        }
+        Ok(arrived.is_none_or(|last| (last + 1).next_multiple_of(SECTOR_BYTES) < row_end))
+    }
+}
+
+/// Reads a whole segment, checks its chain, and cuts a torn tail off. Nothing when it has no row.
+pub(super) fn check(
+    line: &str,
+    path: &Path,
+    first: u64,
+    tail: Tail,
+) -> Result<Option<Segment>, Error> {
+    let mut rows = Rows::open(line, path, first)?;
+    let mut segment: Option<Segment> = None;
+    loop {
+        match rows.next()? {
+            Found::Row(row) => {
+                if encoding::encode(&row) != rows.written {
+                    // Its hash covers what is left out here, so that no row would follow on it.
+                    return Err(Error::Later {
+                        file: path.to_owned(),
+                        sequence: row.sequence,
+                        source: Later("it has more than is known here".to_owned()),
+                    });
+                }
+                let known = segment.get_or_insert_with(|| Segment {
+                    path: path.to_owned(),
+                    first,
+                    previous: row.previous,
+                    head: Head {
+                        sequence: first,
+                        hash: row.previous,
+                    },
+                    bytes: 0,
+                    began: row.at,
+                    backup: None,
+                });
+                if !row.follows(&known.head) {
+                    return Err(Error::Damaged {
+                        file: path.to_owned(),
+                        sequence: row.sequence,
+                        why: "the row does not follow on the one before it".to_owned(),
+                    });
+                }
+                known.head = row.head();
+                known.bytes = rows.good;
+                known.backup = backed_up(std::slice::from_ref(&*row)).or(known.backup);
+            }
+            Found::End => return Ok(segment),
+            Found::Torn => match tail {
+                Tail::MayBeTorn => {
+                    let cut = File::options().write(true).open(path).and_then(|file| {
+                        file.set_len(rows.good)?;
+                        file.sync_all()
+                    });
+                    cut.map_err(|source| Error::file(path, source))?;
+                    tracing::warn!(
+                        path = %path.display(),
+                        sequence = rows.sequence,
+                        "an unfinished audit row was cut off"
+                    );
+                    return Ok(segment);
+                }
+                Tail::Whole => return Err(rows.cut_short()),
+            },
+        }
+    }
+}

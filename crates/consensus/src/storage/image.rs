@@ -1,0 +1,477 @@
+//! A state as a plain file of framed records: header, rows, footer. Snapshots and genesis files
+//! are such images, what a restored main line begins with, and what a backup seals.
+//!
+//! Reading one checks every frame, the count of rows, and that the digests, computed from scratch,
+//! are those that the writer had.
+
+use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::panic::resume_unwind;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::thread;
+
+use domain::primitives::encoding;
+use domain::state::{Damaged, Digests, Row, State};
+use domain::{LineRef, LogId};
+use serde::{Deserialize, Serialize};
+
+use crate::storage::files::{self, File};
+use crate::storage::frame::{self, Later, Next, Unreadable};
+use crate::storage::layout;
+use crate::storage::raft::Members;
+
+/// The only version of the format so far.
+pub const FORMAT: u32 = 1;
+/// Rows that go to the state together.
+const BATCH_ROWS: usize = 256;
+/// Most batches that wait for it.
+const BATCHES: usize = 4;
+
+/// What an image is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Kind {
+    /// What a node restarts from, and a peer catches up with.
+    Snapshot,
+    /// What a branch starts from.
+    Genesis,
+    /// What the main line of a restored cluster begins with.
+    Base,
+    /// What is sealed in a backup.
+    Backup,
+}
+
+impl Kind {
+    /// What it is, in a sentence.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Snapshot => "a snapshot",
+            Self::Genesis => "a genesis",
+            Self::Base => "the beginning of a restored line",
+            Self::Backup => "a backup",
+        }
+    }
+}
+
+/// What an image begins with.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Header {
+    /// The version of the format.
+    pub format: u32,
+    /// What it is for.
+    pub kind: Kind,
+    /// The line whose state it is.
+    pub reference: LineRef,
+    /// The last entry of that line that it includes.
+    pub last: Option<LogId>,
+    /// The members of the line's group then; none in a genesis, since a branch has its own.
+    pub members: Members,
+    /// The entry that made them members.
+    pub members_at: Option<LogId>,
+}
+
+/// What an image ends with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Footer {
+    rows: u64,
+    digests: Digests,
+}
+
+#[derive(Serialize)]
+enum PieceRef<'a> {
+    Header(&'a Header),
+    Row(&'a Row),
+    Footer(Footer),
+}
+
+#[derive(Deserialize)]
+enum Piece {
+    Header(Header),
+    Row(Row),
+    Footer(Footer),
+}
+
+/// An image that was read and found whole.
+#[derive(Debug, Clone)]
+pub struct Image {
+    /// What it begins with.
+    pub header: Header,
+    /// The state.
+    pub state: State,
+    /// The state's digests.
+    pub digests: Digests,
+}
+
+/// Why a file is no image that can be used.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A record is not what was written.
+    #[error("{file} is damaged at record {record}: {why}")]
+    Damaged {
+        /// The file.
+        file: PathBuf,
+        /// The record's place in the file; the header is 0.
+        record: u64,
+        /// What is wrong.
+        why: String,
+    },
+    /// A later program wrote it: its records are whole, and make no state here.
+    #[error("{file}: {source}")]
+    Later {
+        /// The file.
+        file: PathBuf,
+        /// What this one does not know.
+        source: Later,
+    },
+    /// The image is whole but not the one that was asked for.
+    #[error("{file} is not what was asked for: {why}")]
+    Other {
+        /// The file.
+        file: PathBuf,
+        /// How it differs.
+        why: String,
+    },
+    /// The file system.
+    #[error("{file}: {source}")]
+    File {
+        /// The file.
+        file: PathBuf,
+        /// What went wrong.
+        source: io::Error,
+    },
+}
+
+impl Error {
+    /// What it comes to that a record of the file cannot be read.
+    pub(crate) fn unreadable(file: &Path, record: u64, why: Unreadable) -> Self {
+        let file = file.to_owned();
+        match why {
+            Unreadable::Damaged(why) => Self::Damaged { file, record, why },
+            Unreadable::Later(source) => Self::Later { file, source },
+        }
+    }
+}
+
+impl From<Error> for io::Error {
+    fn from(error: Error) -> Self {
+        let kind = match &error {
+            Error::Damaged { .. } | Error::Later { .. } | Error::Other { .. } => {
+                io::ErrorKind::InvalidData
+            }
+            Error::File { source, .. } => source.kind(),
+        };
+        Self::new(kind, error)
+    }
+}
+
+pub(crate) fn at<T>(file: &Path, result: io::Result<T>) -> Result<T, Error> {
+    result.map_err(|source| Error::File {
+        file: file.to_owned(),
+        source,
+    })
+}
+
+/// The name of a file while it is being written.
+pub(crate) const UNFINISHED: &str = "unfinished";
+
+fn context(record: u64) -> [u8; 14] {
+    let mut context = *b"image\0\0\0\0\0\0\0\0\0";
+    if let Some((_, place)) = context.split_last_chunk_mut::<8>() {
+        place.copy_from_slice(&record.to_be_bytes());
+    }
+    context
+}
+
+/// Writes an image: beside its place first, and into it once it is durable.
+///
+/// # Errors
+/// The file system's; nothing is in the file's place then.
+pub fn write(path: &Path, header: &Header, state: &State) -> Result<Digests, Error> {
+    if let Some(folder) = path.parent() {
+        at(folder, layout::create_folder(folder))?;
+    }
+    let unfinished = path.with_extension(UNFINISHED);
+    let digests = state.digests();
+    let written = File::create(&unfinished).and_then(|file| {
+        let mut to = BufWriter::with_capacity(1 << 18, file);
+        write_pieces(&mut to, header, state, digests)?;
+        to.into_inner()
+            .map_err(io::IntoInnerError::into_error)?
+            .sync_all()
+    });
+    if let Err(source) = written {
+        // A half-written file is of no use; the disk may be full because of it.
+        drop(files::remove_file(&unfinished));
+        return at(&unfinished, Err(source));
+    }
+    at(path, layout::rename(&unfinished, path))?;
+    Ok(digests)
+}
+
+/// Writes an image to where it is sealed or sent.
+///
+/// # Errors
+/// The writer's.
+pub fn write_to(
+    to: &mut impl Write,
+    header: &Header,
+    state: &State,
+    digests: Digests,
+) -> io::Result<()> {
+    write_pieces(to, header, state, digests)
+}
+
+fn write_pieces(
+    to: &mut impl Write,
+    header: &Header,
+    state: &State,
+    digests: Digests,
+) -> io::Result<()> {
+    let mut record = 0;
+    let mut put = |piece: PieceRef<'_>| {
+        frame::write(to, &context(record), &encoding::encode(&piece))?;
+        record += 1;
+        io::Result::Ok(())
+    };
+    put(PieceRef::Header(header))?;
+    let mut rows = 0;
+    for row in state.rows() {
+        put(PieceRef::Row(&row))?;
+        rows += 1;
+    }
+    put(PieceRef::Footer(Footer { rows, digests }))
+}
+
+/// Reads the image in the file.
+///
+/// # Errors
+/// `Damaged` or `Later`, saying where and how; else the file system's.
+pub fn read(path: &Path) -> Result<Image, Error> {
+    let file = at(path, File::open(path))?;
+    read_from(path, BufReader::with_capacity(1 << 18, file))
+}
+
+/// Reads the header of the image in the file, and nothing more.
+///
+/// # Errors
+/// `Damaged` or `Later` when it cannot be read; else the file system's.
+pub fn read_header(path: &Path) -> Result<Header, Error> {
+    let file = at(path, File::open(path))?;
+    Pieces::new(path, BufReader::new(file)).header()
+}
+
+/// Reads an image from where it was opened; the path is for messages.
+///
+/// # Errors
+/// As `read`.
+pub fn read_from(path: &Path, mut from: impl Read) -> Result<Image, Error> {
+    read_image(path, &mut from)
+}
+
+/// Not generic, so that the decoder of the whole state is compiled once.
+fn read_image(path: &Path, from: &mut dyn Read) -> Result<Image, Error> {
+    let mut pieces = Pieces::new(path, from);
+    let header = pieces.header()?;
+    let state = built(&mut pieces);
+    if let Some(error) = pieces.error.take() {
+        return Err(error);
+    }
+    let state = state.map_err(|why| match why {
+        Damaged::NoHeader => pieces.damaged(why.to_string()),
+        Damaged::NewerRules { .. } => pieces.later(why.to_string()),
+    })?;
+    let Some(footer) = pieces.footer else {
+        return Err(pieces.damaged("the file has no footer".to_owned()));
+    };
+    if footer.rows != pieces.rows {
+        let why = format!("{} rows, the footer says {}", pieces.rows, footer.rows);
+        return Err(pieces.damaged(why));
+    }
+    match frame::read(&mut pieces.from, &context(pieces.record)) {
+        Ok(Next::End) => {}
+        Ok(Next::Payload(_) | Next::Torn | Next::Unreadable(_)) => {
+            return Err(pieces.damaged("something follows the footer".to_owned()));
+        }
+        Err(source) => return at(path, Err(source)),
+    }
+    let digests = state.digests();
+    if digests != footer.digests {
+        let why = format!(
+            "the state's digest is {}, the footer says {}",
+            digests.full, footer.digests.full
+        );
+        return Err(pieces.damaged(why));
+    }
+    Ok(Image {
+        header,
+        state,
+        digests,
+    })
+}
+
+/// The state of which these are the rows, built while the next ones are read.
+fn built(rows: impl Iterator<Item = Row>) -> Result<State, Damaged> {
+    let (sender, receiver) = mpsc::sync_channel::<Vec<Row>>(BATCHES);
+    thread::scope(|scope| {
+        let state = scope.spawn(|| State::from_rows(receiver.into_iter().flatten()));
+        let mut rows = rows.fuse();
+        loop {
+            let batch: Vec<Row> = rows.by_ref().take(BATCH_ROWS).collect();
+            if batch.is_empty() || sender.send(batch).is_err() {
+                break;
+            }
+        }
+        drop(sender);
+        state.join().unwrap_or_else(|panic| resume_unwind(panic))
+    })
+}
+
+/// The records of an image. As an iterator it gives the rows and stops at the footer or an error.
+struct Pieces<'a, R> {
+    path: &'a Path,
+    from: R,
+    record: u64,
+    rows: u64,
+    footer: Option<Footer>,
+    error: Option<Error>,
+}
+
+impl<'a, R: Read> Pieces<'a, R> {
+    fn new(path: &'a Path, from: R) -> Self {
+        Self {
+            path,
+            from,
+            record: 0,
+            rows: 0,
+            footer: None,
+            error: None,
+        }
+    }
+
+    fn unreadable(&self, why: Unreadable) -> Error {
+        Error::unreadable(self.path, self.record, why)
+    }
+
+    fn damaged(&self, why: String) -> Error {
+        self.unreadable(Unreadable::Damaged(why))
+    }
+
+    fn later(&self, why: String) -> Error {
+        self.unreadable(Later(why).into())
+    }
+
+    fn piece(&mut self) -> Result<Piece, Error> {
+        let next = at(
+            self.path,
+            frame::read(&mut self.from, &context(self.record)),
+        )?;
+        let payload = match next {
+            Next::Payload(payload) => payload,
+            Next::End | Next::Torn => return Err(self.damaged("the file is cut short".to_owned())),
+            Next::Unreadable(why) => return Err(self.unreadable(why)),
+        };
+        let piece = frame::decode(&payload).map_err(|why| self.unreadable(why))?;
+        self.record += 1;
+        Ok(piece)
+    }
+
+    fn header(&mut self) -> Result<Header, Error> {
+        match self.piece()? {
+            Piece::Header(header) if header.format == FORMAT => Ok(header),
+            Piece::Header(header) => {
+                let why = format!("format {}, this program reads {FORMAT}", header.format);
+                Err(self.later(why))
+            }
+            Piece::Row(_) | Piece::Footer(_) => {
+                Err(self.damaged("the file does not begin with a header".to_owned()))
+            }
+        }
+    }
+}
+
+impl<R: Read> Iterator for &mut Pieces<'_, R> {
+    type Item = Row;
+
+    fn next(&mut self) -> Option<Row> {
+        if self.footer.is_some() || self.error.is_some() {
+            return None;
+        }
+        match self.piece() {
+            Ok(Piece::Row(row)) => {
+                self.rows += 1;
+                Some(row)
+            }
+            Ok(Piece::Footer(footer)) => {
+                self.footer = Some(footer);
+                None
+            }
+            Ok(Piece::Header(_)) => {
+                self.error = Some(self.damaged("a second header".to_owned()));
+                None
+            }
+            Err(error) => {
+                self.error = Some(error);
+                None
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+mod tests {
+    use super::*;
+    use crate::storage::sample;
+
+    fn written(format: u32, state: &State) -> Vec<u8> {
+        let header = Header {
+            format,
+            kind: Kind::Snapshot,
+            reference: sample::main_line(),
+            last: Some(sample::at(1)),
+            members: Members::default(),
+            members_at: None,
+        };
+        let mut bytes = Vec::new();
+        write_to(&mut bytes, &header, state, state.digests()).unwrap();
+        bytes
+    }
+
+    /// The image with this record in another frame, or with something else in it.
+    fn with(whole: &[u8], changed: u64, other: impl Fn(&[u8], &[u8]) -> Vec<u8>) -> Vec<u8> {
+        let (mut from, mut to, mut record) = (whole, Vec::new(), 0);
+        while let Next::Payload(payload) = frame::read(&mut from, &context(record)).unwrap() {
+            if record == changed {
+                to.extend(other(&context(record), &payload));
+            } else {
+                frame::write(&mut to, &context(record), &payload).unwrap();
+            }
+            record += 1;
+        }
+        to
+    }
+
+    #[test]
+    fn what_a_later_program_wrote_is_no_damage() {
+        let state = State::unfounded();
+        let whole = written(FORMAT, &state);
+        read_from(Path::new("whole"), whole.as_slice()).unwrap();
+        // After the image's header comes that of the state, then the policy.
+        let unknown_row = with(&whole, 2, |context, row| {
+            let mut framed = Vec::new();
+            frame::write(&mut framed, context, &sample::with_unknown(row, "Policy")).unwrap();
+            framed
+        });
+        let raised = sample::state_after(vec![sample::found(0), sample::raise_rules(1)]);
+        for later in [
+            written(FORMAT + 1, &state),
+            written(FORMAT, &raised),
+            with(&whole, 0, sample::later_frame),
+            unknown_row,
+        ] {
+            let error = read_from(Path::new("later"), later.as_slice()).unwrap_err();
+            assert!(matches!(error, Error::Later { .. }), "{error}");
+            assert!(sample::names_the_later_program(&error.to_string()));
+        }
+    }
+}
