@@ -3,12 +3,12 @@
 //! A `Line` is a Raft group, its storage and its state. What is deliberately absent: any rule about
 //! accounts (that is `domain::apply`), and any credential.
 
-pub mod runtime;
-pub mod storage;
-pub mod replication;
 pub mod cluster;
+pub mod replication;
+pub mod runtime;
 #[cfg(feature = "simulation")]
 pub mod simulated;
+pub mod storage;
 
 /// Makes an `async fn` return a boxed future.
 ///
@@ -16,6 +16,6 @@ pub mod simulated;
 /// the future awaits or spawns. Unboxed, the public functions of this crate would put a copy of
 /// openraft into each dependent crate. A boxed future is compiled once, where it is defined.
 pub use async_recursion::async_recursion as boxed;
-pub use replication::line::Line;
 pub use cluster::node::Node;
+pub use replication::line::Line;
 pub use replication::line::propose::Proposal;

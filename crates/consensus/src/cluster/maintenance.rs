@@ -9,16 +9,13 @@ use domain::topology::cluster;
 use domain::{Actor, Command, NodeId};
 use tokio::sync::watch;
 
-use crate::runtime::clock::ClockVerdict;
-use crate::cluster::membership::join;
-use crate::replication::line::{Error, Line};
-use crate::replication::line::group;
-use crate::cluster::node::{FIRST_EPOCH, Node};
 use crate::cluster::failover::promotion;
+use crate::cluster::membership::{self, join, rollback, switchover, upgrade};
+use crate::cluster::node::Node;
 use crate::replication::line::propose::Proposal;
-use crate::cluster::membership::rollback;
-use crate::cluster::membership::switchover;
-use crate::replication::transport::versions;
+use crate::replication::line::{Error, Line};
+use crate::runtime::clock::ClockVerdict;
+use crate::storage::FIRST_EPOCH;
 
 /// How often a node looks whether something is left to do, when nothing told it.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -29,7 +26,7 @@ pub(crate) async fn follow_clock(node: Node, mut verdict: watch::Receiver<ClockV
         let ok = verdict.borrow_and_update().is_good();
         // The first good verdict allows elections. The same poll shows a rollback, which must win.
         let ok = ok && rollback::detect(&node).is_none();
-        for line in std::iter::once(node.main()).chain(node.branch()) {
+        for line in node.running_lines() {
             // Repeated with every comparison: a leader that found nobody tries again.
             if !ok || !line.clock_was_ok() {
                 line.set_clock_ok(ok);
@@ -41,18 +38,18 @@ pub(crate) async fn follow_clock(node: Node, mut verdict: watch::Receiver<ClockV
 /// Keeps the directory of nodes and the list of those that were seen true, sends canaries, and
 /// gives this node's disk up when its place has got another id; for as long as the node runs.
 pub(crate) async fn see_to_place(node: Node) {
-    let mut heard = node.heard().watch();
+    let mut heard = node.monitor().heard().watch();
     loop {
-        node.follow_centres();
-        node.look_for_canaries();
-        if let Err(error) = node.note_seen().await {
+        node.membership().follow_centres();
+        node.monitor().look_for_canaries();
+        if let Err(error) = node.membership().note_seen().await {
             tracing::warn!(%error, "cannot keep which nodes were seen");
         }
-        if let Some(life) = node.another_life_heard() {
+        if let Some(life) = node.membership().another_life_heard() {
             tracing::warn!(own = %node.id(), %life, "this place has another id now: giving up what is here");
-            match node.begin_wipe().await {
+            match node.membership().begin_wipe().await {
                 Ok(()) => {
-                    node.inner.another_life.send_replace(Some(life));
+                    node.membership().another_life.send_replace(Some(life));
                     return;
                 }
                 Err(error) => tracing::error!(%error, "cannot give up what is here"),
@@ -80,7 +77,7 @@ pub(crate) async fn see_to_main(node: Node) {
 
 async fn round(node: &Node, main: &Line) -> Result<(), Error> {
     for line in std::iter::once(main).chain(&node.branch()) {
-        if let Err(error) = node.fill_audit(line).await {
+        if let Err(error) = node.audit().fill_audit(line).await {
             tracing::debug!(line = %line.reference().line, %error, "audit rows are missing here");
         }
     }
@@ -88,7 +85,7 @@ async fn round(node: &Node, main: &Line) -> Result<(), Error> {
         && !main.is_initialized().await?
         && let Some(voters) = founders(node, main)
     {
-        main.initialize(&voters).await?;
+        main.group().initialize(&voters).await?;
     }
     if !main.is_leader() {
         return Ok(());
@@ -102,19 +99,19 @@ async fn round(node: &Node, main: &Line) -> Result<(), Error> {
     promotion::inform(node, main).await;
     add_learners(node, main).await?;
     switchover::drive(node, main).await?;
-    group::settle(node, main).await?;
-    versions::raise(node, main).await
+    membership::settle(node, main).await?;
+    upgrade::raise(node, main).await
 }
 
 /// Lets every node of the centres receive the log.
 async fn add_learners(node: &Node, main: &Line) -> Result<(), Error> {
-    let members = main.membership();
+    let members = main.group().membership();
     if members.joint {
         return Ok(());
     }
     for id in node.centres().all().flat_map(|centre| &centre.nodes) {
         if !members.voters.contains(&id.id) && !members.learners.contains(&id.id) {
-            main.add_learner(id.id).await?;
+            main.group().add_learner(id.id).await?;
             tracing::info!(node = %id.id, "added a learner");
         }
     }
@@ -142,7 +139,7 @@ fn founders(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
 fn heard_of_a_group(node: &Node) -> bool {
     let others = node.peers().others().into_iter();
     others
-        .filter_map(|other| node.heard().from(other.node))
+        .filter_map(|other| node.monitor().heard().from(other.node))
         .flat_map(|(_, status)| status.lines)
         .any(|line| line.term > 0 || line.applied.is_some())
 }

@@ -3,47 +3,44 @@
 //! Deliberately absent: when a branch starts and ends. That is the plan in the main line's state;
 //! who follows it uses the primitives in `branch`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::ops::Deref;
+use std::path::PathBuf;
+use std::sync::{Arc, RwLock};
 
-use domain::apply::planted::{self, Fault};
+use domain::NodeId;
 use domain::state::State;
 use domain::topology::cluster::Founding;
-use domain::{ClusterId, Digest, LineId, LineRef, LogId, NodeId, SessionId, UnixMs};
 use tokio::sync::{Semaphore, watch};
 
-use self::storage::{open_disk, open_main};
-use crate::storage::audit::Trails;
-use crate::cluster::audit::backfill;
+use super::startup::{open_disk, open_main};
+use crate::cluster::audit::{AuditTrails, backfill};
+use crate::cluster::failover::dropped::DroppedTails;
+use crate::cluster::failover::promotion::{self, Failover, FailoverClient, OrderVerifier};
+use crate::cluster::failover::standing;
+use crate::cluster::local::{LocalNode, NodeClock};
+use crate::cluster::maintenance;
+use crate::cluster::membership::rollback::{self, RollbackGuard, RolledBack};
+use crate::cluster::membership::seen::SeenNodes;
+use crate::cluster::membership::{Membership, join};
+use crate::cluster::monitor::{PeerMonitor, clock_check};
 use crate::cluster::session::boundary;
-use crate::cluster::monitor::canary::Canaries;
-use crate::runtime::clock::{Clock, NodeClock};
-use crate::cluster::monitor::clock_check::{self, Heard};
-use crate::runtime::clock::{ClockVerdict, LastGood};
-use crate::cluster::monitor::facts;
-use crate::cluster::session::reconcile::{self, Copied};
-use crate::storage::genesis::Verified;
+use crate::cluster::session::branches::Branches;
+use crate::cluster::session::mail::BranchMail;
+use crate::cluster::session::orders::{self, OrderStore};
+use crate::cluster::session::reconcile::{self, EvidenceCollector};
+use crate::cluster::session::unplanned::{self, UnplannedOpen};
 use crate::replication::line::{self, Line};
 use crate::replication::machine;
-use crate::cluster::session::mail::Mailed;
-use crate::replication::transport::peers::{BadAddress, Dialer, Peer, Peers};
-use crate::cluster::failover::promotion::{self, Judge, Promotion};
-use crate::cluster::membership::rollback::{self, RollbackGuard, RolledBack};
-use crate::cluster::membership::seen::Seen;
-use crate::storage::store::{self, Disk};
-use crate::runtime::tasks::TaskSet;
-use crate::cluster::session::unplanned::{self, Unplanned};
+use crate::replication::transport::peers::{Dialer, Peer, Peers};
 use crate::replication::transport::versions::Versions;
-use crate::storage::{base, identity, image};
-use crate::cluster::maintenance;
-use crate::cluster::membership::join;
-use crate::cluster::failover::standing;
+use crate::runtime::clock::{Clock, ClockVerdict, LastGood};
+use crate::runtime::tasks::TaskSet;
+use crate::storage::audit::Trails;
+use crate::storage::base;
 
-
-/// The epoch that a cluster is founded with.
-pub const FIRST_EPOCH: u64 = 1;
+pub use super::error::Error;
+pub use crate::storage::FIRST_EPOCH;
 
 /// What a node is opened with.
 #[derive(Clone)]
@@ -64,7 +61,7 @@ pub struct Config {
     /// The machine's clock, without a simulated offset.
     pub base_clock: Arc<dyn Clock>,
     /// Who checks the signatures of certificates.
-    pub judge: Judge,
+    pub judge: OrderVerifier,
     /// Whether somebody mails notices here, and says when a branch's have left (`note_mailed`).
     /// Where nobody does, no branch is kept for them.
     pub mails_notices: bool,
@@ -82,109 +79,43 @@ impl fmt::Debug for Config {
     }
 }
 
-/// Why a node cannot start, or cannot do what was asked of it.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// What is no place for a node.
-    #[error("{0} is no node's number: check the node's configuration")]
-    NoPlace(NodeId),
-    /// No cluster can be founded from the founding record.
-    #[error("the founding record cannot be used: {0}")]
-    Founding(String),
-    /// The data folder is another node's or cluster's.
-    #[error(transparent)]
-    Identity(#[from] identity::Error),
-    /// The data folder is an older copy.
-    #[error(transparent)]
-    RolledBack(#[from] RolledBack),
-    /// The store is damaged, or in use.
-    #[error(transparent)]
-    Store(#[from] store::Error),
-    /// A snapshot or genesis is damaged, or another one.
-    #[error(transparent)]
-    Image(#[from] image::Error),
-    /// A line's state, snapshots or audit trail are damaged.
-    #[error(transparent)]
-    Machine(#[from] machine::Error),
-    /// A peer's address is none.
-    #[error(transparent)]
-    Address(#[from] BadAddress),
-    /// A line.
-    #[error(transparent)]
-    Line(#[from] line::Error),
-    /// A promise or a certificate cannot be taken.
-    #[error("{0}")]
-    Promotion(String),
-    /// A node has accepted another certificate for the same epoch before.
-    #[error("node {node} has accepted another certificate for epoch {epoch}")]
-    OtherCertificate {
-        /// The node.
-        node: NodeId,
-        /// The epoch.
-        epoch: u64,
-    },
-    /// A branch cannot be started, fetched or summed up.
-    #[error("{0}")]
-    Branch(String),
-    /// The file system.
-    #[error(transparent)]
-    File(#[from] std::io::Error),
-}
-
-/// The state at a boundary, as this node applied it: an O(1) clone.
-#[derive(Debug, Clone)]
-pub(crate) struct Fork {
-    /// The boundary.
-    pub(crate) at: LogId,
-    /// The state right after it.
-    pub(crate) state: State,
-    /// Its full digest.
-    pub(crate) digest: Digest,
-}
-
-/// A node. Clones are handles of the same node.
+/// A running node, which owns its components. Clones are handles to the same node.
+///
+/// It dereferences to `LocalNode` for its identity, clock and lines.
 #[derive(Clone)]
 pub struct Node {
-    pub(crate) inner: Arc<Inner>,
+    inner: Arc<Components>,
 }
 
-pub(crate) struct Inner {
-    id: NodeId,
-    pub(crate) another_life: watch::Sender<Option<NodeId>>,
-    founding: Founding,
-    peers: Peers,
-    clock: NodeClock,
-    last_good: LastGood,
-    heard: Heard,
-    verdict: watch::Receiver<ClockVerdict>,
-    main: watch::Sender<Line>,
-    boundaries: boundary::Sender,
-    pub(crate) promotion: Promotion,
-    pub(crate) unplanned: Unplanned,
-    pub(crate) seen: Seen,
-    pub(crate) rollback: RollbackGuard,
-    pub(crate) canaries: Canaries,
-    versions: Versions,
-    pub(crate) disk: Disk,
-    pub(crate) trails: Trails,
-    pub(crate) branch: RwLock<Option<Line>>,
-    /// Held while a branch is started or dropped.
-    pub(crate) branch_change: tokio::sync::Mutex<()>,
-    /// The states at boundaries that this node has applied since it started.
-    pub(crate) forks: Mutex<BTreeMap<SessionId, Fork>>,
-    /// The genesis files found whole on this node.
-    pub(crate) geneses: Mutex<BTreeMap<SessionId, Verified>>,
-    pub(crate) builders: Arc<Semaphore>,
-    copied: Copied,
-    pub(crate) mailed: Mailed,
-    pub(crate) facts: facts::Noted,
+struct Components {
+    local: Arc<LocalNode>,
+    monitor: Arc<PeerMonitor>,
+    orders: Arc<OrderStore>,
+    branches: Branches,
+    audit: Arc<AuditTrails>,
+    mail: BranchMail,
+    failover: Failover,
+    client: Arc<FailoverClient>,
+    dropped: DroppedTails,
+    membership: Membership,
+    unplanned: UnplannedOpen,
+    evidence: EvidenceCollector,
+    rollback: RollbackGuard,
     tasks: TaskSet,
+}
+
+impl Deref for Node {
+    type Target = LocalNode;
+
+    fn deref(&self) -> &LocalNode {
+        &self.inner.local
+    }
 }
 
 impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node")
-            .field("id", &self.inner.id)
+            .field("id", &self.id())
             .finish_non_exhaustive()
     }
 }
@@ -230,8 +161,8 @@ impl Node {
         let (disk, reference) = open_disk(config.data.clone(), founding.cluster, id).await?;
         let standing = standing::read(&config.data)?;
         let stands_still = standing.stops(reference.epoch);
-        let unplanned = unplanned::read(&config.data)?;
-        let seen = Seen::read(&config.data)?;
+        let records = orders::read(&config.data)?;
+        let seen = SeenNodes::read(&config.data)?;
         let rollback = RollbackGuard::open(&disk)?;
         let trails = Trails::new(&config.data);
         let clock = NodeClock::new(config.base_clock, founding.clock_offset_ms);
@@ -259,43 +190,53 @@ impl Node {
             // Nobody was heard yet: what was promised is kept from the first moment.
             main.stop().await;
         }
-        let heard = Heard::default();
-        let node = Self {
-            inner: Arc::new(Inner {
-                id,
-                another_life: watch::Sender::new(None),
-                founding,
-                peers: peers.clone(),
-                clock,
-                last_good: last_good.clone(),
-                heard: heard.clone(),
-                verdict: verdict.clone(),
-                main: watch::Sender::new(main),
-                boundaries,
-                promotion: Promotion::new(standing, config.judge),
-                unplanned,
-                seen,
-                rollback,
-                canaries: Canaries::default(),
-                versions: config.versions,
-                disk,
-                trails,
-                branch: RwLock::new(None),
-                branch_change: tokio::sync::Mutex::new(()),
-                forks: Mutex::default(),
-                geneses: Mutex::default(),
-                builders,
-                copied: Copied::default(),
-                mailed: Mailed::new(config.mails_notices),
-                facts: facts::Noted::default(),
-                tasks: TaskSet::default(),
-            }),
+        let local = LocalNode {
+            id,
+            founding,
+            versions: config.versions,
+            peers: peers.clone(),
+            clock,
+            last_good: last_good.clone(),
+            verdict: verdict.clone(),
+            main: watch::Sender::new(main),
+            branch: RwLock::new(None),
+            boundaries,
+            disk,
+            trails,
+            builders,
         };
-        let promised = node.inner.promotion.promised();
+        let local = Arc::new(local);
+        let monitor = Arc::new(PeerMonitor::new(&local));
+        let orders = Arc::new(OrderStore::new(&local, records));
+        let branches = Branches::new(&local, &orders);
+        let audit = Arc::new(AuditTrails::new(&local, &monitor, &orders, &branches));
+        let failover = Failover::new(&local, &monitor, standing, config.judge);
+        let client = Arc::new(FailoverClient::new(&local, &monitor, &failover));
+        let inner = Arc::new(Components {
+            mail: BranchMail::new(&local, &monitor, config.mails_notices),
+            dropped: DroppedTails::new(&local, &failover, &client, &audit),
+            membership: Membership::new(&local, &monitor, &failover, seen),
+            unplanned: UnplannedOpen::new(&local, &monitor, &orders, &branches, &failover),
+            evidence: EvidenceCollector::new(&local, &monitor, &branches, &audit),
+            local,
+            monitor,
+            orders,
+            branches,
+            audit,
+            failover,
+            client,
+            rollback,
+            tasks: TaskSet::default(),
+        });
+        let node = Self { inner };
+        let (heard, promised) = (node.monitor().heard().clone(), node.failover().promised());
         let watched = clock_check::watch(peers, last_good, heard, promised, sender);
         let tasks = node.tasks();
         tasks.spawn("clock watch", watched);
-        tasks.spawn("clock verdict", maintenance::follow_clock(node.clone(), verdict));
+        tasks.spawn(
+            "clock verdict",
+            maintenance::follow_clock(node.clone(), verdict),
+        );
         tasks.spawn("main line upkeep", maintenance::see_to_main(node.clone()));
         tasks.spawn("node directory", maintenance::see_to_place(node.clone()));
         tasks.spawn("genesis writer", boundary::keep(node.clone(), passed));
@@ -312,19 +253,11 @@ impl Node {
         &self.inner.tasks
     }
 
-    /// Asks every other node how it is, now; gives those that answered.
-    #[crate::boxed]
-    pub async fn hear(&self) -> BTreeSet<NodeId> {
-        let base = self.inner.clock.base().as_ref();
-        let answered = clock_check::poll(self.peers(), base, self.heard()).await;
-        answered.into_keys().collect()
-    }
-
     /// Hands over what this node leads, before a planned stop.
     #[crate::boxed]
     pub async fn leave(&self) {
-        for line in std::iter::once(self.main()).chain(self.branch()) {
-            line.leave().await;
+        for line in self.running_lines() {
+            line.group().leave().await;
         }
     }
 
@@ -334,49 +267,11 @@ impl Node {
         self.tasks().abort();
         // An aborted task runs on until its next await, and would report the stop as a failure.
         self.tasks().join().await;
-        self.inner.promotion.end().await;
+        self.failover().end().await;
         self.main().stop().await;
-        let _none_starts = self.inner.branch_change.lock().await;
+        let _none_starts = self.branches().change.lock().await;
         if let Some(branch) = self.branch() {
             branch.stop().await;
-        }
-    }
-
-    /// This node.
-    #[must_use]
-    pub fn id(&self) -> NodeId {
-        self.inner.id
-    }
-
-    /// What this node's program understands.
-    #[must_use]
-    pub fn versions(&self) -> &Versions {
-        &self.inner.versions
-    }
-
-    /// The cluster.
-    #[must_use]
-    pub fn cluster(&self) -> ClusterId {
-        self.inner.founding.cluster
-    }
-
-    /// The record that the cluster is founded from.
-    #[must_use]
-    pub fn founding(&self) -> &Founding {
-        &self.inner.founding
-    }
-
-    /// Resolves once the main line has another id for this node's place, and what is on its disk is
-    /// given up: the node must be opened again.
-    #[crate::boxed]
-    pub async fn another_life(&self) -> NodeId {
-        let mut life = self.inner.another_life.subscribe();
-        loop {
-            if let Some(id) = *life.borrow_and_update() {
-                return id;
-            }
-            // The sender lives as long as this handle does.
-            let _closed = life.changed().await;
         }
     }
 
@@ -386,176 +281,73 @@ impl Node {
         self.inner.rollback.found()
     }
 
-    /// The node's data folder.
+    /// Tracks the status reports of the other nodes, and the facts that this node reports.
     #[must_use]
-    pub fn data(&self) -> &Path {
-        self.inner.disk.data()
+    pub fn monitor(&self) -> &PeerMonitor {
+        &self.inner.monitor
     }
 
-    /// How many times the log was synced since the node was opened.
+    /// Stores this node's promises and decided orders for unplanned opens.
     #[must_use]
-    pub fn syncs(&self) -> u64 {
-        self.inner.disk.syncs()
+    pub fn order_store(&self) -> &OrderStore {
+        &self.inner.orders
     }
 
-    /// The directory of nodes.
+    /// Starts and drops this node's branches, and keeps their genesis files.
     #[must_use]
-    pub fn peers(&self) -> &Peers {
-        &self.inner.peers
+    pub fn branches(&self) -> &Branches {
+        &self.inner.branches
     }
 
-    /// What the other nodes last said of themselves.
+    /// Reads this node's audit trails, and copies missing records from peers.
     #[must_use]
-    pub fn heard(&self) -> &Heard {
-        &self.inner.heard
+    pub fn audit(&self) -> &AuditTrails {
+        &self.inner.audit
     }
 
-    /// What comparing clocks found last.
+    /// Tracks which ended branches still have notices to mail.
     #[must_use]
-    pub fn clock_verdict(&self) -> ClockVerdict {
-        *self.inner.verdict.borrow()
+    pub fn branch_mail(&self) -> &BranchMail {
+        &self.inner.mail
     }
 
-    /// What shows that this node's clock has stepped since it was last found good.
-    pub(crate) fn last_good(&self) -> LastGood {
-        self.inner.last_good.clone()
-    }
-
-    /// The verdict on this node's clock, as it changes.
+    /// This node's side of a promotion: it freezes, accepts an order and starts the next epoch.
     #[must_use]
-    pub fn watch_clock(&self) -> watch::Receiver<ClockVerdict> {
-        self.inner.verdict.clone()
+    pub fn failover(&self) -> &Failover {
+        &self.inner.failover
     }
 
-    /// The clock that stamps this node's proposals, a simulated offset included.
+    /// Sends the requests of a promotion to other nodes, or to this one.
     #[must_use]
-    pub fn clock(&self) -> Arc<dyn Clock> {
-        Arc::new(self.inner.clock.clone())
+    pub fn failover_client(&self) -> &FailoverClient {
+        &self.inner.client
     }
 
-    /// The size of a forward step of the machine's clock that this node ignores for now.
+    /// Finds and keeps the records of an old primary that a promotion dropped.
     #[must_use]
-    pub fn clock_step_held_ms(&self) -> Option<u64> {
-        self.inner.clock.base().held_step_ms()
+    pub fn dropped_tails(&self) -> &DroppedTails {
+        &self.inner.dropped
     }
 
-    /// The time by `clock`.
+    /// Tracks which nodes belong to the cluster, and answers nodes that join.
     #[must_use]
-    pub fn time(&self) -> UnixMs {
-        self.inner.clock.now()
+    pub fn membership(&self) -> &Membership {
+        &self.inner.membership
     }
 
-    /// The machine's own time.
+    /// Opens a session at the secondary centre by Paxos, while the primary is unreachable.
     #[must_use]
-    pub fn base_time(&self) -> UnixMs {
-        self.inner.clock.base().now()
+    pub fn unplanned(&self) -> &UnplannedOpen {
+        &self.inner.unplanned
     }
 
-    /// The main line.
+    /// Collects a closed branch's evidence for its rollover, or the refusals to abandon it.
     #[must_use]
-    pub fn main(&self) -> Line {
-        self.inner.main.borrow().clone()
+    pub fn evidence(&self) -> &EvidenceCollector {
+        &self.inner.evidence
     }
 
-    /// Resolves once another main line runs here than this one.
-    #[crate::boxed]
-    pub async fn another_main(&self, than: &Line) {
-        let mut main = self.inner.main.subscribe();
-        // The sender lives as long as this handle does.
-        let _closed = main.wait_for(|main| !main.is(than)).await;
+    pub(crate) fn rollback(&self) -> &RollbackGuard {
+        &self.inner.rollback
     }
-
-    /// Opens the main line of this reference on the state that it begins with, and puts it in the
-    /// place of the former one, which must have stopped.
-    pub(crate) async fn replace_main(&self, reference: LineRef, base: State) -> Result<(), Error> {
-        let inner = &self.inner;
-        let opened = open_main(
-            &inner.disk,
-            &inner.trails,
-            &inner.boundaries,
-            &reference,
-            base,
-        );
-        let (log, machine) = opened.await?;
-        let machine = machine.knowing(inner.versions.rules);
-        let shared = machine.shared();
-        let named = promotion::named(&shared.state(), &self.standing(), reference.epoch);
-        let start = line::Start {
-            reference,
-            peers: inner.peers.clone(),
-            clock: self.clock(),
-            clock_is_ok: self.clock_verdict().is_good(),
-            last_good: self.last_good(),
-            log,
-            machine,
-            builders: Arc::clone(&inner.builders),
-        };
-        let line = Line::start_as(start, named).await?;
-        inner.clock.follow(shared);
-        inner.main.send_replace(line);
-        Ok(())
-    }
-
-    /// The branch, if one runs here.
-    #[must_use]
-    pub fn branch(&self) -> Option<Line> {
-        self.inner
-            .branch
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
-    }
-
-    /// What this node has copied of closed branches.
-    pub(crate) fn copied(&self) -> &Copied {
-        &self.inner.copied
-    }
-
-    /// The line of this reference, if it runs here.
-    ///
-    /// # Errors
-    /// `WrongLine`, saying which was meant and which is here.
-    pub fn line(&self, named: &LineRef) -> Result<Line, line::Error> {
-        let wrong = |detail: String| line::Error::WrongLine { detail };
-        let mine = self.main().reference();
-        if named.cluster != mine.cluster {
-            return Err(wrong(format!(
-                "the message is of cluster {}, this node belongs to {}",
-                named.cluster, mine.cluster
-            )));
-        }
-        match &named.line {
-            LineId::Main if named.epoch != mine.epoch => Err(wrong(format!(
-                "the message is of epoch {}, this node is in epoch {}",
-                named.epoch, mine.epoch
-            ))),
-            LineId::Main => Ok(self.main()),
-            LineId::Branch { .. }
-                if planted::is(Fault::BranchOnMainLine) && self.branch().is_none() =>
-            {
-                Ok(self.main())
-            }
-            // A branch keeps the epoch of its boundary, whatever becomes of the main line.
-            LineId::Branch { .. } => match self.branch() {
-                Some(branch) if branch.reference() == *named => Ok(branch),
-                Some(branch) => Err(wrong(format!(
-                    "the message is of {} in epoch {}, here runs {} in epoch {}",
-                    named.line,
-                    named.epoch,
-                    branch.reference().line,
-                    branch.reference().epoch
-                ))),
-                None => Err(wrong(format!("{} does not run here", named.line))),
-            },
-        }
-    }
-}
-
-/// Runs something that blocks, off the threads that must not.
-pub(crate) async fn blocking<T, F>(work: F) -> Result<T, Error>
-where
-    T: Send + 'static,
-    F: FnOnce() -> Result<T, Error> + Send + 'static,
-{
-    crate::runtime::blocking::run(work).await?
 }

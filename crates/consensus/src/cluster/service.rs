@@ -19,20 +19,18 @@ use serde::de::DeserializeOwned;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::storage::files::FileExt as _;
-use crate::replication::line::forward;
-use crate::cluster::membership::join;
-use crate::replication::line::{Error, Line};
-use crate::replication::transport::network::has_no_hole;
-use crate::cluster::node::{self, Node};
-use crate::replication::transport::peers::MESSAGE_BYTES_MAX;
 use crate::cluster::failover::promotion::Answer;
-use crate::storage::raft::TypeConfig;
-use crate::replication::transport::versions::Understands;
-use crate::storage::audit;
-use crate::cluster::membership::rollback;
+use crate::cluster::membership::{join, rollback};
 use crate::cluster::monitor::status;
+use crate::cluster::node::{self, Node};
+use crate::replication::line::{Error, Line, forward};
+use crate::replication::transport::network::has_no_hole;
+use crate::replication::transport::peers::MESSAGE_BYTES_MAX;
+use crate::replication::transport::versions::Understands;
 use crate::replication::transport::{transfer, wire};
+use crate::storage::audit;
+use crate::storage::files::FileExt as _;
+use crate::storage::raft::TypeConfig;
 
 /// The node that calls, by its place, as its certificate names it: whoever knows puts it among the request's
 /// extensions. Where nobody does, callers are believed.
@@ -198,15 +196,13 @@ impl PeerService for Service {
                         Status::invalid_argument("a part of a snapshot has no bytes"),
                     ),
                 });
-        let snapshot = self
-            .node
-            .receive_snapshot(
-                &line,
-                decoded(&header.meta)?,
-                header.length,
-                Box::pin(chunks),
-            )
-            .await?;
+        let snapshot = transfer::receive_snapshot(
+            &line,
+            decoded(&header.meta)?,
+            header.length,
+            Box::pin(chunks),
+        )
+        .await?;
         let answer = line
             .inner
             .raft
@@ -283,7 +279,7 @@ impl PeerService for Service {
         request: Request<peer::FetchGenesisRequest>,
     ) -> Result<Response<Self::FetchGenesisStream>, Status> {
         let branch = wire::read_line_ref(request.into_inner().line)?;
-        let (file, length) = self.node.open_genesis(&branch).await?;
+        let (file, length) = self.node.branches().open_genesis(&branch).await?;
         let parts = transfer::chunks(
             move |offset, buffer: &mut [u8]| file.read_at(buffer, offset),
             length,
@@ -302,7 +298,7 @@ impl PeerService for Service {
         &self,
         request: Request<peer::FetchAuditRequest>,
     ) -> Result<Response<Self::FetchAuditStream>, Status> {
-        let parts = audit::transfer::serve(&self.node, request.into_inner()).await?;
+        let parts = audit::transfer::serve(self.node.audit(), request.into_inner()).await?;
         Ok(Response::new(stream::iter(parts).map(Ok).boxed()))
     }
 
@@ -311,7 +307,9 @@ impl PeerService for Service {
         request: Request<peer::ListFinishedTrailsRequest>,
     ) -> Result<Response<peer::ListFinishedTrailsResponse>, Status> {
         self.check_cluster(&request.into_inner().cluster)?;
-        Ok(Response::new(audit::transfer::list(&self.node).await?))
+        Ok(Response::new(
+            audit::transfer::list(self.node.audit()).await?,
+        ))
     }
 
     async fn get_node_status(
@@ -329,6 +327,7 @@ impl PeerService for Service {
         let line = self.line(request.into_inner().line)?;
         let evidence = self
             .node
+            .audit()
             .branch_evidence(&line)
             .await
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
@@ -347,6 +346,7 @@ impl PeerService for Service {
         let session = SessionId::parse(&request.session)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         self.node
+            .branches()
             .refuse_branch(&session)
             .await
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
@@ -360,7 +360,10 @@ impl PeerService for Service {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
         let line = wire::read_digest(&request.beginning).ok();
-        let sealed = self.node.seal(request.epoch, seal_id(&request.seal)?, line);
+        let sealed = self
+            .node
+            .failover()
+            .seal(request.epoch, seal_id(&request.seal)?, line);
         let report = sealed.await.map_err(|error| not_taken(&error))?;
         Ok(Response::new(peer::SealResponse {
             report: encoding::encode(&report).into(),
@@ -374,9 +377,9 @@ impl PeerService for Service {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
         let released = match request.seal.is_empty() {
-            true => self.node.let_go(None).await,
+            true => self.node.failover().let_go(None).await,
             false => {
-                let released = self.node.release(seal_id(&request.seal)?).await;
+                let released = self.node.failover().release(seal_id(&request.seal)?).await;
                 released.map(|()| true)
             }
         };
@@ -395,7 +398,10 @@ impl PeerService for Service {
             true => None,
             false => Some(seal_id(&request.read_seal)?),
         };
-        let shown = self.node.be_shown(certificate, request.has_begun, read);
+        let shown = self
+            .node
+            .failover()
+            .be_shown(certificate, request.has_begun, read);
         let answer = shown.await;
         let answer = match answer.map_err(|error| not_taken(&error))? {
             Answer::Accepted(accepted) => peer::ShowCertificateResponse {
@@ -422,7 +428,7 @@ impl PeerService for Service {
         if caller.is_some_and(|Caller(caller)| caller.place() != place) {
             return Err(Status::permission_denied("a node asks for its own place"));
         }
-        Ok(Response::new(self.node.told(place)?))
+        Ok(Response::new(self.node.membership().told(place)?))
     }
 
     async fn get_tail(
@@ -430,7 +436,7 @@ impl PeerService for Service {
         request: Request<peer::GetTailRequest>,
     ) -> Result<Response<peer::GetTailResponse>, Status> {
         self.check_cluster(&request.into_inner().cluster)?;
-        let tail = self.node.own_tail().await;
+        let tail = self.node.dropped_tails().own_tail().await;
         let tail = tail.map_err(|error| not_taken(&error))?;
         Ok(Response::new(tail))
     }
@@ -441,7 +447,10 @@ impl PeerService for Service {
     ) -> Result<Response<Self::FetchTailLogStream>, Status> {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
-        let log = self.node.tail_log(request.epoch, request.from_index);
+        let log = self
+            .node
+            .dropped_tails()
+            .tail_log(request.epoch, request.from_index);
         let log = log.map_err(|error| not_taken(&error))?;
         let parts = log.map_err(|error| Status::internal(error.to_string()));
         Ok(Response::new(Box::pin(parts)))
@@ -453,7 +462,11 @@ impl PeerService for Service {
     ) -> Result<Response<peer::KeepTailResponse>, Status> {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
-        let kept = self.node.keep_tail(&decoded(&request.tail)?).await;
+        let kept = self
+            .node
+            .dropped_tails()
+            .keep_tail(&decoded(&request.tail)?)
+            .await;
         kept.map_err(|error| not_taken(&error))?;
         Ok(Response::new(peer::KeepTailResponse {}))
     }
@@ -467,6 +480,7 @@ impl PeerService for Service {
         let wanted = decoded(&request.wanted)?;
         let promised = self
             .node
+            .unplanned()
             .promise_unplanned(&wanted, decoded(&request.ballot)?);
         let promise = promised.await.map_err(|error| not_taken(&error))?;
         Ok(Response::new(peer::PromiseUnplannedResponse {
@@ -482,9 +496,10 @@ impl PeerService for Service {
         self.check_cluster(&request.cluster)?;
         let order = decoded(&request.order)?;
         let source = NodeId(request.source);
-        let accepted = self
-            .node
-            .accept_unplanned(order, decoded(&request.ballot)?, source);
+        let accepted =
+            self.node
+                .unplanned()
+                .accept_unplanned(order, decoded(&request.ballot)?, source);
         accepted.await.map_err(|error| not_taken(&error))?;
         Ok(Response::new(peer::AcceptUnplannedResponse {}))
     }
@@ -495,7 +510,10 @@ impl PeerService for Service {
     ) -> Result<Response<peer::DecideUnplannedResponse>, Status> {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
-        let decided = self.node.decide_unplanned(decoded(&request.order)?);
+        let decided = self
+            .node
+            .unplanned()
+            .decide_unplanned(decoded(&request.order)?);
         decided.await.map_err(|error| not_taken(&error))?;
         Ok(Response::new(peer::DecideUnplannedResponse {}))
     }

@@ -6,12 +6,13 @@ use std::sync::{Arc, OnceLock};
 use domain::state::State;
 use domain::{ClusterId, LineId, LineRef, NodeId};
 
-use super::node::{Error, FIRST_EPOCH, blocking};
-use crate::storage::audit::Trails;
-use crate::replication::machine::{self, Machine};
-use crate::storage::store::{Disk, Log};
+use super::events;
+use crate::cluster::error::{Error, blocking};
 use crate::cluster::session::boundary;
-use crate::storage::{identity, layout};
+use crate::replication::machine::{self, Machine};
+use crate::storage::audit::Trails;
+use crate::storage::store::{Disk, Log};
+use crate::storage::{FIRST_EPOCH, identity, layout};
 
 /// Opens the log, the audit trail and the state machine of a main line.
 pub(super) async fn open_main(
@@ -23,10 +24,15 @@ pub(super) async fn open_main(
 ) -> Result<(Log, Machine), Error> {
     let (disk, trails, reference) = (disk.clone(), trails.clone(), reference.clone());
     let line = Arc::new(OnceLock::new());
-    let hook = boundary::hook(boundaries.clone(), Arc::clone(&line));
+    let on_boundary = boundary::hook(boundaries.clone(), Arc::clone(&line));
     blocking(move || {
         let log = disk.log(&reference)?;
         let trail = trails.of(&reference).map_err(machine::Error::from)?;
+        let log_event = events::hook(&log);
+        let hook: machine::Hook = Arc::new(move |at, envelope, outcome, state| {
+            on_boundary(at, envelope, outcome, state);
+            log_event(at, envelope, outcome, state);
+        });
         let machine = Machine::open(log.clone(), trail, base, hook)?;
         line.get_or_init(|| machine.shared());
         Ok((log, machine))

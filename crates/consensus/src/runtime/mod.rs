@@ -1,5 +1,5 @@
 //! Runtime support for all layers: clocks, supervised tasks and blocking work.
 
 pub(crate) mod blocking;
-pub mod tasks;
 pub mod clock;
+pub mod tasks;

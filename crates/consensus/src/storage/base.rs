@@ -9,9 +9,9 @@ use domain::topology::backup;
 use domain::topology::cluster::Founding;
 use domain::{Digest, LineId, LineRef};
 
+use crate::storage::FIRST_EPOCH;
 use crate::storage::files;
 use crate::storage::image::{self, Error, Header, Kind};
-use crate::cluster::node::FIRST_EPOCH;
 use crate::storage::raft::Members;
 
 /// The name of the file.

@@ -251,3 +251,7 @@ pub fn remove_file(file: &Path) -> io::Result<()> {
         other => other,
     }
 }
+
+pub(crate) fn create_parent(file: &Path) -> io::Result<()> {
+    file.parent().map_or(Ok(()), create_folder)
+}

@@ -1,18 +1,21 @@
 //! Storage layer: the data folder, the Raft log store, state images and audit trails.
-//! 
+//!
 //! Nothing here uses the network.
 
+pub mod audit;
+pub mod base;
+pub mod export;
 pub mod files;
 pub mod frame;
-pub mod layout;
+pub mod genesis;
 pub mod identity;
 pub mod image;
-pub mod genesis;
-pub mod base;
-pub mod snapshot;
-pub mod export;
-pub mod store;
-pub mod audit;
+pub mod layout;
 pub mod raft;
 #[cfg(test)]
 pub(crate) mod sample;
+pub mod snapshot;
+pub mod store;
+
+/// The epoch that a cluster is founded with.
+pub const FIRST_EPOCH: u64 = 1;

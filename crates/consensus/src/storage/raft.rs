@@ -80,8 +80,6 @@ pub type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 /// A snapshot as openraft passes it on: what it knows about it, and our file.
 pub type Snapshot = openraft::alias::SnapshotOf<TypeConfig, crate::storage::snapshot::File>;
-/// A running member of a line's group.
-pub type Raft = openraft::Raft<TypeConfig, crate::replication::machine::Machine>;
 
 /// Our log id for openraft's.
 #[must_use]

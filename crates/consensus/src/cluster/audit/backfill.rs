@@ -11,12 +11,13 @@ use domain::NodeId;
 use domain::audit::{Head, Row};
 use tokio::time::Instant;
 
-use super::transfer::{PAGE, TrailId, TrailSource};
-use crate::storage::audit::{MainHistory, history};
 use super::TrailCatalog;
-use crate::cluster::node::{Error, Node, blocking};
-use crate::storage::layout;
+use super::transfer::{PAGE, TrailId, TrailSource};
 use crate::cluster::audit::foreign;
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::node::Node;
+use crate::storage::audit::{MainHistory, history};
+use crate::storage::layout;
 
 /// How often the node checks whether a pass is due.
 const POLL_EVERY: Duration = Duration::from_millis(250);
@@ -44,7 +45,7 @@ impl PassTrigger {
         (has_begun && main.running().is_ok()).then(|| Self {
             epoch,
             sealed: sealed.map(|sealed| sealed.log.index).collect(),
-            reachable: peers.filter(|peer| node.hears(*peer)).collect(),
+            reachable: peers.filter(|peer| node.monitor().hears(*peer)).collect(),
             has_branch: node.branch().is_some(),
         })
     }
@@ -94,7 +95,7 @@ impl<'n> BackfillPass<'n> {
         let former = former.into_iter().map(TrailSource::FormerNode);
         let pass = Self {
             node,
-            catalog: TrailCatalog::new(node),
+            catalog: TrailCatalog::new(node.audit()),
             sources: former
                 .chain(peers.into_iter().map(TrailSource::Peer))
                 .collect(),
@@ -138,10 +139,10 @@ impl<'n> BackfillPass<'n> {
         for line in history.candidates_for_prefix() {
             let id = TrailId::Line(line.clone());
             for source in &self.sources {
-                let rows = source.read(self.node, &id, from, count).await;
+                let rows = source.read(self.node.audit(), &id, from, count).await;
                 let rows = leading_to(rows.unwrap_or_default(), end);
                 if !rows.is_empty() {
-                    let trails = self.node.inner.trails.clone();
+                    let trails = self.node.trails.clone();
                     let store = move || history::store_earlier(&trails, &line, &rows);
                     return blocking(move || store().map_err(foreign)).await;
                 }
@@ -160,7 +161,7 @@ impl<'n> BackfillPass<'n> {
         sealed: &BTreeSet<String>,
     ) -> Result<(), Error> {
         let mut result = Ok(());
-        for trail in source.finished(self.node).await? {
+        for trail in source.finished(self.node.audit()).await? {
             if !sealed.contains(&trail.name) && self.catalog.is_finished(&trail.name) {
                 let id = TrailId::Folder(trail.name);
                 result = result.and(self.complete(&[source], &id, trail.first, trail.head).await);
@@ -191,7 +192,7 @@ impl<'n> BackfillPass<'n> {
         }
         let mut error = Error::Branch(format!("no reachable node has the audit trail {name}"));
         for source in sources {
-            match source.copy(self.node, id, first, head).await {
+            match source.copy(self.node.audit(), id, first, head).await {
                 Ok(()) => {
                     tracing::info!(trail = %name, %source, "copied an audit trail");
                     return Ok(());

@@ -8,9 +8,9 @@ use domain::audit::{Head, Row};
 use domain::schedule::session::Plan;
 use domain::{LineRef, SessionId};
 
+use crate::cluster::audit::{AuditTrails, foreign};
+use crate::cluster::error::{Error, blocking};
 use crate::storage::audit::{MainHistory, Trail, Trails};
-use crate::cluster::node::{Error, Node, blocking};
-use crate::cluster::audit::foreign;
 use crate::storage::{files, layout};
 
 /// A branch's trail whose head the main line has recorded.
@@ -84,25 +84,25 @@ impl StoredTrail {
 }
 
 /// Read access to all audit trails of a node.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub struct TrailCatalog<'n> {
-    node: &'n Node,
+    audit: &'n AuditTrails,
 }
 
 impl<'n> TrailCatalog<'n> {
     /// The catalog of this node.
     #[must_use]
-    pub fn new(node: &'n Node) -> Self {
-        Self { node }
+    pub fn new(audit: &'n AuditTrails) -> Self {
+        Self { audit }
     }
 
     fn trails(self) -> Trails {
-        self.node.inner.trails.clone()
+        self.audit.local.trails.clone()
     }
 
     /// The head before the cluster's first row.
     fn origin(self) -> Head {
-        let restored = self.node.founding().restored.as_ref();
+        let restored = self.audit.local.founding().restored.as_ref();
         restored.map_or_else(Head::default, |restored| restored.backup.audit)
     }
 
@@ -112,7 +112,7 @@ impl<'n> TrailCatalog<'n> {
     /// `Branch` when the current epoch's trail is damaged.
     #[crate::boxed]
     pub async fn main_history(&self) -> Result<MainHistory, Error> {
-        let (trails, origin, main) = (self.trails(), self.origin(), self.node.main());
+        let (trails, origin, main) = (self.trails(), self.origin(), self.audit.local.main());
         let (current, start) = (main.reference(), main.began_with());
         blocking(move || MainHistory::trace(&trails, origin, current, start).map_err(foreign)).await
     }
@@ -142,14 +142,15 @@ impl<'n> TrailCatalog<'n> {
             let evidence = sealed.evidence.as_ref()?;
             (evidence.audit_from > origin).then(|| SealedTrail {
                 line: self
-                    .node
+                    .audit
+                    .branches
                     .branch_reference(&evidence.session, evidence.genesis),
                 first: evidence.audit_from,
                 head: evidence.audit,
                 gap_accepted: sealed.gap_accepted.is_some(),
             })
         };
-        let state = self.node.main().state();
+        let state = self.audit.local.main().state();
         state.plans().filter_map(sealed_trail).collect()
     }
 
@@ -197,7 +198,7 @@ impl<'n> TrailCatalog<'n> {
     /// Names come from callers and peers, and become paths.
     fn root_for(self, name: &str) -> Result<PathBuf, Error> {
         match is_copied(name) {
-            true => Ok(layout::audit_root(self.node.data())),
+            true => Ok(layout::audit_root(self.audit.local.data())),
             false => Err(absent(name)),
         }
     }
@@ -208,7 +209,7 @@ impl<'n> TrailCatalog<'n> {
     /// When the audit folder cannot be listed.
     #[crate::boxed]
     pub async fn finished(&self) -> Result<Vec<StoredTrail>, Error> {
-        self.finished_under(layout::audit_root(self.node.data()))
+        self.finished_under(layout::audit_root(self.audit.local.data()))
             .await
     }
 
@@ -226,13 +227,20 @@ impl<'n> TrailCatalog<'n> {
         let Some(session) = layout::branch_session(name) else {
             return layout::is_dropped(name);
         };
-        let running = self.node.branch().filter(|at| !at.state().header().ended);
+        let running = self
+            .audit
+            .local
+            .branch()
+            .filter(|at| !at.state().header().ended);
         if running.is_some_and(|branch| layout::line_name(&branch.reference()) == name) {
             return false;
         }
-        let state = self.node.main().state();
+        let state = self.audit.local.main().state();
         let plan = state.plan(&session).filter(|plan| plan.boundary.is_some());
-        plan.map_or_else(|| self.node.order(&session).is_none(), Plan::branch_is_over)
+        plan.map_or_else(
+            || self.audit.orders.order(&session).is_none(),
+            Plan::branch_is_over,
+        )
     }
 
     /// The folder of a session's branch, for sessions so old that the state has no plan of them.
@@ -241,7 +249,7 @@ impl<'n> TrailCatalog<'n> {
     /// When the audit folder cannot be listed.
     #[crate::boxed]
     pub async fn branch_folder(&self, session: &SessionId) -> Result<Option<String>, Error> {
-        let root = layout::audit_root(self.node.data());
+        let root = layout::audit_root(self.audit.local.data());
         let names = blocking(move || Ok(folder_names(&root)?)).await?;
         let is_of_session = |name: &String| layout::branch_session(name).as_ref() == Some(session);
         Ok(names.into_iter().rfind(is_of_session))

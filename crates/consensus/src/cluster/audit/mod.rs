@@ -4,8 +4,10 @@
 //! head in the state.
 
 pub(crate) mod backfill;
-pub(crate) mod catalog;
+mod catalog;
 pub(crate) mod transfer;
+
+pub use catalog::{SealedTrail, StoredTrail, TrailCatalog};
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,13 +23,39 @@ use domain::{LineId, LineRef, NodeId};
 use proto::peer::v1 as peer;
 
 use crate::cluster::audit::transfer::{FETCH_MAX, PAGE, TrailId, TrailSource};
-use crate::storage::audit::{Backups, Trail};
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::local::LocalNode;
+use crate::cluster::monitor::PeerMonitor;
+use crate::cluster::session::branches::Branches;
+use crate::cluster::session::orders::OrderStore;
 use crate::replication::line::{Line, PATIENCE};
-use crate::cluster::node::{Error, Node, blocking};
-use crate::storage::export;
 use crate::replication::transport::wire;
+use crate::storage::audit::{Backups, Trail};
+use crate::storage::export;
 
-impl Node {
+/// Reads this node's audit trails, and copies missing records from peers.
+pub struct AuditTrails {
+    local: Arc<LocalNode>,
+    monitor: Arc<PeerMonitor>,
+    orders: Arc<OrderStore>,
+    branches: Branches,
+}
+
+impl AuditTrails {
+    pub(crate) fn new(
+        local: &Arc<LocalNode>,
+        monitor: &Arc<PeerMonitor>,
+        orders: &Arc<OrderStore>,
+        branches: &Branches,
+    ) -> Self {
+        Self {
+            local: Arc::clone(local),
+            monitor: Arc::clone(monitor),
+            orders: Arc::clone(orders),
+            branches: branches.clone(),
+        }
+    }
+
     /// Audit rows of a line as a peer has them, from a sequence number on, at most `rows_max`.
     /// They are not checked against anything yet.
     ///
@@ -82,8 +110,13 @@ impl Node {
         if let Some(rows) = local.ok().and_then(unbroken) {
             return Ok(rows);
         }
-        let peers = self.peers().others().into_iter().map(|peer| peer.node);
-        for peer in peers.filter(|peer| self.hears(*peer)) {
+        let peers = self
+            .local
+            .peers()
+            .others()
+            .into_iter()
+            .map(|peer| peer.node);
+        for peer in peers.filter(|peer| self.monitor.hears(*peer)) {
             let fetch = self.fetch_audit(branch, from, PAGE, peer);
             if let Ok(Ok(rows)) = tokio::time::timeout(PATIENCE, fetch).await
                 && let Some(rows) = unbroken(rows)
@@ -130,7 +163,7 @@ impl Node {
             let start = end.saturating_sub(u64::from(PAGE)).max(gap.start);
             let wanted = u32::try_from(end.saturating_sub(start)).unwrap_or(PAGE);
             let mut filled = false;
-            for peer in self.peers().others() {
+            for peer in self.local.peers().others() {
                 let Ok(rows) = self.fetch_audit(line, start, wanted, peer.node).await else {
                     continue;
                 };
@@ -157,8 +190,18 @@ impl Node {
 
     /// The trail of a line, running here or not.
     async fn trail(&self, line: &LineRef) -> Result<Trail, Error> {
-        let (trails, line) = (self.inner.trails.clone(), line.clone());
+        let (trails, line) = (self.local.trails.clone(), line.clone());
         blocking(move || trails.of(&line).map_err(foreign)).await
+    }
+
+    async fn existing_trail(&self, line: &LineRef) -> Result<Trail, Error> {
+        if line.cluster != self.local.cluster() || !self.local.trails.has(line) {
+            let line = &line.line;
+            return Err(Error::Branch(format!(
+                "this node has no audit trail of {line}"
+            )));
+        }
+        self.trail(line).await
     }
 
     /// Audit rows of a line as this node has them, of one that no longer runs too.
@@ -172,13 +215,7 @@ impl Node {
         from_sequence: u64,
         rows_max: usize,
     ) -> Result<Vec<Row>, Error> {
-        if line.cluster != self.cluster() || !self.inner.trails.has(line) {
-            let what = &line.line;
-            return Err(Error::Branch(format!(
-                "this node has no audit trail of {what}"
-            )));
-        }
-        let trail = self.trail(line).await?;
+        let trail = self.existing_trail(line).await?;
         blocking(move || {
             trail
                 .rows(from_sequence..u64::MAX, rows_max)
@@ -190,7 +227,7 @@ impl Node {
     /// What the main line's audit knows of backups.
     #[must_use]
     pub fn backups(&self) -> Backups {
-        self.main().inner.shared.audit().backups()
+        self.local.main().inner.shared.audit().backups()
     }
 
     /// Writes the log of a line that runs here to a file, up to the last entry applied here.
@@ -284,13 +321,7 @@ impl Node {
     /// `Branch` when this node has no trail of the line, rows are missing, or the disk fails.
     #[crate::boxed]
     pub async fn durable_audit(&self, line: &LineRef) -> Result<Head, Error> {
-        if line.cluster != self.cluster() || !self.inner.trails.has(line) {
-            let what = &line.line;
-            return Err(Error::Branch(format!(
-                "this node has no audit trail of {what}"
-            )));
-        }
-        let trail = self.trail(line).await?;
+        let trail = self.existing_trail(line).await?;
         blocking(move || {
             let head = trail.head();
             trail.sync().map_err(foreign)?;
@@ -305,18 +336,6 @@ impl Node {
         .await
     }
 
-    /// Makes the audit rows of a line durable here, as far as there are any.
-    ///
-    /// # Errors
-    /// `Branch` when the trail is damaged or the disk fails.
-    pub(crate) async fn sync_audit(&self, line: &LineRef) -> Result<(), Error> {
-        if !self.inner.trails.has(line) {
-            return Ok(());
-        }
-        let trail = self.trail(line).await?;
-        blocking(move || trail.sync().map_err(foreign)).await
-    }
-
     /// Asks a peer for the evidence of a closed branch.
     ///
     /// # Errors
@@ -325,6 +344,7 @@ impl Node {
     pub async fn fetch_evidence(&self, branch: &LineRef, from: NodeId) -> Result<Evidence, Error> {
         let failed = |why: &str| Error::Branch(format!("evidence from node {from}: {why}"));
         let mut client = self
+            .local
             .peers()
             .file_client(from)
             .ok_or_else(|| failed("it is not in the directory"))?;

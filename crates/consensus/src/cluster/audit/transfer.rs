@@ -10,10 +10,10 @@ use proto::peer::v1 as peer;
 use tonic::{Code, Status};
 
 use super::{StoredTrail, TrailCatalog};
-use crate::cluster::node::{Error, Node, blocking};
-use crate::cluster::audit::foreign;
-use crate::storage::layout;
+use crate::cluster::audit::{AuditTrails, foreign};
+use crate::cluster::error::{Error, blocking};
 use crate::replication::transport::wire;
+use crate::storage::layout;
 
 /// Rows that are read or fetched at once.
 pub(crate) const PAGE: u32 = 4096;
@@ -112,7 +112,7 @@ impl TrailSource {
     /// At most `rows_max` rows from a sequence number on, not yet checked against anything.
     pub(crate) async fn read(
         self,
-        node: &Node,
+        audit: &AuditTrails,
         trail: &TrailId,
         from: u64,
         rows_max: u32,
@@ -120,17 +120,17 @@ impl TrailSource {
         let peer = match self {
             Self::Peer(peer) => peer,
             Self::FormerNode(former) => {
-                let root = layout::former_audit(node.data(), former);
-                let catalog = TrailCatalog::new(node);
+                let root = layout::former_audit(audit.local.data(), former);
+                let catalog = TrailCatalog::new(audit);
                 let rows = catalog.rows_under(root, trail.name(), from, rows_max as usize);
                 return rows.await;
             }
         };
-        let client = node.peers().file_client(peer);
+        let client = audit.local.peers().file_client(peer);
         let mut client = client.ok_or_else(|| self.failed("it is not in the directory"))?;
         let (line, trail_name) = match trail {
             TrailId::Line(line) => (line.clone(), String::new()),
-            TrailId::Folder(name) => (node.main().reference(), name.clone()),
+            TrailId::Folder(name) => (audit.local.main().reference(), name.clone()),
         };
         let request = peer::FetchAuditRequest {
             line: Some(wire::line_ref(&line)),
@@ -157,20 +157,20 @@ impl TrailSource {
     }
 
     /// The finished trails of this source. A 0.1.0 peer lists none.
-    pub(super) async fn finished(self, node: &Node) -> Result<Vec<FinishedTrail>, Error> {
+    pub(super) async fn finished(self, audit: &AuditTrails) -> Result<Vec<FinishedTrail>, Error> {
         let peer = match self {
             Self::Peer(peer) => peer,
             Self::FormerNode(former) => {
-                let root = layout::former_audit(node.data(), former);
-                let stored = TrailCatalog::new(node).finished_under(root).await?;
+                let root = layout::former_audit(audit.local.data(), former);
+                let stored = TrailCatalog::new(audit).finished_under(root).await?;
                 let finished = stored.into_iter().filter_map(FinishedTrail::from_stored);
                 return Ok(finished.collect());
             }
         };
-        let client = node.peers().file_client(peer);
+        let client = audit.local.peers().file_client(peer);
         let mut client = client.ok_or_else(|| self.failed("it is not in the directory"))?;
         let request = peer::ListFinishedTrailsRequest {
-            cluster: node.cluster().0.to_vec().into(),
+            cluster: audit.local.cluster().0.to_vec().into(),
         };
         match tokio::time::timeout(FETCH_MAX, client.list_finished_trails(request)).await {
             Ok(Ok(response)) => {
@@ -186,13 +186,13 @@ impl TrailSource {
     /// Copies the rows from `first` up to `head`, durably. An interrupted copy resumes.
     pub(crate) async fn copy(
         self,
-        node: &Node,
+        audit: &AuditTrails,
         id: &TrailId,
         first: u64,
         head: Head,
     ) -> Result<(), Error> {
-        let (trails, name) = (node.inner.trails.clone(), id.name());
-        let folder = layout::audit_root(node.data()).join(&name);
+        let (trails, name) = (audit.local.trails.clone(), id.name());
+        let folder = layout::audit_root(audit.local.data()).join(&name);
         let trail = blocking(move || trails.at(folder, name).map_err(foreign)).await?;
         loop {
             // A hole is filled from its end, so that the row after each page verifies it.
@@ -208,7 +208,7 @@ impl TrailSource {
                 break;
             }
             let count = u32::try_from(wanted.end - wanted.start).map_or(PAGE, |n| n.min(PAGE));
-            let rows = self.read(node, id, wanted.start, count).await?;
+            let rows = self.read(audit, id, wanted.start, count).await?;
             let Some(row) = rows.first().filter(|row| row.sequence == wanted.start) else {
                 return Err(self.failed(&format!("it lacks row {}", wanted.start)));
             };
@@ -240,7 +240,7 @@ impl TrailSource {
 
 /// Answers a peer's `FetchAudit`.
 pub(crate) async fn serve(
-    node: &Node,
+    audit: &AuditTrails,
     request: peer::FetchAuditRequest,
 ) -> Result<Vec<peer::FetchAuditResponse>, Status> {
     let line = wire::read_line_ref(request.line)?;
@@ -248,10 +248,10 @@ pub(crate) async fn serve(
         request.from_sequence,
         request.rows_max.min(ROWS_MAX) as usize,
     );
-    let rows = if request.trail_name.is_empty() || line.cluster != node.cluster() {
-        node.audit_rows(&line, from, rows_max).await
+    let rows = if request.trail_name.is_empty() || line.cluster != audit.local.cluster() {
+        audit.audit_rows(&line, from, rows_max).await
     } else {
-        let catalog = TrailCatalog::new(node);
+        let catalog = TrailCatalog::new(audit);
         let name = &request.trail_name;
         catalog.stored_rows(name, from, rows_max).await
     };
@@ -266,8 +266,8 @@ pub(crate) async fn serve(
 }
 
 /// Answers a peer's `ListFinishedTrails`.
-pub(crate) async fn list(node: &Node) -> Result<peer::ListFinishedTrailsResponse, Status> {
-    let stored = TrailCatalog::new(node).finished().await;
+pub(crate) async fn list(audit: &AuditTrails) -> Result<peer::ListFinishedTrailsResponse, Status> {
+    let stored = TrailCatalog::new(audit).finished().await;
     let stored = stored.map_err(|error| Status::failed_precondition(error.to_string()))?;
     let trails = stored.into_iter().filter_map(FinishedTrail::from_stored);
     Ok(peer::ListFinishedTrailsResponse {

@@ -15,7 +15,7 @@ const CONTEXT: &[u8] = b"standing";
 
 /// A promise to take part in no main line of an epoch below this one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seal {
+pub struct Freeze {
     /// The epoch.
     pub epoch: u64,
     /// Names this promise.
@@ -26,7 +26,7 @@ pub struct Seal {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
     /// The promise that no certificate has followed yet.
-    pub sealed: Option<Seal>,
+    pub sealed: Option<Freeze>,
     /// The last certificate that was accepted.
     pub accepted: Option<Certificate>,
     /// Another certificate for the same epoch, which stops the node: a person must look. The next

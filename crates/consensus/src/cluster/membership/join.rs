@@ -4,7 +4,7 @@
 //! hears that its place has another id now gives up what is on its disk, all but the audit, and
 //! comes back as that. Deliberately absent: who decides it (two operators, in the log).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,19 +12,18 @@ use domain::primitives::encoding;
 use domain::topology::centre::Centres;
 use domain::topology::cluster::Founding;
 use domain::topology::promotion::Certificate;
-use domain::{CentreName, ClusterId, LineId, NodeId};
+use domain::{CentreName, NodeId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tonic::{Code, Status};
 
-use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
-use crate::cluster::node::{Error, FIRST_EPOCH, Node, blocking};
-use crate::replication::transport::peers::{Dialer, Peer, Peers};
-use crate::cluster::membership::rollback::{self, RolledBack};
+use crate::cluster::error::{Error, blocking};
 use crate::cluster::failover::standing::{self, Standing};
+use crate::cluster::membership::Membership;
+use crate::cluster::membership::rollback::{self, RolledBack};
+use crate::replication::transport::peers::{Dialer, Peer, Peers};
 use crate::replication::transport::versions::Versions;
-use crate::storage::{files, identity, layout, store};
-use crate::replication::transport::wire;
+use crate::storage::{FIRST_EPOCH, files, identity, layout, store};
 
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// How often a node asks that nobody knows yet.
@@ -32,7 +31,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// What a node without anything on its disk is told.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Told {
+struct JoinAnswer {
     /// Its id; none where the centres have no node at its place.
     node: Option<NodeId>,
     epoch: u64,
@@ -172,7 +171,7 @@ pub(crate) fn lost_disk(node: NodeId) -> String {
 }
 
 /// Keeps what was told: the node belongs to the main line of that epoch.
-async fn take(data: &Path, told: &Told) -> Result<(), Error> {
+async fn take(data: &Path, told: &JoinAnswer) -> Result<(), Error> {
     let standing = Standing {
         accepted: told.certificate.clone(),
         joined: told.epoch,
@@ -187,7 +186,7 @@ async fn take(data: &Path, told: &Told) -> Result<(), Error> {
 }
 
 /// What the founded nodes say that answer.
-async fn ask(peers: &Peers, place: NodeId) -> Vec<Told> {
+async fn ask(peers: &Peers, place: NodeId) -> Vec<JoinAnswer> {
     let asked = peers.others().into_iter().map(|peer| async move {
         let mut client = peers.client(peer.node)?;
         let request = peer::JoinRequest {
@@ -197,7 +196,9 @@ async fn ask(peers: &Peers, place: NodeId) -> Vec<Told> {
         let answer = tokio::time::timeout(ANSWER_MAX, client.join(request)).await;
         let answer = match answer.ok()? {
             // Nobody is let in whom the centres do not have. Whoever knows more is believed.
-            Err(status) if status.code() == Code::PermissionDenied => return Some(Told::default()),
+            Err(status) if status.code() == Code::PermissionDenied => {
+                return Some(JoinAnswer::default());
+            }
             answer => answer.ok()?,
         };
         match read(answer.into_inner()) {
@@ -211,7 +212,7 @@ async fn ask(peers: &Peers, place: NodeId) -> Vec<Told> {
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-fn read(answer: peer::JoinResponse) -> Result<Told, Status> {
+fn read(answer: peer::JoinResponse) -> Result<JoinAnswer, Status> {
     let malformed = |error: &dyn std::fmt::Display| Status::data_loss(error.to_string());
     let certificate = match answer.certificate.as_ref() {
         [] => None,
@@ -224,7 +225,7 @@ fn read(answer: peer::JoinResponse) -> Result<Told, Status> {
             address: node.address,
         })
     });
-    Ok(Told {
+    Ok(JoinAnswer {
         node: (answer.node != 0).then_some(NodeId(answer.node)),
         epoch: answer.epoch,
         certificate,
@@ -233,30 +234,21 @@ fn read(answer: peer::JoinResponse) -> Result<Told, Status> {
     })
 }
 
-impl Node {
-    /// Whether this node forms the group of the first main line, and has not. Where that line is all the
-    /// same, this node formed it with a disk that is lost.
-    pub(crate) fn has_yet_to_begin(&self) -> bool {
-        let main = self.main();
-        first(self.founding()) == Some(self.id())
-            && main.reference().epoch == FIRST_EPOCH
-            && main.last_log_index().is_none()
-    }
-
+impl Membership {
     /// What a node at this place is told that has nothing on its disk.
     pub(crate) fn told(&self, place: NodeId) -> Result<peer::JoinResponse, Status> {
-        let main = self.main();
+        let main = self.local.main();
         let state = main.state();
         let epoch = main.reference().epoch;
         let centres = match state.centres() {
             Some(centres) => Some(centres.clone()).filter(|_| state.header().epoch == epoch),
             // Nothing is founded here yet: it will be as the record says.
-            None => (epoch == FIRST_EPOCH).then(|| Centres::founded(self.founding())),
+            None => (epoch == FIRST_EPOCH).then(|| Centres::founded(self.local.founding())),
         };
-        let (Some(centres), false) = (centres, self.stands_still()) else {
+        let (Some(centres), false) = (centres, self.failover.stands_still()) else {
             return Err(Status::unavailable("this node is in no main line now"));
         };
-        let certificate = self.standing().accepted;
+        let certificate = self.failover.standing().accepted;
         let certificate = certificate.filter(|one| one.terms.epoch == epoch);
         if certificate.is_none() && epoch > FIRST_EPOCH {
             return Err(Status::unavailable(
@@ -283,7 +275,7 @@ impl Node {
 
     /// Keeps the directory that of the centres as the main line has them.
     pub(crate) fn follow_centres(&self) {
-        let state = self.main().state();
+        let state = self.local.main().state();
         let Some(centres) = state.centres() else {
             return;
         };
@@ -298,36 +290,27 @@ impl Node {
         });
         // Of two lives at one place the last is there, if any.
         let gone: BTreeMap<NodeId, Peer> = gone.map(|peer| (peer.node.place(), peer)).collect();
-        self.peers()
+        self.local
+            .peers()
             .follow(peers_of(centres), gone.into_values().collect());
     }
 
     /// The id that the main line has for this node's place, if it is another than its own: by the
     /// word of a node that runs the main line of this node's epoch or a later one.
     pub(crate) fn another_life_heard(&self) -> Option<NodeId> {
-        let epoch = self.standing().epoch().max(self.main().reference().epoch);
-        let lives = self.lives_heard(epoch).into_iter();
-        lives.filter(|node| *node > self.id()).max()
-    }
-
-    /// The ids that this node's place has, by the word of those that run the main line of this epoch
-    /// or a later one.
-    pub(crate) fn lives_heard(&self, epoch: u64) -> BTreeSet<NodeId> {
-        let others = self.peers().others().into_iter();
-        let words = others.filter_map(|peer| self.heard().from(peer.node));
-        words
-            .filter(|(ago, _)| *ago <= WORD_AGE_MAX)
-            .filter(|(_, said)| leads_to(said, self.cluster(), epoch))
-            .flat_map(|(_, said)| said.registered)
-            .map(NodeId)
-            .filter(|node| node.place() == self.id().place())
-            .collect()
+        let epoch = self
+            .failover
+            .standing()
+            .epoch()
+            .max(self.local.main().reference().epoch);
+        let lives = self.monitor.lives_heard(epoch).into_iter();
+        lives.filter(|node| *node > self.local.id()).max()
     }
 
     /// Begins to give up what is on this node's disk: whichever process opens the folder next
     /// finishes it, and the node comes back under its new id.
     pub(crate) async fn begin_wipe(&self) -> Result<(), Error> {
-        let (data, own) = (self.data().to_owned(), self.id());
+        let (data, own) = (self.local.data().to_owned(), self.local.id());
         blocking(move || {
             Ok(identity::write_record(
                 &data.join(WIPING),
@@ -337,18 +320,6 @@ impl Node {
         })
         .await
     }
-}
-
-/// Whether what a node says of itself is the word of the main line of this epoch or a later one.
-fn leads_to(said: &peer::GetNodeStatusResponse, cluster: ClusterId, epoch: u64) -> bool {
-    said.lines.iter().any(|line| {
-        let of = line.line.clone();
-        let of = of.and_then(|of| wire::read_line_ref(Some(of)).ok());
-        line.running
-            && of.is_some_and(|of| {
-                of.line == LineId::Main && of.cluster == cluster && of.epoch >= epoch
-            })
-    })
 }
 
 const WIPING: &str = "wiping";

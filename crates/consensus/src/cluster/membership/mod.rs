@@ -1,6 +1,121 @@
 //! Cluster membership: joining, replacing and removing nodes, and switchover.
 
 pub(crate) mod join;
+pub mod rollback;
 pub(crate) mod seen;
 pub(crate) mod switchover;
-pub mod rollback;
+pub(crate) mod upgrade;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use domain::NodeId;
+use domain::topology::centre::Command;
+use domain::topology::centre::nodes::Change;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use self::seen::SeenNodes;
+use crate::cluster::failover::promotion::Failover;
+use crate::cluster::local::LocalNode;
+use crate::cluster::monitor::PeerMonitor;
+use crate::cluster::node::Node;
+use crate::replication::line::{Error, Line, PATIENCE};
+
+/// Tracks which nodes belong to the cluster, and answers nodes that join.
+pub struct Membership {
+    local: Arc<LocalNode>,
+    monitor: Arc<PeerMonitor>,
+    failover: Failover,
+    seen: SeenNodes,
+    /// Set to the id that replaces this node's, once its data has been marked for wiping.
+    pub(super) another_life: watch::Sender<Option<NodeId>>,
+}
+
+impl Membership {
+    pub(crate) fn new(
+        local: &Arc<LocalNode>,
+        monitor: &Arc<PeerMonitor>,
+        failover: &Failover,
+        seen: SeenNodes,
+    ) -> Self {
+        Self {
+            local: Arc::clone(local),
+            monitor: Arc::clone(monitor),
+            failover: failover.clone(),
+            seen,
+            another_life: watch::Sender::new(None),
+        }
+    }
+
+    /// Whether the voters of now can go on through a change of the centres' nodes. Who is replaced
+    /// gives its disk up at once, who is removed may be off for good, and both are voters until
+    /// those that come have what the others have: with two of three gone that way, the third could
+    /// decide nothing any more. So more than half must stay, and answer, unless nobody is waited for.
+    #[must_use]
+    pub fn goes_on_through(&self, change: &Change) -> bool {
+        let main = self.local.main();
+        let state = main.state();
+        let Some(centres) = state.centres() else {
+            return true;
+        };
+        let (voters, voting) = (main.group().membership().voters, centres.voting());
+        let goes = |node: &NodeId| change.remove.contains(node) || centres.of_node(*node).is_none();
+        let comes = |node: &NodeId| !goes(node) && !voters.contains(node);
+        let is_waited_for = (change.centre == voting.name && !change.add.is_empty())
+            || voting.nodes.iter().any(|node| comes(&node.id));
+        let stay = voters
+            .iter()
+            .filter(|voter| !goes(voter) && self.monitor.hears(**voter));
+        let stay = stay.count();
+        !is_waited_for || 2 * stay > voters.len()
+    }
+
+    /// Resolves once the main line has another id for this node's place, and what is on its disk is
+    /// given up: the node must be opened again.
+    #[crate::boxed]
+    pub async fn another_life(&self) -> NodeId {
+        let mut life = self.another_life.subscribe();
+        loop {
+            if let Some(id) = *life.borrow_and_update() {
+                return id;
+            }
+            // The sender lives as long as this handle does.
+            let _closed = life.changed().await;
+        }
+    }
+}
+
+/// After the centres' nodes changed: says so once both sets that protect have the entry, and takes
+/// nodes out of the group that belong to no centre. For the leader, again and again.
+pub(crate) async fn settle(node: &Node, main: &Line) -> Result<(), Error> {
+    let state = main.state();
+    let Some(centres) = state.centres() else {
+        return Ok(());
+    };
+    if let Some(former) = &centres.former {
+        if main.persisted_by_secondary() < Some(former.until) {
+            return Ok(());
+        }
+        let until = former.until;
+        let settled = Command::NodesSettled { until };
+        return switchover::propose(node, main, settled).await;
+    }
+    let members = main.group().membership();
+    if members.joint {
+        return Ok(());
+    }
+    let strangers = members.learners.iter().copied();
+    let strangers = strangers.filter(|learner| centres.of_node(*learner).is_none());
+    let strangers: BTreeSet<NodeId> = strangers.collect();
+    if strangers.is_empty() {
+        return Ok(());
+    }
+    // What this node has applied may be old; whom it takes out must be decided by what stands.
+    main.lead_and_apply(Instant::now() + PATIENCE).await?;
+    if main.state().centres() != Some(centres) {
+        return Ok(());
+    }
+    tracing::info!(nodes = ?strangers, "these belong to no centre any more");
+    main.group().remove(&strangers).await
+}

@@ -21,17 +21,17 @@ use std::time::Duration;
 use domain::NodeId;
 use proto::peer::v1 as peer;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::node::Node;
 use crate::replication::line::Line;
-use crate::cluster::node::{Error, Node, blocking};
 use crate::replication::transport::peers::Peers;
+use crate::replication::transport::wire;
+use crate::storage::identity;
 use crate::storage::raft::Vote;
 use crate::storage::store::Disk;
-use crate::storage::identity;
-use crate::replication::transport::wire;
 
 /// The file that keeps a rolled-back node from starting again.
 pub(crate) const MARKER: &str = "rolled-back";
@@ -128,15 +128,15 @@ impl RollbackGuard {
 /// The batch count that this node reports. A killed process can leave a batch that is readable but
 /// not synced, so nothing is reported before the first sync of this run.
 pub(crate) fn durable_batches(node: &Node) -> u64 {
-    match node.inner.disk.syncs() {
+    match node.disk.syncs() {
         0 => 0,
-        _ => node.inner.disk.batches(),
+        _ => node.disk.batches(),
     }
 }
 
 /// The last entry that each member has acknowledged, if this node leads the line.
 pub(crate) fn acknowledged(line: &Line) -> Vec<peer::AcknowledgedEntry> {
-    let members = line.replication().into_iter();
+    let members = line.group().replication().into_iter();
     members
         .map(|(node, entry)| peer::AcknowledgedEntry {
             node: node.0,
@@ -147,9 +147,9 @@ pub(crate) fn acknowledged(line: &Line) -> Vec<peer::AcknowledgedEntry> {
 
 /// Holds a Raft message back until its sender's report has been compared with this node's folder.
 pub(crate) async fn admit(node: &Node, vote: &Vote) -> Result<(), Status> {
-    let guard = &node.inner.rollback;
+    let guard = &node.rollback();
     let sender = NodeId(vote.leader_id.node_id);
-    if !node.inner.disk.opened_empty() {
+    if !node.disk.opened_empty() {
         let first = *lock(&guard.first_contact)
             .entry(sender.place())
             .or_insert_with(Instant::now);
@@ -168,13 +168,13 @@ pub(crate) async fn admit(node: &Node, vote: &Vote) -> Result<(), Status> {
 
 /// Compares the peers' latest reports with this node's folder.
 pub(crate) fn detect(node: &Node) -> Option<RolledBack> {
-    let found = node.inner.rollback.found();
+    let found = node.rollback().found();
     found.or_else(|| compare(node, &reports(node)))
 }
 
 fn reports(node: &Node) -> Vec<peer::GetNodeStatusResponse> {
     let peers = node.peers().others().into_iter();
-    let heard = peers.filter_map(|peer| node.heard().from(peer.node));
+    let heard = peers.filter_map(|peer| node.monitor().heard().from(peer.node));
     heard.map(|(_, report)| report).collect()
 }
 
@@ -185,12 +185,12 @@ fn compare(node: &Node, reports: &[peer::GetNodeStatusResponse]) -> Option<Rolle
         return None;
     }
     let witness = reports.iter().find(|report| {
-        let mut lines = std::iter::once(node.main()).chain(node.branch());
+        let mut lines = node.running_lines();
         let own = report
             .peer_progress
             .iter()
             .find(|of| of.node == node.id().0);
-        own.is_some_and(|own| own.batches > node.inner.disk.batches())
+        own.is_some_and(|own| own.batches > node.disk.batches())
             || lines.any(|line| lacks_acknowledged_entry(&line, node.id(), report))
     })?;
     Some(RolledBack {
@@ -219,11 +219,11 @@ fn lacks_acknowledged_entry(line: &Line, me: NodeId, report: &peer::GetNodeStatu
 
 /// Checks every report and records peers' progress, for as long as the node runs.
 pub(crate) async fn watch(node: Node) {
-    let guard = &node.inner.rollback;
-    let mut heard = node.heard().watch();
-    if !node.inner.disk.opened_empty() {
+    let guard = &node.rollback();
+    let mut heard = node.monitor().heard().watch();
+    if !node.disk.opened_empty() {
         // The first sender may know nothing, so every reachable peer is asked before it is admitted.
-        node.hear().await;
+        node.monitor().hear().await;
     }
     let (mut unsaved, mut save_at) = (false, Instant::now());
     let found = loop {
@@ -250,7 +250,7 @@ pub(crate) async fn watch(node: Node) {
     // The peers that know may be down at the next start.
     save(&node, MARKER, found).await;
     guard.check.send_modify(|check| check.found = Some(found));
-    for line in std::iter::once(node.main()).chain(node.branch()) {
+    for line in node.running_lines() {
         line.stop().await;
     }
     // The node's owner sees the finding and stops the node, which ends this task.

@@ -8,8 +8,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use domain::NodeId;
 
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::membership::Membership;
 use crate::storage::identity;
-use crate::cluster::node::{Error, Node, blocking};
 
 const FILE: &str = "seen";
 const CONTEXT: &[u8] = b"seen";
@@ -17,12 +18,12 @@ const CONTEXT: &[u8] = b"seen";
 /// The nodes that were seen. An id never comes back, so that none is ever forgotten; a change of
 /// nodes by two operators is what makes one more.
 #[derive(Debug)]
-pub(crate) struct Seen {
+pub(crate) struct SeenNodes {
     file: PathBuf,
     nodes: Mutex<BTreeSet<NodeId>>,
 }
 
-impl Seen {
+impl SeenNodes {
     /// Reads what is on the disk. Blocks.
     ///
     /// # Errors
@@ -41,17 +42,17 @@ impl Seen {
     }
 }
 
-impl Node {
+impl Membership {
     /// Whether this node knows that `node` has had entries: by what it saw before, or because it
     /// replicates to it now.
     #[must_use]
     pub fn has_seen(&self, node: NodeId) -> bool {
-        self.inner.seen.nodes().contains(&node) || self.reached().any(|reached| reached == node)
+        self.seen.nodes().contains(&node) || self.reached().any(|reached| reached == node)
     }
 
     /// The nodes that this one, as the leader, knows to have entries of the main line.
     fn reached(&self) -> impl Iterator<Item = NodeId> {
-        let replication = self.main().replication().into_iter();
+        let replication = self.local.main().group().replication().into_iter();
         replication.filter_map(|(node, upto)| upto.map(|_| node))
     }
 
@@ -60,11 +61,11 @@ impl Node {
     /// # Errors
     /// The disk's; nothing is kept then.
     pub(crate) async fn note_seen(&self) -> Result<(), Error> {
-        let mut nodes = self.inner.seen.nodes().clone();
+        let mut nodes = self.seen.nodes().clone();
         let known = nodes.len();
-        let peers = self.peers().others().into_iter();
+        let peers = self.local.peers().others().into_iter();
         nodes.extend(peers.map(|peer| peer.node).filter(|node| {
-            let said = self.heard().from(*node).map(|(_, said)| said);
+            let said = self.monitor.heard().from(*node).map(|(_, said)| said);
             said.is_some_and(|said| {
                 let mut lines = said.lines.iter();
                 said.node == node.0 && lines.any(|line| line.applied.is_some())
@@ -74,9 +75,9 @@ impl Node {
         if nodes.len() == known {
             return Ok(());
         }
-        let (file, kept) = (self.inner.seen.file.clone(), nodes.clone());
+        let (file, kept) = (self.seen.file.clone(), nodes.clone());
         blocking(move || Ok(identity::write_record(&file, CONTEXT, &kept)?)).await?;
-        *self.inner.seen.nodes() = nodes;
+        *self.seen.nodes() = nodes;
         Ok(())
     }
 }

@@ -12,9 +12,9 @@ use domain::topology::centre::{Centres, Command};
 use domain::{Actor, NodeId};
 use tokio::time::Instant;
 
-use crate::replication::line::{Error, Line, PATIENCE};
 use crate::cluster::node::Node;
 use crate::replication::line::propose::{Attempt, Proposal};
+use crate::replication::line::{Error, Line, PATIENCE};
 
 /// How long the other centre may take to have all that is in the log, before the switchover is
 /// given up. Nobody serves in that time.
@@ -26,7 +26,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Brings the voters to where the state wants them, and the role after them.
 pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
-    let members = main.membership();
+    let members = main.group().membership();
     let state = main.state();
     let Some(centres) = state.centres() else {
         return Ok(());
@@ -36,7 +36,7 @@ pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
     if there && centres.switch.is_none() {
         // Kept as one that only receives, who led until now would lead on from the other centre.
         if !members.voters.contains(&node.id()) {
-            main.hand_over().await;
+            main.group().hand_over().await;
         }
         return Ok(());
     }
@@ -59,7 +59,7 @@ pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
         }
         tracing::info!(to = %centres.voting().name, "changing the voters of the main line");
         // It waits for both majorities for as long as this takes; the next round looks again.
-        let changed = tokio::time::timeout(PATIENCE, main.change_voters(&wanted)).await;
+        let changed = tokio::time::timeout(PATIENCE, main.group().change_voters(&wanted)).await;
         changed.map_err(|_| Error::OutcomeUnknown)??;
     }
     match &centres.switch {
@@ -78,7 +78,7 @@ async fn caught_up(main: &Line, centres: &Centres, wanted: &BTreeSet<NodeId>) ->
     let needed = wanted.len() / 2 + 1;
     loop {
         let last = main.last_log_index().unwrap_or(0);
-        let replication = main.replication();
+        let replication = main.group().replication();
         let near = wanted.iter().filter(|node| {
             let reached = replication.get(node).copied().flatten();
             reached.is_some_and(|reached| reached.index.saturating_add(LAG_MAX) >= last)
@@ -97,7 +97,7 @@ async fn caught_up(main: &Line, centres: &Centres, wanted: &BTreeSet<NodeId>) ->
 /// Whether all of these have nearly all that is in the log.
 fn near<'a>(main: &Line, nodes: impl Iterator<Item = &'a NodeId>) -> bool {
     let last = main.last_log_index().unwrap_or(0);
-    let replication = main.replication();
+    let replication = main.group().replication();
     let mut reached = nodes.map(|node| replication.get(node).copied().flatten());
     reached.all(|reached| reached.is_some_and(|at| at.index.saturating_add(LAG_MAX) >= last))
 }

@@ -17,8 +17,8 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
 
+use crate::cluster::monitor::PeerMonitor;
 use crate::replication::line::Line;
-use crate::cluster::node::Node;
 use crate::storage::raft;
 
 /// How far the line was when it left.
@@ -70,51 +70,49 @@ impl Flight {
 
 /// The canaries of the main line, at the node that leads it.
 #[derive(Debug, Default)]
-pub(crate) struct Canaries(Mutex<Led>);
+pub(crate) struct Canaries(Mutex<LeaderCanaries>);
 
 #[derive(Debug, Default)]
-struct Led {
+struct LeaderCanaries {
     /// The epoch and the term; none while this node does not lead.
     since: Option<(u64, u64)>,
     flights: BTreeMap<NodeId, Flight>,
 }
 
 impl Canaries {
-    fn led(&self) -> MutexGuard<'_, Led> {
+    fn led(&self) -> MutexGuard<'_, LeaderCanaries> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Line {
-    /// What each member has answered; empty unless this node leads.
-    fn answered(&self) -> BTreeMap<NodeId, Option<Answered>> {
-        let metrics = self.inner.raft.data_metrics();
-        let metrics = metrics.borrow_watched();
-        let members = metrics.replication.iter().flatten();
-        members
-            .map(|(node, upto)| {
-                let sent = metrics.heartbeat.as_ref().and_then(|sent| sent.get(node));
-                let sent = sent.and_then(Option::as_ref);
-                let answered = sent.zip(upto.as_ref()).map(|(sent, upto)| Answered {
-                    sent: **sent,
-                    upto: raft::log_id(upto).index,
-                });
-                (NodeId(*node), answered)
-            })
-            .collect()
-    }
+/// What each member has answered; empty unless this node leads.
+fn answered(line: &Line) -> BTreeMap<NodeId, Option<Answered>> {
+    let metrics = line.inner.raft.data_metrics();
+    let metrics = metrics.borrow_watched();
+    let members = metrics.replication.iter().flatten();
+    members
+        .map(|(node, upto)| {
+            let sent = metrics.heartbeat.as_ref().and_then(|sent| sent.get(node));
+            let sent = sent.and_then(Option::as_ref);
+            let answered = sent.zip(upto.as_ref()).map(|(sent, upto)| Answered {
+                sent: **sent,
+                upto: raft::log_id(upto).index,
+            });
+            (NodeId(*node), answered)
+        })
+        .collect()
 }
 
-impl Node {
+impl PeerMonitor {
     /// Sees which canaries have arrived, and sends the next; for a node that leads the main line.
     pub(crate) fn look_for_canaries(&self) {
-        let main = self.main();
+        let main = self.local.main();
         if !main.is_leader() {
-            *self.inner.canaries.led() = Led::default();
+            *self.canaries.led() = LeaderCanaries::default();
             return;
         }
         let since = Some((main.reference().epoch, main.term()));
-        if self.inner.canaries.led().since != since {
+        if self.canaries.led().since != since {
             // What the last leader knew goes on: a node that is away stays away.
             let flights = self.canaries_heard().into_iter().map(|(node, age)| {
                 let flight = Flight {
@@ -124,7 +122,7 @@ impl Node {
                 (node, flight)
             });
             let flights = flights.collect();
-            *self.inner.canaries.led() = Led { since, flights };
+            *self.canaries.led() = LeaderCanaries { since, flights };
         }
         // In this order: what was answered before it left is in it.
         let (at, left) = (Instant::now(), raft::now());
@@ -134,8 +132,8 @@ impl Node {
             at,
             index: applied.map_or(0, |at| at.index),
         };
-        let answered = main.answered();
-        let mut led = self.inner.canaries.led();
+        let answered = answered(&main);
+        let mut led = self.canaries.led();
         let flights = answered.into_iter().map(|(node, answered)| {
             let flight = led.flights.get(&node).copied().unwrap_or_default();
             (node, flight.look(answered, next))
@@ -167,18 +165,21 @@ impl Node {
     }
 
     fn canaries_sent(&self) -> BTreeMap<NodeId, Duration> {
-        let led = self.inner.canaries.led();
+        let led = self.canaries.led();
         if led.since.is_none() {
             return BTreeMap::new();
         }
-        let others = led.flights.iter().filter(|(node, _)| **node != self.id());
+        let others = led
+            .flights
+            .iter()
+            .filter(|(node, _)| **node != self.local.id());
         let others = others.filter_map(|(node, flight)| Some((*node, flight.arrived?.elapsed())));
         // What the line has is what its leader has.
-        others.chain([(self.id(), Duration::ZERO)]).collect()
+        others.chain([(self.local.id(), Duration::ZERO)]).collect()
     }
 
     fn canaries_heard(&self) -> BTreeMap<NodeId, Duration> {
-        let others = self.peers().others().into_iter();
+        let others = self.local.peers().others().into_iter();
         let words = others.filter_map(|peer| self.heard().from(peer.node));
         let leaders = words.filter(|(_, said)| !said.canaries.is_empty());
         // One that was cut off may still think that it leads.

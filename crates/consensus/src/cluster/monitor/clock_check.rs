@@ -7,79 +7,37 @@
 //! the monotonic clock too.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::iter::repeat_n;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use domain::{NodeId, UnixMs};
+use domain::NodeId;
 use futures::future::join_all;
 use proto::peer::v1::{self as peer, GetNodeStatusRequest, GetNodeStatusResponse};
-use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tonic::{Code, Status};
 
-use crate::runtime::clock::Clock;
-use crate::replication::transport::peers::Peers;
 use crate::cluster::failover::standing::Standing;
-
-/// How far a clock may be from its peers'.
-pub const AHEAD_MS_MAX: u64 = 2_000;
+use crate::replication::transport::peers::Peers;
+use crate::runtime::clock::{Clock, ClockVerdict, LastGood, Reading, signed};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// While nothing is known yet, so that a start is quick.
 const POLL_EVERY_AT_FIRST: Duration = Duration::from_millis(100);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// What comparing clocks found.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum ClockVerdict {
-    /// Too few nodes have answered since this one started.
-    #[default]
-    Unknown,
-    /// This clock is near the others.
-    Good {
-        /// How far this clock is ahead of them, in milliseconds.
-        ahead_ms: i64,
-    },
-    /// This clock is not to be trusted.
-    Off {
-        /// How far this clock is ahead of the others, in milliseconds.
-        ahead_ms: i64,
-    },
-}
-
-impl ClockVerdict {
-    /// Whether a node with this clock may lead, propose and serve.
-    #[must_use]
-    pub fn is_good(self) -> bool {
-        match self {
-            Self::Good { .. } => true,
-            Self::Unknown | Self::Off { .. } => false,
-        }
-    }
-
-    fn of(ahead_ms: i64) -> Self {
-        if ahead_ms.unsigned_abs() > AHEAD_MS_MAX {
-            Self::Off { ahead_ms }
-        } else {
-            Self::Good { ahead_ms }
-        }
-    }
-}
-
 /// How old a node's last word may be to be acted on.
 pub const WORD_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The latest word of each other node, with the time it came.
 #[derive(Debug, Clone, Default)]
-pub struct Heard {
+pub struct PeerStatuses {
     latest: Arc<RwLock<BTreeMap<NodeId, (Instant, GetNodeStatusResponse)>>>,
     refusals: Arc<RwLock<BTreeMap<NodeId, String>>>,
     count: Arc<watch::Sender<u64>>,
 }
 
-impl Heard {
+impl PeerStatuses {
     /// The latest status of a node, and how long ago it came; none if it was never heard.
     #[must_use]
     pub fn from(&self, node: NodeId) -> Option<(Duration, GetNodeStatusResponse)> {
@@ -136,70 +94,11 @@ impl Heard {
     }
 }
 
-/// The latest reading of this node's clock that a comparison with its peers found good. It shows
-/// at once that the clock has stepped since, before anything is stamped with it.
-#[derive(Clone)]
-pub struct LastGood {
-    base: Arc<dyn Clock>,
-    reading: Arc<RwLock<Option<Reading>>>,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Reading {
-    at: Instant,
-    shown: UnixMs,
-}
-
-impl fmt::Debug for LastGood {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("LastGood").field(&self.reading).finish()
-    }
-}
-
-impl LastGood {
-    /// Of this clock, which nothing has been compared with yet.
-    #[must_use]
-    pub fn none_yet(base: Arc<dyn Clock>) -> Self {
-        Self {
-            base,
-            reading: Arc::default(),
-        }
-    }
-
-    /// Whether the clock goes on from its last good reading: it is not more than `AHEAD_MS_MAX`
-    /// from where that and the monotonic clock say. False as long as there was none.
-    #[must_use]
-    pub fn holds(&self) -> bool {
-        self.ahead_ms()
-            .is_some_and(|ahead_ms| ClockVerdict::of(ahead_ms).is_good())
-    }
-
-    /// How far the clock has stepped ahead since its last good reading.
-    fn ahead_ms(&self) -> Option<i64> {
-        let last = *self.reading.read().unwrap_or_else(PoisonError::into_inner);
-        let last = last?;
-        let elapsed_ms = u64::try_from(last.at.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let expected = last.shown.plus(elapsed_ms);
-        Some(signed(self.base.now().0).saturating_sub(signed(expected.0)))
-    }
-
-    fn read(&self) -> Reading {
-        Reading {
-            at: Instant::now(),
-            shown: self.base.now(),
-        }
-    }
-
-    fn note(&self, reading: Reading) {
-        *self.reading.write().unwrap_or_else(PoisonError::into_inner) = Some(reading);
-    }
-}
-
 /// Compares for as long as anybody looks at the verdict.
 pub(crate) async fn watch(
     peers: Peers,
     last_good: LastGood,
-    heard: Heard,
+    heard: PeerStatuses,
     promised: watch::Receiver<Standing>,
     verdict: watch::Sender<ClockVerdict>,
 ) {
@@ -238,7 +137,11 @@ pub(crate) async fn watch(
 }
 
 /// Asks every other node for its time; gives how far this clock is ahead of each that answered.
-pub(crate) async fn poll(peers: &Peers, base: &dyn Clock, heard: &Heard) -> BTreeMap<NodeId, i64> {
+pub(crate) async fn poll(
+    peers: &Peers,
+    base: &dyn Clock,
+    heard: &PeerStatuses,
+) -> BTreeMap<NodeId, i64> {
     let asked = peers.others().into_iter().map(|peer| async move {
         let mut client = peers.client(peer.node)?;
         let request = GetNodeStatusRequest {
@@ -298,7 +201,7 @@ fn judge(
     reading: Reading,
     last_good: &LastGood,
     course: &LastGood,
-    heard: &Heard,
+    heard: &PeerStatuses,
 ) -> ClockVerdict {
     let mut told: Vec<i64> = ahead.values().copied().collect();
     if course.ahead_ms().is_some() && !course.holds() {
@@ -332,7 +235,7 @@ fn judge(
 }
 
 /// Whether there are nodes that say that their clocks are good, and all of them are near this one.
-fn vouched_for(ahead: &BTreeMap<NodeId, i64>, heard: &Heard) -> bool {
+fn vouched_for(ahead: &BTreeMap<NodeId, i64>, heard: &PeerStatuses) -> bool {
     let says_good = |node: NodeId| {
         let said = heard.from(node);
         said.is_some_and(|(_, said)| said.clock_verdict() == peer::ClockVerdict::Good)
@@ -364,14 +267,10 @@ fn middles(ahead: impl Iterator<Item = i64>) -> [i64; 2] {
     middles
 }
 
-fn signed(ms: u64) -> i64 {
-    i64::try_from(ms).unwrap_or(i64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::clock::OffsetClock;
+    use crate::runtime::clock::{AHEAD_MS_MAX, OffsetClock};
 
     const YEAR: i64 = 31_536_000_000;
 
@@ -412,7 +311,7 @@ mod tests {
         let found_good = |others: &[i64]| {
             let others = others.iter().copied();
             let ahead: BTreeMap<NodeId, i64> = (2..).map(NodeId).zip(others).collect();
-            let heard = Heard::default();
+            let heard = PeerStatuses::default();
             judge(&ahead, 6, last_good.read(), &last_good, &course, &heard).is_good()
         };
         assert!(found_good(&[1, -2, 0, 2, -1]));
@@ -437,7 +336,7 @@ mod tests {
         let ahead = (2..).map(NodeId).zip([1, -2, 30_000, 30_001, 30_002]);
         let ahead: BTreeMap<NodeId, i64> = ahead.collect();
         let found_good = |good: &[u64]| {
-            let heard = Heard::default();
+            let heard = PeerStatuses::default();
             for node in ahead.keys() {
                 let verdict = match good.contains(&node.0) {
                     true => peer::ClockVerdict::Good,

@@ -4,12 +4,8 @@
 //! Whoever runs the node notes them. Deliberately absent: what is too little room, or too near an
 //! end. Those who read the status judge that.
 
-use std::sync::{PoisonError, RwLock};
-
 use domain::UnixMs;
 use proto::peer::v1 as peer;
-
-use crate::cluster::node::Node;
 
 /// The version of this program, as nodes tell it.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -18,7 +14,7 @@ const CERTIFICATES_MAX: usize = 64;
 
 /// Room on the file system with the data folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Room {
+pub struct DiskSpace {
     /// Bytes that the node may still write.
     pub free_bytes: u64,
     /// Bytes in all.
@@ -50,7 +46,7 @@ pub enum FenceHook {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Facts {
     /// Room on its disk, if that could be found out.
-    pub room: Option<Room>,
+    pub room: Option<DiskSpace>,
     /// The certificates that it uses.
     pub certificates: Vec<Certificate>,
     /// What is wrong with its key file.
@@ -65,7 +61,7 @@ impl Facts {
     pub fn read(said: peer::NodeFacts) -> Self {
         let certificates = said.certificates.into_iter().take(CERTIFICATES_MAX);
         Self {
-            room: (said.disk_total_bytes > 0).then_some(Room {
+            room: (said.disk_total_bytes > 0).then_some(DiskSpace {
                 free_bytes: said.disk_free_bytes,
                 total_bytes: said.disk_total_bytes,
             }),
@@ -118,25 +114,6 @@ impl FenceHook {
     }
 }
 
-/// What was noted last.
-#[derive(Debug, Default)]
-pub(crate) struct Noted(RwLock<Facts>);
-
-impl Node {
-    /// Notes what the node says of itself from now on.
-    pub fn note_facts(&self, facts: Facts) {
-        let noted = self.inner.facts.0.write();
-        *noted.unwrap_or_else(PoisonError::into_inner) = facts;
-    }
-
-    /// What was noted last; nothing before.
-    #[must_use]
-    pub fn facts(&self) -> Facts {
-        let noted = self.inner.facts.0.read();
-        noted.unwrap_or_else(PoisonError::into_inner).clone()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -144,7 +121,7 @@ mod tests {
     #[test]
     fn facts_are_read_as_they_were_told() {
         let facts = Facts {
-            room: Some(Room {
+            room: Some(DiskSpace {
                 free_bytes: 1,
                 total_bytes: 2,
             }),

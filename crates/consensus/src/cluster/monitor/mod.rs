@@ -1,6 +1,152 @@
 //! Peer monitoring: status reports, clock comparison and replication lag.
 
-pub mod clock_check;
 pub(crate) mod canary;
+pub mod clock_check;
 pub mod facts;
 pub(crate) mod status;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use domain::{ClusterId, Digest, LineId, NodeId};
+use proto::peer::v1 as peer;
+
+use self::canary::Canaries;
+use self::clock_check::{PeerStatuses, WORD_AGE_MAX};
+use self::facts::Facts;
+use crate::cluster::local::LocalNode;
+use crate::replication::transport::wire;
+
+/// A centre answers if a majority of its nodes was heard so lately. They are asked every second.
+const HEARD_MAX: Duration = Duration::from_secs(5);
+
+/// A main line that a node said lately it has.
+pub(crate) struct MainLineStatus {
+    pub(crate) epoch: u64,
+    pub(crate) runs: bool,
+    pub(crate) beginning: Option<Digest>,
+}
+
+/// Tracks the status reports of the other nodes, and the facts that this node reports.
+pub struct PeerMonitor {
+    local: Arc<LocalNode>,
+    heard: PeerStatuses,
+    facts: RwLock<Facts>,
+    canaries: Canaries,
+}
+
+impl PeerMonitor {
+    pub(crate) fn new(local: &Arc<LocalNode>) -> Self {
+        Self {
+            local: Arc::clone(local),
+            heard: PeerStatuses::default(),
+            facts: RwLock::default(),
+            canaries: Canaries::default(),
+        }
+    }
+
+    /// Asks every other node how it is, now; gives those that answered.
+    #[crate::boxed]
+    pub async fn hear(&self) -> BTreeSet<NodeId> {
+        let base = self.local.clock.base().as_ref();
+        let answered = clock_check::poll(self.local.peers(), base, self.heard()).await;
+        answered.into_keys().collect()
+    }
+
+    /// What the other nodes last said of themselves.
+    #[must_use]
+    pub fn heard(&self) -> &PeerStatuses {
+        &self.heard
+    }
+
+    /// Whether this is the node itself, or one of which there was word a moment ago.
+    #[must_use]
+    pub fn hears(&self, node: NodeId) -> bool {
+        let heard = self.heard().from(node);
+        node == self.local.id() || heard.is_some_and(|(ago, _)| ago <= WORD_AGE_MAX)
+    }
+
+    /// Notes what the node says of itself from now on.
+    pub fn note_facts(&self, facts: Facts) {
+        let noted = self.facts.write();
+        *noted.unwrap_or_else(PoisonError::into_inner) = facts;
+    }
+
+    /// What was noted last; nothing before.
+    #[must_use]
+    pub fn facts(&self) -> Facts {
+        let noted = self.facts.read();
+        noted.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The ids that this node's place has, by the word of those that run the main line of this epoch
+    /// or a later one.
+    pub(crate) fn lives_heard(&self, epoch: u64) -> BTreeSet<NodeId> {
+        let others = self.local.peers().others().into_iter();
+        let words = others.filter_map(|peer| self.heard().from(peer.node));
+        words
+            .filter(|(ago, _)| *ago <= WORD_AGE_MAX)
+            .filter(|(_, said)| leads_to(said, self.local.cluster(), epoch))
+            .flat_map(|(_, said)| said.registered)
+            .map(NodeId)
+            .filter(|node| node.place() == self.local.id().place())
+            .collect()
+    }
+
+    /// The nodes of the primary that were heard in the last seconds, and whether they are a
+    /// majority of it.
+    #[must_use]
+    pub fn primary_heard(&self) -> (Vec<NodeId>, bool) {
+        let primary = self.local.centres().primary;
+        let heard: Vec<NodeId> = primary
+            .nodes
+            .iter()
+            .map(|node| node.id)
+            .filter(|node| {
+                let heard = self.heard().from(*node);
+                heard.is_some_and(|(ago, _)| ago <= HEARD_MAX)
+            })
+            .collect();
+        let answers = heard.len() > primary.nodes.len() / 2;
+        (heard, answers)
+    }
+
+    /// Whether another node runs the main line of this epoch, or a later one.
+    pub(crate) fn hears_of(&self, epoch: u64) -> bool {
+        let others = self.local.peers().others();
+        let mut lines = others
+            .iter()
+            .flat_map(|peer| self.main_lines(peer.node))
+            .filter(|said| said.runs);
+        lines.any(|said| said.epoch >= epoch)
+    }
+
+    pub(crate) fn main_lines(&self, peer: NodeId) -> impl Iterator<Item = MainLineStatus> + use<> {
+        let heard = self.heard().from(peer);
+        let said = heard.filter(|(ago, _)| *ago <= WORD_AGE_MAX);
+        let lines = said.into_iter().flat_map(|(_, said)| said.lines);
+        lines.filter_map(|line| {
+            let named = line.line?;
+            let beginning = wire::beginning(&named);
+            let of = wire::read_line_ref(Some(named)).ok()?;
+            (of.line == LineId::Main).then_some(MainLineStatus {
+                epoch: of.epoch,
+                runs: line.running,
+                beginning,
+            })
+        })
+    }
+}
+
+/// Whether what a node says of itself is the word of the main line of this epoch or a later one.
+fn leads_to(said: &peer::GetNodeStatusResponse, cluster: ClusterId, epoch: u64) -> bool {
+    said.lines.iter().any(|line| {
+        let of = line.line.clone();
+        let of = of.and_then(|of| wire::read_line_ref(Some(of)).ok());
+        line.running
+            && of.is_some_and(|of| {
+                of.line == LineId::Main && of.cluster == cluster && of.epoch >= epoch
+            })
+    })
+}

@@ -4,25 +4,12 @@ use domain::LogId;
 use domain::primitives::encoding;
 use proto::peer::v1 as peer;
 
-use crate::runtime::clock::ClockVerdict;
-use crate::cluster::monitor::facts::VERSION;
-use crate::replication::line::{Line, Role};
-use crate::cluster::node::Node;
 use crate::cluster::membership::rollback;
+use crate::cluster::monitor::facts::VERSION;
+use crate::cluster::node::Node;
+use crate::replication::line::{Line, Role};
 use crate::replication::transport::wire;
-
-impl Node {
-    /// How far the line's clock is ahead of this node's, if that affects logins. A node whose own
-    /// clock disagrees with its peers' reports nothing: the line is probably right.
-    #[must_use]
-    pub fn line_clock_ahead_ms(&self, line: &Line) -> Option<u64> {
-        let state = line.state();
-        if state.header().ended || matches!(self.clock_verdict(), ClockVerdict::Off { .. }) {
-            return None;
-        }
-        state.clock_ahead_ms(self.time())
-    }
-}
+use crate::runtime::clock::ClockVerdict;
 
 /// The node's status now.
 pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
@@ -36,11 +23,12 @@ pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
         clock_base_ms: node.base_time().0,
         clock_now_ms: node.time().0,
         clock_verdict: verdict.into(),
-        lines: std::iter::once(node.main())
-            .chain(node.branch())
+        lines: node
+            .running_lines()
             .map(|line| of_line(node, &line))
             .collect(),
         geneses: node
+            .branches()
             .verified()
             .into_iter()
             .map(|(session, genesis)| peer::GenesisStatus {
@@ -51,6 +39,7 @@ pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
             .collect(),
         version: VERSION.to_owned(),
         copied: node
+            .evidence()
             .copied()
             .all()
             .into_iter()
@@ -60,21 +49,27 @@ pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
                 hash: evidence.audit.hash.0.to_vec().into(),
             })
             .collect(),
-        mailed: node.mailed().iter().map(ToString::to_string).collect(),
-        facts: Some(node.facts().message()),
+        mailed: node
+            .branch_mail()
+            .mailed()
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        facts: Some(node.monitor().facts().message()),
         registered: registered(node),
         rules: node.versions().rules,
         unplanned: node
+            .order_store()
             .orders()
             .iter()
             .map(|order| encoding::encode(order).into())
             .collect(),
-        canaries: node.canaries_told(),
-        fenced: node.is_fenced(),
-        frozen: Some(node.standing().releasable().is_some()),
+        canaries: node.monitor().canaries_told(),
+        fenced: node.failover().is_fenced(),
+        frozen: Some(node.failover().standing().releasable().is_some()),
         clock_step_held_ms: node.clock_step_held_ms(),
         store_batches: rollback::durable_batches(node),
-        peer_progress: node.inner.rollback.peer_progress(node.peers()),
+        peer_progress: node.rollback().peer_progress(node.peers()),
     }
 }
 
@@ -92,7 +87,7 @@ fn of_line(node: &Node, line: &Line) -> peer::LineStatus {
     let applied: Option<LogId> = *line.applied().borrow();
     let digests = applied.and_then(|log_id| line.digests_at(log_id));
     let head = line.state().header().audit;
-    let members = line.membership();
+    let members = line.group().membership();
     let role = match line.role() {
         Role::Learner => peer::LineRole::Learner,
         Role::Follower => peer::LineRole::Follower,

@@ -11,8 +11,9 @@ use domain::state::State;
 use domain::{Command, LogId, SessionId};
 use tokio::sync::mpsc;
 
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::node::Node;
 use crate::replication::machine::{Hook, Shared};
-use crate::cluster::node::{Error, Node, blocking};
 
 /// How often the plan is looked at while a genesis waits to be written.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -22,18 +23,18 @@ const SETTLES_IN: Duration = Duration::from_millis(500);
 const WRITE_AFTER_MAX: Duration = Duration::from_secs(5);
 
 /// A state at a boundary, as it was applied.
-pub(crate) struct Passed {
+pub(crate) struct AppliedBoundary {
     session: SessionId,
     at: LogId,
     state: State,
 }
 
 /// Where the state machine of a main line says which boundaries it passed.
-pub(crate) type Sender = mpsc::UnboundedSender<Passed>;
+pub(crate) type Sender = mpsc::UnboundedSender<AppliedBoundary>;
 
 /// The way from the state machine, which must not wait, to the task that writes. Its length is
 /// bounded by the sessions that are opened.
-pub(crate) fn channel() -> (Sender, mpsc::UnboundedReceiver<Passed>) {
+pub(crate) fn channel() -> (Sender, mpsc::UnboundedReceiver<AppliedBoundary>) {
     mpsc::unbounded_channel()
 }
 
@@ -59,7 +60,7 @@ pub(crate) fn hook(boundaries: Sender, line: Arc<OnceLock<Arc<Shared>>>) -> Hook
             // until it is durable.
             drop(line.pin(at));
             // The task is gone only when the node stops, and then the log brings it back.
-            let _gone = boundaries.send(Passed {
+            let _gone = boundaries.send(AppliedBoundary {
                 session: session.clone(),
                 at,
                 state: state.clone(),
@@ -69,14 +70,15 @@ pub(crate) fn hook(boundaries: Sender, line: Arc<OnceLock<Arc<Shared>>>) -> Hook
 }
 
 /// Writes geneses, for as long as the node runs.
-pub(crate) async fn keep(node: Node, mut passed: mpsc::UnboundedReceiver<Passed>) {
-    node.find_geneses().await;
+pub(crate) async fn keep(node: Node, mut passed: mpsc::UnboundedReceiver<AppliedBoundary>) {
+    node.branches().find_geneses().await;
     if let Err(error) = make_up(&node).await {
         tracing::error!(%error, "a genesis cannot be rebuilt here; it will be fetched");
     }
     while let Some(boundary) = passed.recv().await {
         if is_wanted(&node, &boundary.session) {
-            node.note_fork(&boundary.session, boundary.at, boundary.state.clone());
+            node.branches()
+                .note_fork(&boundary.session, boundary.at, boundary.state.clone());
             // Behind the opening: the branch starts from memory, and the pin holds meanwhile.
             wait_for_the_branch(&node, &boundary.session).await;
         }
@@ -103,9 +105,10 @@ async fn wait_for_the_branch(node: &Node, session: &SessionId) {
     let _late = tokio::time::timeout(WRITE_AFTER_MAX, begun).await;
 }
 
-async fn write(node: &Node, boundary: &Passed) -> Result<(), Error> {
+async fn write(node: &Node, boundary: &AppliedBoundary) -> Result<(), Error> {
     if is_wanted(node, &boundary.session) {
-        node.fork(&boundary.session, boundary.at, &boundary.state)
+        node.branches()
+            .fork(&boundary.session, boundary.at, &boundary.state)
             .await?;
     }
     release(node, boundary.at).await
@@ -123,12 +126,12 @@ async fn make_up(node: &Node) -> Result<(), Error> {
         let Some(session) = plan.map(|plan| plan.session.id.clone()) else {
             continue;
         };
-        if is_wanted(node, &session) && !node.has_written(&session, pin.boundary) {
+        if is_wanted(node, &session) && !node.branches().has_written(&session, pin.boundary) {
             let rebuilding = Arc::clone(&shared);
             let at = pin.boundary;
             rebuilding.log().barrier().await?;
             let state = blocking(move || Ok(rebuilding.rebuild(at)?)).await?;
-            node.fork(&session, at, &state).await?;
+            node.branches().fork(&session, at, &state).await?;
         }
         release(node, pin.boundary).await?;
     }
@@ -144,7 +147,7 @@ async fn release(node: &Node, at: LogId) -> Result<(), Error> {
 /// what it did; and what was opened without the primary goes on
 /// from its own boundary.
 fn is_wanted(node: &Node, session: &SessionId) -> bool {
-    if node.order(session).is_some() {
+    if node.order_store().order(session).is_some() {
         return false;
     }
     let state = node.main().state();

@@ -4,28 +4,59 @@
 //! them is the plan in the main line's state (LINES.md, "The plan of a session").
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use domain::state::State;
 use domain::{Digest, LineId, LineRef, LogId, NodeId, SessionId};
-use futures::StreamExt;
-use futures::stream::BoxStream;
-use tonic::Status;
 
-use crate::runtime::blocking::to_its_end;
-use crate::storage::genesis::Verified;
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::events;
+use crate::cluster::local::LocalNode;
+use crate::cluster::session::orders::OrderStore;
 use crate::replication::line::{self, Line};
 use crate::replication::machine::{self, Machine};
-use crate::cluster::node::{Error, Fork, Node, blocking};
-use crate::storage::raft::{Snapshot, SnapshotMeta};
-use crate::replication::transport::transfer::Count;
-use crate::storage::{files, genesis, image, layout};
+use crate::runtime::blocking::to_its_end;
+use crate::storage::genesis::{self, Verified};
+use crate::storage::{files, image, layout};
 
 const REFUSED: &str = "refused";
 
-impl Node {
+/// The state at a boundary, as this node applied it: an O(1) clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Fork {
+    /// The boundary.
+    pub(crate) at: LogId,
+    /// The state right after it.
+    pub(crate) state: State,
+    /// Its full digest.
+    pub(crate) digest: Digest,
+}
+
+/// Starts and drops this node's branches, and keeps their genesis files.
+#[derive(Clone)]
+pub struct Branches {
+    pub(super) local: Arc<LocalNode>,
+    orders: Arc<OrderStore>,
+    /// Held while a branch is started or dropped.
+    pub(crate) change: Arc<tokio::sync::Mutex<()>>,
+    /// The states at the boundaries that this node has applied since it started.
+    forks: Arc<Mutex<BTreeMap<SessionId, Fork>>>,
+    /// The verified genesis files on this node.
+    geneses: Arc<Mutex<BTreeMap<SessionId, Verified>>>,
+}
+
+impl Branches {
+    pub(crate) fn new(local: &Arc<LocalNode>, orders: &Arc<OrderStore>) -> Self {
+        Self {
+            local: Arc::clone(local),
+            orders: Arc::clone(orders),
+            change: Arc::default(),
+            forks: Arc::default(),
+            geneses: Arc::default(),
+        }
+    }
+
     /// The reference of a session's branch that starts from the state with this full digest. Its
     /// epoch is that of its boundary: a promotion that comes later does not rename it.
     #[must_use]
@@ -36,16 +67,16 @@ impl Node {
                 genesis,
             },
             epoch: self.epoch_of(session),
-            cluster: self.cluster(),
+            cluster: self.local.cluster(),
         }
     }
 
     fn epoch_of(&self, session: &SessionId) -> u64 {
-        let main = self.main();
+        let main = self.local.main();
         let state = main.state();
         let boundary = state.plan(session).and_then(|plan| plan.boundary);
         let planned = boundary.map(|boundary| boundary.epoch);
-        let ordered = || self.order(session).map(|order| order.epoch);
+        let ordered = || self.orders.order(session).map(|order| order.epoch);
         planned
             .or_else(ordered)
             .unwrap_or_else(|| main.reference().epoch)
@@ -61,7 +92,7 @@ impl Node {
     }
 
     fn genesis_files(&self) -> MutexGuard<'_, BTreeMap<SessionId, Verified>> {
-        let known = &self.inner.geneses;
+        let known = &self.geneses;
         known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -74,7 +105,7 @@ impl Node {
     }
 
     fn forks(&self) -> MutexGuard<'_, BTreeMap<SessionId, Fork>> {
-        let forks = &self.inner.forks;
+        let forks = &self.forks;
         forks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -122,12 +153,12 @@ impl Node {
         state: &State,
     ) -> Result<Digest, Error> {
         let full = state.digests().full;
-        let path = genesis::path(self.data(), session);
-        let parent = self.main().reference();
+        let path = genesis::path(self.local.data(), session);
+        let parent = self.local.main().reference();
         let state = state.clone();
         blocking(move || {
             if genesis::verify(&path, boundary, &full).is_err() {
-                make_folder(&path)?;
+                layout::create_parent(&path)?;
                 genesis::write(&path, &parent, boundary, &state)?;
             }
             Ok(())
@@ -151,7 +182,7 @@ impl Node {
         if let Some(Fork { at, state, digest }) = fork {
             return Ok(Some((state, at, digest)));
         }
-        let path = genesis::path(self.data(), session);
+        let path = genesis::path(self.local.data(), session);
         let image = blocking(move || {
             if !files::exists(&path) {
                 return Ok(None);
@@ -169,7 +200,7 @@ impl Node {
 
     /// Looks for the genesis files that are here, so that peers can be told.
     pub(crate) async fn find_geneses(&self) {
-        let sessions: Vec<SessionId> = files::read_dir(self.data().join("genesis"))
+        let sessions: Vec<SessionId> = files::read_dir(self.local.data().join("genesis"))
             .into_iter()
             .flatten()
             .flatten()
@@ -202,8 +233,8 @@ impl Node {
         voters: &BTreeSet<NodeId>,
     ) -> Result<Line, Error> {
         // A caller that gives up half-way must not leave a group behind that nobody can stop.
-        let (node, session, voters) = (self.clone(), session.clone(), voters.clone());
-        to_its_end(async move { node.start_whole(&session, genesis, &voters).await }).await
+        let (this, session, voters) = (self.clone(), session.clone(), voters.clone());
+        to_its_end(async move { this.start_whole(&session, genesis, &voters).await }).await
     }
 
     async fn start_whole(
@@ -212,11 +243,11 @@ impl Node {
         genesis: State,
         voters: &BTreeSet<NodeId>,
     ) -> Result<Line, Error> {
-        let _one_at_a_time = self.inner.branch_change.lock().await;
+        let _one_at_a_time = self.change.lock().await;
         // A node that stops takes the lock once, and nothing starts after that.
-        self.main().running()?;
+        self.local.main().running()?;
         let reference = self.branch_reference(session, genesis.digests().full);
-        if let Some(running) = self.branch() {
+        if let Some(running) = self.local.branch() {
             return if running.reference() == reference {
                 Ok(running)
             } else {
@@ -229,55 +260,37 @@ impl Node {
                 "this node refused to start the branch of {session}"
             )));
         }
-        let (disk, trails) = (self.inner.disk.clone(), self.inner.trails.clone());
+        let (disk, trails) = (self.local.disk.clone(), self.local.trails.clone());
         let opened = reference.clone();
         let (log, machine) = blocking(move || {
             let log = disk.log(&opened)?;
             // On a branch nothing needs to be seen as it is applied.
-            let hook: machine::Hook = Arc::new(|_, _, _, _| {});
+            let hook = events::hook(&log);
             let trail = trails.of(&opened).map_err(machine::Error::from)?;
             let machine = Machine::open(log.clone(), trail, genesis, hook)?;
             Ok((log, machine))
         })
         .await?;
-        let line = Line::start(line::Start {
-            reference,
-            peers: self.peers().clone(),
-            clock: self.clock(),
-            clock_is_ok: self.clock_verdict().is_good(),
-            last_good: self.last_good(),
-            log,
-            machine,
-            builders: Arc::clone(&self.inner.builders),
-        })
-        .await?;
+        let line = Line::start(self.local.line_start(reference, log, machine)).await?;
         // Forming the group is standing for election: a node whose clock is off leaves it to the
         // others, or to a later round.
         if line.clock_is_ok() && !voters.is_empty() {
-            line.initialize(voters).await?;
+            line.group().initialize(voters).await?;
         }
-        *self
-            .inner
-            .branch
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = Some(line.clone());
+        *self.local.branch_slot() = Some(line.clone());
         tracing::info!(line = %line.reference().line, "the branch runs here");
         Ok(line)
     }
 
     /// Stops the session's branch if it runs here. What is on the disk stays.
     pub(crate) async fn stop_branch(&self, session: &SessionId) {
-        let _one_at_a_time = self.inner.branch_change.lock().await;
+        let _one_at_a_time = self.change.lock().await;
         self.stop_running(session).await;
     }
 
     async fn stop_running(&self, session: &SessionId) {
         let running = {
-            let mut branch = self
-                .inner
-                .branch
-                .write()
-                .unwrap_or_else(PoisonError::into_inner);
+            let mut branch = self.local.branch_slot();
             branch.take_if(|line| is_of(&line.reference(), session))
         };
         if let Some(line) = running {
@@ -302,21 +315,21 @@ impl Node {
         session: &SessionId,
         is_unwanted: impl FnOnce() -> bool,
     ) -> Result<bool, Error> {
-        let _one_at_a_time = self.inner.branch_change.lock().await;
-        let _no_order_meanwhile = self.inner.unplanned.change.lock().await;
+        let _one_at_a_time = self.change.lock().await;
+        let _no_order_meanwhile = self.orders.change.lock().await;
         if !is_unwanted() {
             return Ok(false);
         }
         self.stop_running(session).await;
-        let disk = self.inner.disk.clone();
+        let disk = self.local.disk.clone();
         let lines = blocking(move || Ok(disk.lines()?)).await?;
         for line in lines.iter().filter(|line| is_of(line, session)) {
             // The log could write the last rows of the trail again: not after this.
             self.sync_audit(line).await?;
-            self.inner.disk.forget(line).await?;
+            self.local.disk.forget(line).await?;
         }
         // A crash may have come between a log and its snapshots.
-        let (data, of) = (self.data().to_owned(), session.clone());
+        let (data, of) = (self.local.data().to_owned(), session.clone());
         blocking(move || {
             for folder in layout::branch_snapshots(&data, &of) {
                 layout::remove_folder(&folder)?;
@@ -326,8 +339,8 @@ impl Node {
         .await?;
         self.genesis_files().remove(session);
         self.forks().remove(session);
-        genesis::remove(self.data(), session)?;
-        self.forget_order(session).await?;
+        genesis::remove(self.local.data(), session)?;
+        self.orders.forget_order(session).await?;
         Ok(true)
     }
 
@@ -338,13 +351,13 @@ impl Node {
     /// `Branch` when it runs here; else the disk's.
     #[crate::boxed]
     pub async fn refuse_branch(&self, session: &SessionId) -> Result<(), Error> {
-        let (node, session) = (self.clone(), session.clone());
-        to_its_end(async move { node.refuse_whole(&session).await }).await
+        let (this, session) = (self.clone(), session.clone());
+        to_its_end(async move { this.refuse_whole(&session).await }).await
     }
 
     async fn refuse_whole(&self, session: &SessionId) -> Result<(), Error> {
-        let _one_at_a_time = self.inner.branch_change.lock().await;
-        let disk = self.inner.disk.clone();
+        let _one_at_a_time = self.change.lock().await;
+        let disk = self.local.disk.clone();
         let lines = blocking(move || Ok(disk.lines()?)).await?;
         if lines.iter().any(|line| is_of(line, session)) {
             return Err(Error::Branch(format!(
@@ -353,7 +366,7 @@ impl Node {
         }
         let path = self.refusal(session);
         blocking(move || {
-            make_folder(&path)?;
+            layout::create_parent(&path)?;
             let file = files::File::create(&path)?;
             file.sync_all()?;
             if let Some(folder) = path.parent() {
@@ -371,41 +384,20 @@ impl Node {
     }
 
     fn refusal(&self, session: &SessionId) -> PathBuf {
-        genesis::path(self.data(), session).with_extension(REFUSED)
+        genesis::path(self.local.data(), session).with_extension(REFUSED)
     }
 
-    /// Receives a snapshot for a line, to be installed.
-    pub(crate) async fn receive_snapshot(
-        &self,
-        line: &Line,
-        announced: SnapshotMeta,
-        length: u64,
-        mut chunks: BoxStream<'static, Result<tonic::codegen::Bytes, Status>>,
-    ) -> Result<Snapshot, Status> {
-        let mut incoming = line.inner.shared.snapshots().incoming()?;
-        let mut count = Count::new(length);
-        while let Some(chunk) = chunks.next().await {
-            let chunk = chunk?;
-            count.add(&chunk)?;
-            incoming = crate::runtime::blocking::run(move || {
-                incoming.write(&chunk)?;
-                Ok::<_, io::Error>(incoming)
-            })
-            .await??;
+    /// Makes the audit rows of a line durable here, as far as there are any.
+    ///
+    /// # Errors
+    /// `Branch` when the trail is damaged or the disk fails.
+    pub(crate) async fn sync_audit(&self, line: &LineRef) -> Result<(), Error> {
+        if !self.local.trails.has(line) {
+            return Ok(());
         }
-        count.finish()?;
-        let (meta, file) = crate::runtime::blocking::run(move || incoming.finish())
-            .await?
-            .map_err(|error: image::Error| Status::invalid_argument(error.to_string()))?;
-        if meta != announced {
-            return Err(Status::invalid_argument(format!(
-                "the snapshot is {meta}, announced was {announced}"
-            )));
-        }
-        Ok(Snapshot {
-            meta,
-            snapshot: file,
-        })
+        let (trails, line) = (self.local.trails.clone(), line.clone());
+        let trail = blocking(move || trails.of(&line).map_err(foreign)).await?;
+        blocking(move || trail.sync().map_err(foreign)).await
     }
 }
 
@@ -414,8 +406,4 @@ fn is_of(line: &LineRef, session: &SessionId) -> bool {
         LineId::Main => false,
         LineId::Branch { session: of, .. } => of == session,
     }
-}
-
-pub(crate) fn make_folder(file: &Path) -> io::Result<()> {
-    file.parent().map_or(Ok(()), layout::create_folder)
 }

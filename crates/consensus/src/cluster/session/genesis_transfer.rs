@@ -14,18 +14,19 @@ use domain::{Digest, LineId, LineRef, LogId, NodeId, SessionId};
 use proto::peer::v1 as peer;
 use tonic::Status;
 
-use crate::cluster::session::branches::make_folder;
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::local::LocalNode;
+use crate::cluster::session::branches::Branches;
 use crate::replication::line::PATIENCE;
-use crate::cluster::node::{Error, FIRST_EPOCH, Node, blocking};
 use crate::replication::transport::peers::CHUNK_BYTES;
 use crate::replication::transport::transfer::Count;
-use crate::storage::{files, genesis, image, layout};
 use crate::replication::transport::{network, wire};
+use crate::storage::{FIRST_EPOCH, files, genesis, image, layout};
 
 /// Longest genesis that is fetched: what a node can hold in memory is far below.
 const GENESIS_BYTES_MAX: u64 = 4 << 30;
 
-impl Node {
+impl Branches {
     /// Fetches a genesis from a peer and keeps it only if it is the one of this boundary with
     /// this full digest.
     ///
@@ -39,10 +40,11 @@ impl Node {
         full: Digest,
         from: NodeId,
     ) -> Result<State, Error> {
-        let path = genesis::path(self.data(), session);
-        make_folder(&path)?;
+        let path = genesis::path(self.local.data(), session);
+        layout::create_parent(&path)?;
         let fetched = path.with_extension(format!("fetched-{from}"));
-        let received = self.receive_genesis(session, full, from, &fetched).await;
+        let reference = self.branch_reference(session, full);
+        let received = receive_file(&self.local, &reference, from, &fetched).await;
         let checked = match received {
             Ok(()) => {
                 let (fetched, path) = (fetched.clone(), path);
@@ -68,87 +70,6 @@ impl Node {
         }
     }
 
-    async fn receive_genesis(
-        &self,
-        session: &SessionId,
-        full: Digest,
-        from: NodeId,
-        into: &Path,
-    ) -> Result<(), Error> {
-        let reference = self.branch_reference(session, full);
-        self.receive_file(&reference, from, into).await
-    }
-
-    /// Fetches what the main line of a later epoch begins with, and keeps it only if it is what
-    /// the terms of its promotion name.
-    pub(crate) async fn receive_beginning(
-        &self,
-        reference: &LineRef,
-        terms: &Terms,
-        from: NodeId,
-    ) -> Result<State, Error> {
-        let path = layout::beginning(self.data(), reference);
-        make_folder(&path)?;
-        let fetched = path.with_extension(format!("fetched-{from}"));
-        self.receive_file(reference, from, &fetched).await?;
-        let (boundary, genesis) = (terms.boundary, terms.genesis);
-        blocking(move || {
-            let image = image::read(&fetched)?;
-            if image.digests.full != genesis || image.header.last != Some(boundary) {
-                layout::remove_file(&fetched)?;
-                return Err(Error::Promotion(
-                    "what came is not what the certificate names".to_owned(),
-                ));
-            }
-            files::File::open(&fetched)?.sync_all()?;
-            layout::rename(&fetched, &path)?;
-            Ok(image.state)
-        })
-        .await
-    }
-
-    /// Receives what a line begins with into a file.
-    async fn receive_file(
-        &self,
-        reference: &LineRef,
-        from: NodeId,
-        into: &Path,
-    ) -> Result<(), Error> {
-        let unreachable = |why: String| Error::Branch(format!("genesis from node {from}: {why}"));
-        let mut client = self
-            .peers()
-            .file_client(from)
-            .ok_or_else(|| unreachable("it is not in the directory".to_owned()))?;
-        let request = peer::FetchGenesisRequest {
-            line: Some(wire::line_ref(reference)),
-        };
-        let mut file = Some(files::File::create(into)?);
-        let begin = async {
-            let mut parts = client.fetch_genesis(request).await?.into_inner();
-            let first = parts.message().await?;
-            let first = first.ok_or_else(|| Status::data_loss("nothing came"))?;
-            Ok::<_, Status>((parts, first))
-        };
-        // The first part says how long the whole is, and so how long it may take.
-        let (mut parts, first) = within(PATIENCE, begin).await.map_err(unreachable)?;
-        let length = first.length;
-        if length > GENESIS_BYTES_MAX {
-            return Err(unreachable(format!("it would have {length} bytes")));
-        }
-        let receive = async {
-            let mut count = Count::new(length);
-            let mut next = Some(first);
-            while let Some(part) = next {
-                count.add(&part.chunk)?;
-                file = append(file.take(), part.chunk.to_vec()).await?;
-                next = parts.message().await?;
-            }
-            Ok::<_, Status>(count.finish()?)
-        };
-        let limit = network::snapshot_limit(length);
-        within(limit, receive).await.map_err(unreachable)
-    }
-
     /// A genesis that a peer asks for, and its length.
     pub(crate) async fn open_genesis(
         &self,
@@ -158,7 +79,7 @@ impl Node {
             return self.open_beginning(branch);
         };
         let here = self.geneses().into_iter().any(|(known, digest)| {
-            known == *session && digest == *genesis && branch.cluster == self.cluster()
+            known == *session && digest == *genesis && branch.cluster == self.local.cluster()
         });
         if !here {
             return Err(Status::failed_precondition(format!(
@@ -166,14 +87,14 @@ impl Node {
                 branch.line
             )));
         }
-        opened(&genesis::path(self.data(), session))
+        opened(&genesis::path(self.local.data(), session))
     }
 
     fn open_beginning(&self, main: &LineRef) -> Result<(Arc<files::File>, u64), Status> {
-        if main.cluster != self.cluster() || main.epoch <= FIRST_EPOCH {
+        if main.cluster != self.local.cluster() || main.epoch <= FIRST_EPOCH {
             return Err(Status::invalid_argument("the main line has no genesis"));
         }
-        opened(&layout::beginning(self.data(), main))
+        opened(&layout::beginning(self.local.data(), main))
     }
 }
 
@@ -205,4 +126,74 @@ async fn append(file: Option<files::File>, chunk: Vec<u8>) -> io::Result<Option<
         Ok(file)
     })
     .await?
+}
+
+/// Fetches what the main line of a later epoch begins with, and keeps it only if it is what
+/// the terms of its promotion name.
+pub(crate) async fn receive_beginning(
+    local: &LocalNode,
+    reference: &LineRef,
+    terms: &Terms,
+    from: NodeId,
+) -> Result<State, Error> {
+    let path = layout::beginning(local.data(), reference);
+    layout::create_parent(&path)?;
+    let fetched = path.with_extension(format!("fetched-{from}"));
+    receive_file(local, reference, from, &fetched).await?;
+    let (boundary, genesis) = (terms.boundary, terms.genesis);
+    blocking(move || {
+        let image = image::read(&fetched)?;
+        if image.digests.full != genesis || image.header.last != Some(boundary) {
+            layout::remove_file(&fetched)?;
+            return Err(Error::Promotion(
+                "what came is not what the certificate names".to_owned(),
+            ));
+        }
+        files::File::open(&fetched)?.sync_all()?;
+        layout::rename(&fetched, &path)?;
+        Ok(image.state)
+    })
+    .await
+}
+
+/// Receives what a line begins with into a file.
+async fn receive_file(
+    local: &LocalNode,
+    reference: &LineRef,
+    from: NodeId,
+    into: &Path,
+) -> Result<(), Error> {
+    let unreachable = |why: String| Error::Branch(format!("genesis from node {from}: {why}"));
+    let mut client = local
+        .peers()
+        .file_client(from)
+        .ok_or_else(|| unreachable("it is not in the directory".to_owned()))?;
+    let request = peer::FetchGenesisRequest {
+        line: Some(wire::line_ref(reference)),
+    };
+    let mut file = Some(files::File::create(into)?);
+    let begin = async {
+        let mut parts = client.fetch_genesis(request).await?.into_inner();
+        let first = parts.message().await?;
+        let first = first.ok_or_else(|| Status::data_loss("nothing came"))?;
+        Ok::<_, Status>((parts, first))
+    };
+    // The first part says how long the whole is, and so how long it may take.
+    let (mut parts, first) = within(PATIENCE, begin).await.map_err(unreachable)?;
+    let length = first.length;
+    if length > GENESIS_BYTES_MAX {
+        return Err(unreachable(format!("it would have {length} bytes")));
+    }
+    let receive = async {
+        let mut count = Count::new(length);
+        let mut next = Some(first);
+        while let Some(part) = next {
+            count.add(&part.chunk)?;
+            file = append(file.take(), part.chunk.to_vec()).await?;
+            next = parts.message().await?;
+        }
+        Ok::<_, Status>(count.finish()?)
+    };
+    let limit = network::snapshot_limit(length);
+    within(limit, receive).await.map_err(unreachable)
 }

@@ -6,15 +6,16 @@
 //! the mailing itself, which is the edge's.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use domain::schedule::session::Plan;
 use domain::{NodeId, SessionId, UnixMs};
 use tokio::time::Instant;
 
+use crate::cluster::local::LocalNode;
+use crate::cluster::monitor::PeerMonitor;
 use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
-use crate::cluster::node::Node;
 
 /// How long a branch that is over is kept for its notices, by the main line's clock: as long as a
 /// mail server tries (RFC 5321 §4.5.4.1).
@@ -26,7 +27,7 @@ pub const ALONE_MAX: Duration = Duration::from_secs(10);
 const SESSIONS_MAX: usize = 16;
 
 #[derive(Debug, Default)]
-struct Known {
+struct MailState {
     /// Whether somebody mails notices on this node.
     attended: bool,
     /// Whose notices have left.
@@ -37,17 +38,17 @@ struct Known {
 
 /// What this node knows of it.
 #[derive(Debug)]
-pub(crate) struct Mailed(Mutex<Known>);
+struct MailProgress(Mutex<MailState>);
 
-impl Mailed {
+impl MailProgress {
     pub(crate) fn new(attended: bool) -> Self {
-        Self(Mutex::new(Known {
+        Self(Mutex::new(MailState {
             attended,
-            ..Known::default()
+            ..MailState::default()
         }))
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, MailState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -69,10 +70,29 @@ fn was_kept(plan: &Plan, now: UnixMs) -> bool {
     ended.is_some_and(|ended| now.since(ended) >= KEPT_FOR_MS_MAX)
 }
 
-impl Node {
+/// Tracks which ended branches still have notices to mail.
+pub struct BranchMail {
+    local: Arc<LocalNode>,
+    monitor: Arc<PeerMonitor>,
+    mailed: MailProgress,
+}
+
+impl BranchMail {
+    pub(crate) fn new(
+        local: &Arc<LocalNode>,
+        monitor: &Arc<PeerMonitor>,
+        mails_notices: bool,
+    ) -> Self {
+        Self {
+            local: Arc::clone(local),
+            monitor: Arc::clone(monitor),
+            mailed: MailProgress::new(mails_notices),
+        }
+    }
+
     /// Says that the branch's notices have left, or that there are none.
     pub fn note_mailed(&self, session: &SessionId) {
-        let mut known = self.inner.mailed.known();
+        let mut known = self.mailed.known();
         known.alone.remove(session);
         known.mailed.insert(session.clone());
         while known.mailed.len() > SESSIONS_MAX {
@@ -82,17 +102,17 @@ impl Node {
 
     /// The sessions whose notices have left, as far as this node knows.
     pub(crate) fn mailed(&self) -> Vec<SessionId> {
-        self.inner.mailed.known().mailed.iter().cloned().collect()
+        self.mailed.known().mailed.iter().cloned().collect()
     }
 
     /// Whether the plan's branch, which is over, need not be kept for its notices.
     pub(crate) fn needs_no_mail(&self, plan: &Plan, voters: &BTreeSet<NodeId>) -> bool {
         let session = &plan.session.id;
-        if !self.inner.mailed.known().attended || self.mailed().contains(session) {
+        if !self.mailed.known().attended || self.mailed().contains(session) {
             return true;
         }
         let said = |node: &NodeId| {
-            let heard = self.heard().from(*node);
+            let heard = self.monitor.heard().from(*node);
             let mut mailed = heard.into_iter().flat_map(|(_, status)| status.mailed);
             mailed.any(|of| of == session.as_str())
         };
@@ -102,15 +122,11 @@ impl Node {
             return true;
         }
         let is_alone = self.is_alone(session, voters);
-        if self
-            .inner
-            .mailed
-            .was_alone(session, is_alone, Instant::now())
-        {
+        if self.mailed.was_alone(session, is_alone, Instant::now()) {
             tracing::info!(%session, "most nodes have dropped the branch: it mails nothing any more");
             return true;
         }
-        let was_kept = was_kept(plan, self.time());
+        let was_kept = was_kept(plan, self.local.time());
         if was_kept {
             tracing::error!(%session, "the branch goes though not all of its notices have left");
         }
@@ -120,13 +136,13 @@ impl Node {
     /// Whether so many others have none of the session's branch that it can have no leader.
     fn is_alone(&self, session: &SessionId, voters: &BTreeSet<NodeId>) -> bool {
         let has_none = |node: &&NodeId| {
-            let heard = self.heard().from(**node);
+            let heard = self.monitor.heard().from(**node);
             heard.is_some_and(|(age, status)| {
                 let mut geneses = status.geneses.iter();
                 age <= WORD_AGE_MAX && !geneses.any(|of| of.session == session.as_str())
             })
         };
-        let others = voters.iter().filter(|node| **node != self.id());
+        let others = voters.iter().filter(|node| **node != self.local.id());
         2 * others.filter(has_none).count() >= voters.len()
     }
 }
@@ -138,7 +154,7 @@ mod tests {
 
     #[test]
     fn a_branch_that_most_have_dropped_for_ten_seconds_is_not_kept_for_its_mail() {
-        let mailed = Mailed::new(true);
+        let mailed = MailProgress::new(true);
         let session = SessionId::parse("S2").unwrap();
         let began = Instant::now();
         assert!(!mailed.was_alone(&session, true, began));

@@ -11,9 +11,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tonic::Status;
 
+use crate::replication::line::propose::{self, Attempt, Proposal};
 use crate::replication::line::{Line, PATIENCE, PROPOSALS_MAX};
 use crate::replication::transport::peers::Client;
-use crate::replication::line::propose::{self, Attempt, Proposal};
 use crate::replication::transport::wire;
 
 /// Bytes of proposals after which a message takes no further one. The largest proposal that comes
@@ -27,7 +27,10 @@ pub(crate) struct Waiting {
     answer: oneshot::Sender<Attempt>,
 }
 
-impl Line {
+/// Queues proposals for the task that sends them to the leader.
+pub(super) struct Forwarder(pub(super) mpsc::Sender<Waiting>);
+
+impl Forwarder {
     /// Has the leader attempt it.
     pub(crate) async fn forward(
         &self,
@@ -41,7 +44,7 @@ impl Line {
             proposal,
             answer,
         };
-        if self.inner.forwards.send(waiting).await.is_err() {
+        if self.0.send(waiting).await.is_err() {
             return Attempt::Again;
         }
         match tokio::time::timeout_at(deadline, answered).await {

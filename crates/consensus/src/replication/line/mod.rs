@@ -5,11 +5,11 @@
 //! what it knows. Deliberately absent: which lines a node has (`node`), and what a state means
 //! (`domain`).
 
-pub mod propose;
 pub(crate) mod forward;
-pub(crate) mod read;
-pub(crate) mod protection;
 pub mod group;
+pub mod propose;
+pub(crate) mod protection;
+pub(crate) mod read;
 pub(crate) mod snapshot_policy;
 
 use std::fmt;
@@ -25,18 +25,17 @@ use openraft::errors::Fatal;
 use openraft::{ServerState, SnapshotPolicy};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use crate::runtime::clock::Clock;
-use crate::runtime::clock::LastGood;
-use crate::replication::line::forward;
-use crate::replication::machine::{Machine, Shared};
+use self::forward::Forwarder;
+use self::group::Group;
+use crate::replication::line::protection::Persisted;
+use crate::replication::machine::{Machine, Raft, Shared};
 use crate::replication::transport::network::Network;
 use crate::replication::transport::peers::Peers;
-use crate::replication::line::protection::{self, Persisted};
-use crate::storage::raft::{Raft, TypeConfig};
-use crate::replication::line::read;
-use crate::storage::store::Log;
-use crate::runtime::tasks::TaskSet;
 use crate::replication::transport::wire;
+use crate::runtime::clock::{Clock, LastGood};
+use crate::runtime::tasks::TaskSet;
+use crate::storage::raft::TypeConfig;
+use crate::storage::store::Log;
 
 /// Largest encoded envelope, in bytes. The store ends an append with the entry that exceeds a
 /// mebibyte, so that one such entry more still fits into `peers::MESSAGE_BYTES_MAX`.
@@ -163,11 +162,12 @@ pub(crate) struct Inner {
     /// Names a main line among those of its epoch, after a promotion (`Terms::line`).
     pub(crate) beginning: Option<Digest>,
     pub(crate) raft: Raft,
+    group: Group,
     pub(crate) shared: Arc<Shared>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) peers: Peers,
     pub(crate) proposals: Semaphore,
-    pub(crate) forwards: mpsc::Sender<forward::Waiting>,
+    forwarder: Forwarder,
     pub(crate) reads: mpsc::Sender<read::Waiting>,
     pub(crate) rounds: mpsc::Sender<read::Round>,
     pub(crate) recent: Mutex<Option<read::Recent>>,
@@ -226,6 +226,11 @@ impl Line {
         let persisted = watch::Sender::default();
         let line = Self {
             inner: Arc::new(Inner {
+                group: Group::new(
+                    raft.clone(),
+                    start.peers.clone(),
+                    start.reference.line.clone(),
+                ),
                 reference: start.reference,
                 beginning,
                 raft,
@@ -233,7 +238,7 @@ impl Line {
                 clock: start.clock,
                 peers: start.peers,
                 proposals: Semaphore::new(PROPOSALS_MAX),
-                forwards,
+                forwarder: Forwarder(forwards),
                 reads,
                 rounds,
                 recent: Mutex::new(None),
@@ -248,13 +253,15 @@ impl Line {
         tasks.spawn("forwarding", forward::run(line.clone(), to_forward));
         tasks.spawn("read rounds", read::rounds(line.clone(), waiting));
         tasks.spawn("read index", read::confirmations(line.clone(), to_confirm));
-        let snapshots = crate::replication::line::snapshot_policy::snapshots(line.clone(), start.builders);
+        let snapshots =
+            crate::replication::line::snapshot_policy::snapshots(line.clone(), start.builders);
         tasks.spawn("snapshots", snapshots);
         if line.inner.reference.line == LineId::Main {
             let watched = protection::watch_secondary(line.clone(), persisted);
             tasks.spawn("replication progress", watched);
             tasks.spawn("protection", protection::guard(line.clone()));
         }
+        tasks.spawn("election log", group::log_elections(line.clone()));
         Ok(line)
     }
 
@@ -262,6 +269,33 @@ impl Line {
     #[must_use]
     pub fn tasks(&self) -> &TaskSet {
         &self.inner.tasks
+    }
+
+    /// The line's Raft group.
+    #[must_use]
+    pub fn group(&self) -> &Group {
+        &self.inner.group
+    }
+
+    /// Whether the group was formed, here or elsewhere, and this node has heard of it.
+    ///
+    /// # Errors
+    /// `Stopped` and `Storage`.
+    #[crate::boxed]
+    pub async fn is_initialized(&self) -> Result<bool, Error> {
+        self.running()?;
+        // This is polled. openraft logs an error if its caller is cancelled, as it is at shutdown.
+        if !self.group().membership().voters.is_empty() {
+            return Ok(true);
+        }
+        Ok(self.inner.raft.is_initialized().await?)
+    }
+
+    /// How far the secondary has persisted the log, if this node leads.
+    #[must_use]
+    pub fn persisted_by_secondary(&self) -> Option<u64> {
+        let known = *self.inner.persisted.borrow();
+        (self.is_leader() && known.term == self.term()).then_some(known.index)
     }
 
     /// Whether both are handles of one line that was started once.
@@ -381,7 +415,7 @@ impl Line {
         self.inner.raft.runtime_config().elect(ok);
         if !ok && self.is_leader() {
             let line = self.clone();
-            tokio::spawn(async move { line.hand_over().await });
+            tokio::spawn(async move { line.group().hand_over().await });
         }
     }
 

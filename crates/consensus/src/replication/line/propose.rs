@@ -17,9 +17,10 @@ use proto::peer::v1 as peer;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
+use super::protection;
 use crate::replication::line::{ENVELOPE_BYTES_MAX, Error, Line, PATIENCE};
-use crate::storage::raft::{self, Proposed};
 use crate::replication::transport::wire;
+use crate::storage::raft::{self, Proposed};
 
 /// What an attempt that found no leader waits for a change, before it looks again anyway.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
@@ -115,7 +116,10 @@ impl Line {
                     command: encoding::encode(&proposal.command).into(),
                     deadline_ms: wire::millis_until(deadline),
                 };
-                self.forward(leader, message, deadline).await
+                self.inner
+                    .forwarder
+                    .forward(leader, message, deadline)
+                    .await
             }
             Some(_) | None => self
                 .running()
@@ -178,10 +182,12 @@ impl Line {
         }
         match self.submit(envelope, deadline).await {
             // A rejection tells of the state too: it waits as a change does.
-            Attempt::Done(at, outcome) => match self.protect(at, at.term, deadline).await {
-                Ok(known_at) => Attempt::Done(known_at, outcome),
-                Err(_) => Attempt::Unclear,
-            },
+            Attempt::Done(at, outcome) => {
+                match protection::protect(self, at, at.term, deadline).await {
+                    Ok(known_at) => Attempt::Done(known_at, outcome),
+                    Err(_) => Attempt::Unclear,
+                }
+            }
             other @ (Attempt::Again | Attempt::Unclear | Attempt::Refused(_)) => other,
         }
     }

@@ -14,8 +14,8 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::replication::line::{Error, Line, PATIENCE};
 use crate::replication::line::propose::Proposal;
+use crate::replication::line::{Error, Line, PATIENCE};
 use crate::storage::raft;
 
 /// How often the leader looks whether the secondary confirms.
@@ -33,102 +33,93 @@ pub(crate) struct Persisted {
     pub(crate) index: u64,
 }
 
-impl Line {
-    /// Waits, at the leader of `term`, until an answer that depends on the entry at `at` may go
-    /// out. Gives the log id that a node must have applied to know how it went out: a later one
-    /// where the line is degraded.
-    ///
-    /// # Errors
-    /// `SecondaryUnreachable` when the deadline came before the secondary confirmed,
-    /// `OutcomeUnknown` when leadership went before that.
-    pub(crate) async fn protect(
-        &self,
-        at: LogId,
-        term: u64,
-        deadline: Instant,
-    ) -> Result<LogId, Error> {
-        if self.inner.reference.line != LineId::Main {
-            return Ok(at);
+/// Waits, at the leader of `term`, until an answer that depends on the entry at `at` may go
+/// out. Gives the log id that a node must have applied to know how it went out: a later one
+/// where the line is degraded.
+///
+/// # Errors
+/// `SecondaryUnreachable` when the deadline came before the secondary confirmed,
+/// `OutcomeUnknown` when leadership went before that.
+pub(crate) async fn protect(
+    line: &Line,
+    at: LogId,
+    term: u64,
+    deadline: Instant,
+) -> Result<LogId, Error> {
+    if line.inner.reference.line != LineId::Main {
+        return Ok(at);
+    }
+    let mut persisted = line.inner.persisted.subscribe();
+    let mut applied = line.applied();
+    let asked = Instant::now();
+    loop {
+        let known = *persisted.borrow_and_update();
+        let last = *applied.borrow_and_update();
+        let state = line.state();
+        let promise = state.header().protection;
+        let needed = promise.needed(state.policy().protection, at.index);
+        let confirmed = known.term == term && known.index >= needed;
+        if needed == 0 || confirmed {
+            let gave_up = promise.degraded_since.is_some();
+            return Ok(last.filter(|_| gave_up).unwrap_or(at).max(at));
         }
-        let mut persisted = self.inner.persisted.subscribe();
-        let mut applied = self.applied();
-        let asked = Instant::now();
-        loop {
-            let known = *persisted.borrow_and_update();
-            let last = *applied.borrow_and_update();
-            let state = self.state();
-            let promise = state.header().protection;
-            let needed = promise.needed(state.policy().protection, at.index);
-            let confirmed = known.term == term && known.index >= needed;
-            if needed == 0 || confirmed {
-                let gave_up = promise.degraded_since.is_some();
-                return Ok(last.filter(|_| gave_up).unwrap_or(at).max(at));
+        let moved = async {
+            tokio::select! {
+                changed = persisted.changed() => changed.is_ok(),
+                changed = applied.changed() => changed.is_ok(),
+                () = line.changed() => true,
             }
-            let moved = async {
-                tokio::select! {
-                    changed = persisted.changed() => changed.is_ok(),
-                    changed = applied.changed() => changed.is_ok(),
-                    () = self.changed() => true,
-                }
-            };
-            let early = planted::is(Fault::LateDegrade) && state.policy().protection == Mode::Sync;
-            let until = match early {
-                true => deadline.min(asked + LOOK_EVERY),
-                false => deadline,
-            };
-            match tokio::time::timeout_at(until, moved).await {
-                Err(_) if early && self.is_leader() && self.term() == term => return Ok(at),
-                Ok(true) if self.is_leader() && self.term() == term => {}
-                Err(_) if self.is_leader() && self.term() == term => {
-                    return Err(Error::SecondaryUnreachable);
-                }
-                Ok(_) | Err(_) => return Err(Error::OutcomeUnknown),
+        };
+        let early = planted::is(Fault::LateDegrade) && state.policy().protection == Mode::Sync;
+        let until = match early {
+            true => deadline.min(asked + LOOK_EVERY),
+            false => deadline,
+        };
+        match tokio::time::timeout_at(until, moved).await {
+            Err(_) if early && line.is_leader() && line.term() == term => return Ok(at),
+            Ok(true) if line.is_leader() && line.term() == term => {}
+            Err(_) if line.is_leader() && line.term() == term => {
+                return Err(Error::SecondaryUnreachable);
             }
+            Ok(_) | Err(_) => return Err(Error::OutcomeUnknown),
         }
     }
+}
 
-    /// Where the policy is `strict`: waits, at the leader of `term`, until enough nodes of the
-    /// secondary have answered something that was sent since `asked`. What is read may be protected
-    /// long since; but they may have been promoted meanwhile, and have changed it.
-    ///
-    /// # Errors
-    /// As `protect`.
-    pub(crate) async fn followed_since(
-        &self,
-        asked: raft::Instant,
-        term: u64,
-        deadline: Instant,
-    ) -> Result<(), Error> {
-        if self.inner.reference.line != LineId::Main {
+/// Where the policy is `strict`: waits, at the leader of `term`, until enough nodes of the
+/// secondary have answered something that was sent since `asked`. What is read may be protected
+/// long since; but they may have been promoted meanwhile, and have changed it.
+///
+/// # Errors
+/// As `protect`.
+pub(crate) async fn followed_since(
+    line: &Line,
+    asked: raft::Instant,
+    term: u64,
+    deadline: Instant,
+) -> Result<(), Error> {
+    if line.inner.reference.line != LineId::Main {
+        return Ok(());
+    }
+    let mut metrics = line.inner.raft.metrics();
+    loop {
+        let answered: Vec<(u64, u64)> = {
+            let metrics = metrics.borrow_and_update();
+            let sent = metrics.heartbeat.iter().flatten();
+            let sent = sent.filter_map(|(node, sent)| Some((*node, **sent.as_ref()?)));
+            sent.map(|(node, sent)| (node, u64::from(sent >= asked)))
+                .collect()
+        };
+        let is_strict = line.state().policy().protection == Mode::Strict;
+        if !is_strict || confirmed(line, &answered) > 0 {
             return Ok(());
         }
-        let mut metrics = self.inner.raft.metrics();
-        loop {
-            let answered: Vec<(u64, u64)> = {
-                let metrics = metrics.borrow_and_update();
-                let sent = metrics.heartbeat.iter().flatten();
-                let sent = sent.filter_map(|(node, sent)| Some((*node, **sent.as_ref()?)));
-                sent.map(|(node, sent)| (node, u64::from(sent >= asked)))
-                    .collect()
-            };
-            let is_strict = self.state().policy().protection == Mode::Strict;
-            if !is_strict || confirmed(self, &answered) > 0 {
-                return Ok(());
-            }
-            let moved = tokio::time::timeout_at(deadline, metrics.changed()).await;
-            match (moved, self.is_leader() && self.term() == term) {
-                (Ok(Ok(())), true) => {}
-                (Err(_), true) => return Err(Error::SecondaryUnreachable),
-                (Ok(_) | Err(_), _) => return Err(Error::OutcomeUnknown),
-            }
+        let moved = tokio::time::timeout_at(deadline, metrics.changed()).await;
+        match (moved, line.is_leader() && line.term() == term) {
+            (Ok(Ok(())), true) => {}
+            (Err(_), true) => return Err(Error::SecondaryUnreachable),
+            (Ok(_) | Err(_), _) => return Err(Error::OutcomeUnknown),
         }
-    }
-
-    /// How far the secondary has persisted the log, if this node leads.
-    #[must_use]
-    pub fn persisted_by_secondary(&self) -> Option<u64> {
-        let known = *self.inner.persisted.borrow();
-        (self.is_leader() && known.term == self.term()).then_some(known.index)
     }
 }
 
@@ -197,7 +188,7 @@ fn reached(nodes: impl Iterator<Item = NodeId>, replicated: &[(u64, u64)]) -> u6
 pub(crate) async fn guard(line: Line) {
     let mut clock = tokio::time::interval(LOOK_EVERY);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut seen = Seen::now(&line);
+    let mut seen = SecondaryProgress::now(&line);
     loop {
         clock.tick().await;
         seen.look(&line);
@@ -223,12 +214,12 @@ pub(crate) async fn guard(line: Line) {
                 );
             }
         }
-        seen = Seen::now(&line);
+        seen = SecondaryProgress::now(&line);
     }
 }
 
 /// What the leader has seen of the secondary.
-struct Seen {
+struct SecondaryProgress {
     term: u64,
     persisted: u64,
     last_log: u64,
@@ -237,7 +228,7 @@ struct Seen {
     caught_up: u32,
 }
 
-impl Seen {
+impl SecondaryProgress {
     fn now(line: &Line) -> Self {
         Self {
             term: line.term(),

@@ -16,9 +16,10 @@ use proto::peer::v1 as peer;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use super::protection;
 use crate::replication::line::{Error, Line, PATIENCE};
-use crate::storage::raft;
 use crate::replication::transport::wire;
+use crate::storage::raft;
 
 /// Most callers that may wait for a round.
 pub(crate) const READS_QUEUED_MAX: usize = 8192;
@@ -165,8 +166,8 @@ impl Line {
         }
         let until = deadline.checked_sub(WORD_MAX).unwrap_or(deadline);
         let protected = async {
-            let at = self.protect(at, term, until).await?;
-            self.followed_since(asked, term, until).await?;
+            let at = protection::protect(self, at, term, until).await?;
+            protection::followed_since(self, asked, term, until).await?;
             Ok(at)
         };
         protected.await.map_err(|error| match error {

@@ -15,10 +15,12 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::watch;
 
-use crate::storage::audit::Trail;
 use crate::replication::machine::digests::Ring;
+use crate::storage::audit::Trail;
 use crate::storage::image;
-use crate::storage::raft::{self, Answer, Entry, Proposed, RaftLogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::storage::raft::{
+    self, Answer, Entry, Proposed, RaftLogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
+};
 use crate::storage::snapshot::{File, Folder};
 use crate::storage::store::{Durable, Log, Pin};
 
@@ -416,3 +418,6 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 
 #[cfg(test)]
 mod tests;
+
+/// A running member of a line's group.
+pub type Raft = openraft::Raft<TypeConfig, Machine>;

@@ -2,6 +2,6 @@
 
 pub(crate) mod network;
 pub mod peers;
-pub mod wire;
 pub(crate) mod transfer;
 pub mod versions;
+pub mod wire;

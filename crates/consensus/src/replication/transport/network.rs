@@ -32,10 +32,10 @@ use tokio::sync::{oneshot, watch};
 use tonic::{Code, Status};
 
 use crate::replication::transport::peers::{self, Client, Peers};
-use crate::storage::raft::{self, Snapshot, TypeConfig, Vote};
-use crate::storage::store::Log;
-use crate::storage::snapshot;
 use crate::replication::transport::transfer;
+use crate::storage::raft::{self, Snapshot, TypeConfig, Vote};
+use crate::storage::snapshot;
+use crate::storage::store::Log;
 
 /// How long a stream of appends may take to be accepted.
 const STREAM_SETUP_MAX: Duration = Duration::from_secs(2);
@@ -449,9 +449,9 @@ mod tests {
 
     use super::*;
     use crate::replication::transport::peers::Dialer;
+    use crate::replication::transport::versions::Versions;
     use crate::storage::sample;
     use crate::storage::store::Disk;
-    use crate::replication::transport::versions::Versions;
 
     fn request(prev: u64, indexes: &[u64], commit: u64) -> AppendEntriesRequest<TypeConfig> {
         AppendEntriesRequest {

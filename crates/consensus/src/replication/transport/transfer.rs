@@ -2,10 +2,14 @@
 
 use std::io;
 
-use futures::stream::{self, Stream};
+use futures::stream::{self, BoxStream, Stream, StreamExt};
+use tonic::Status;
 
-use crate::runtime::blocking;
+use crate::replication::line::Line;
 use crate::replication::transport::peers::CHUNK_BYTES;
+use crate::runtime::blocking;
+use crate::storage::image;
+use crate::storage::raft::{Snapshot, SnapshotMeta};
 
 /// The first `length` bytes in parts. `read` reads at an offset, as much as there is and fits; a
 /// file that is shorter than it was yields an error, and the receiver refuses what it has.
@@ -70,4 +74,37 @@ impl Count {
 
 fn refused(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
+}
+
+/// Receives a snapshot for a line, to be installed.
+pub(crate) async fn receive_snapshot(
+    line: &Line,
+    announced: SnapshotMeta,
+    length: u64,
+    mut chunks: BoxStream<'static, Result<tonic::codegen::Bytes, Status>>,
+) -> Result<Snapshot, Status> {
+    let mut incoming = line.inner.shared.snapshots().incoming()?;
+    let mut count = Count::new(length);
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk?;
+        count.add(&chunk)?;
+        incoming = blocking::run(move || {
+            incoming.write(&chunk)?;
+            Ok::<_, io::Error>(incoming)
+        })
+        .await??;
+    }
+    count.finish()?;
+    let (meta, file) = blocking::run(move || incoming.finish())
+        .await?
+        .map_err(|error: image::Error| Status::invalid_argument(error.to_string()))?;
+    if meta != announced {
+        return Err(Status::invalid_argument(format!(
+            "the snapshot is {meta}, announced was {announced}"
+        )));
+    }
+    Ok(Snapshot {
+        meta,
+        snapshot: file,
+    })
 }

@@ -9,16 +9,9 @@
 use std::ops::RangeInclusive;
 
 use domain::state::RULES_VERSION;
-use domain::topology::cluster;
-use domain::{Actor, Command, NodeId};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
-
-use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
-use crate::replication::line::{Error, Line};
-use crate::cluster::node::Node;
-use crate::replication::line::propose::Proposal;
 
 /// Names the protocols of the sender, as `1-2`. One that is not there is the first.
 const PROTOCOLS: &str = "tidemark-peer-protocols";
@@ -101,41 +94,6 @@ impl Interceptor for Understands {
         self.0.check(message.metadata())?;
         Ok(message)
     }
-}
-
-/// Raises the rules to the latest that every node of both centres knows, as the leader.
-pub(crate) async fn raise(node: &Node, main: &Line) -> Result<(), Error> {
-    let state = main.state();
-    let (now, own) = (state.header().rules_version, node.versions().rules);
-    if own <= now || state.founding().is_none() {
-        return Ok(());
-    }
-    let centres = node.centres();
-    let others = centres.all().flat_map(|centre| &centre.nodes);
-    let others = others.map(|one| one.id).filter(|id| *id != node.id());
-    // A node that was not heard lately may be the one that is not upgraded.
-    let known = others
-        .map(|id| rules_of(node, id))
-        .collect::<Option<Vec<u32>>>();
-    let Some(to) = known.map(|known| known.into_iter().fold(own, u32::min)) else {
-        return Ok(());
-    };
-    if to <= now {
-        return Ok(());
-    }
-    tracing::warn!(from = now, to, "every node knows these rules: raising them");
-    main.propose(Proposal {
-        actor: Actor::Node(node.id()),
-        request: None,
-        command: Command::Cluster(cluster::Command::RaiseRules { to }),
-    })
-    .await?;
-    Ok(())
-}
-
-fn rules_of(node: &Node, id: NodeId) -> Option<u32> {
-    let (ago, said) = node.heard().from(id)?;
-    (ago <= WORD_AGE_MAX).then_some(said.rules)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use domain::LineRef;
 use domain::audit::{Head, Row};
 
 use super::{Error, Trail, Trails};
-use crate::cluster::node::FIRST_EPOCH;
+use crate::storage::FIRST_EPOCH;
 
 /// The rows that an earlier epoch contributes to the history.
 #[derive(Debug, Clone)]

@@ -4,9 +4,9 @@
 //! the trail misses (a snapshot was installed past it) is known by the state's head, and is filled
 //! from peers, checked against that head. The same files hold another line's rows, copied.
 
-mod registry;
-mod import;
 mod history;
+mod import;
+mod registry;
 mod segment;
 #[cfg(test)]
 mod tests;
@@ -23,7 +23,7 @@ use domain::{LineRef, UnixMs};
 pub use self::history::{EpochSpan, MainHistory};
 pub use self::registry::Trails;
 
-use self::segment::{Found, Rows, Segment, Tail};
+use self::segment::{Rows, Segment, SegmentScan, Tail};
 use crate::storage::files::{self, File};
 use crate::storage::frame::Later;
 use crate::storage::layout;
@@ -475,8 +475,8 @@ impl Trail {
                     return Ok(found);
                 }
                 match rows.next()? {
-                    Found::Row(row) => found.push(*row),
-                    Found::End | Found::Torn => return Err(rows.cut_short()),
+                    SegmentScan::Row(row) => found.push(*row),
+                    SegmentScan::End | SegmentScan::Torn => return Err(rows.cut_short()),
                 }
             }
         }

@@ -12,10 +12,10 @@ use crate::storage::{files, layout};
 
 /// The trails of a node. Clones are the same ones. They stay open: there is one a session.
 #[derive(Debug, Clone)]
-pub struct Trails(Arc<Held>);
+pub struct Trails(Arc<OpenTrails>);
 
 #[derive(Debug)]
-struct Held {
+struct OpenTrails {
     data: PathBuf,
     /// By folder. Each has its own lock, because opening a long trail must not delay the others.
     opened: Mutex<BTreeMap<PathBuf, Arc<Mutex<Option<Trail>>>>>,
@@ -25,7 +25,7 @@ impl Trails {
     /// Those in this data folder, none of them open yet.
     #[must_use]
     pub fn new(data: &Path) -> Self {
-        Self(Arc::new(Held {
+        Self(Arc::new(OpenTrails {
             data: data.to_owned(),
             opened: Mutex::default(),
         }))

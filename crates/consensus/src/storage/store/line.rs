@@ -33,7 +33,7 @@ pub(super) fn meta_tree(name: &str) -> String {
 }
 
 /// A line's trees and index.
-pub(super) struct Line {
+pub(super) struct LineStore {
     pub(super) reference: LineRef,
     pub(super) name: String,
     pub(super) log: Tree,
@@ -55,7 +55,7 @@ pub(super) struct Index {
     committed_waits: bool,
     pub(super) pins: BTreeMap<LogId, Pin>,
     /// The latest entries: all that are not written yet, and some that are.
-    tail: BTreeMap<u64, Held>,
+    tail: BTreeMap<u64, CachedEntry>,
     tail_bytes: usize,
     ticket: u64,
     written: u64,
@@ -63,13 +63,13 @@ pub(super) struct Index {
     pub(super) generation: u64,
 }
 
-struct Held {
+struct CachedEntry {
     entry: Entry,
     bytes: usize,
     ticket: u64,
 }
 
-impl Line {
+impl LineStore {
     /// Opens the line's trees and checks every row of them.
     pub(super) fn open(rows: &Rows, file: &Path, reference: &LineRef) -> Result<Self, Error> {
         let name = layout::line_name(reference);
@@ -361,7 +361,7 @@ impl Index {
             self.last = Some(id);
             self.tail_bytes += bytes;
             let ticket = self.ticket;
-            let held = Held {
+            let held = CachedEntry {
                 entry,
                 bytes,
                 ticket,

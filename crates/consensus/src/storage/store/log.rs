@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use super::Disk;
 use super::QUEUE_BYTES_MAX;
-use super::line::{self, Line};
+use super::line::{self, LineStore};
 use super::pin::{self, Pin};
 use super::queue::{Done, Durable, Task, gone};
 use super::record::{self, StoredVote};
@@ -29,7 +29,7 @@ const ENTRY_BYTES_MIN: usize = 256;
 #[derive(Clone)]
 pub struct Log {
     disk: Disk,
-    line: Arc<Line>,
+    line: Arc<LineStore>,
 }
 
 impl fmt::Debug for Log {
@@ -39,7 +39,7 @@ impl fmt::Debug for Log {
 }
 
 impl Log {
-    pub(super) fn new(disk: Disk, line: Arc<Line>) -> Self {
+    pub(super) fn new(disk: Disk, line: Arc<LineStore>) -> Self {
         Self { disk, line }
     }
 

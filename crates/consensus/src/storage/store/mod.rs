@@ -10,6 +10,8 @@ mod queue;
 pub(crate) mod record;
 #[cfg(not(feature = "simulation"))]
 mod rows;
+#[cfg(feature = "simulation")]
+mod simulated_rows;
 #[cfg(test)]
 mod tests;
 mod witness;
@@ -30,16 +32,16 @@ pub use self::pin::Pin;
 pub use self::queue::Durable;
 pub use self::record::ENTRY_BYTES_MAX;
 
-use self::line::Line;
+use self::line::LineStore;
 use self::queue::{Done, Queue, Task, Work};
 use self::rows::Rows;
+#[cfg(feature = "simulation")]
+use self::simulated_rows as rows;
 use self::witness::{Found, Witness};
 use self::writer::Writer;
 use crate::storage::files::{File, TryLockError};
 use crate::storage::frame::{Later, Unreadable};
 use crate::storage::layout;
-#[cfg(feature = "simulation")]
-use crate::simulated::rows;
 
 /// Most bytes of entries that wait for the disk; who appends more waits too.
 const QUEUE_BYTES_MAX: u32 = 64 << 20;
@@ -160,7 +162,7 @@ struct Inner {
     data: PathBuf,
     rows: Rows,
     file: PathBuf,
-    lines: Mutex<BTreeMap<String, Arc<Line>>>,
+    lines: Mutex<BTreeMap<String, Arc<LineStore>>>,
     queue: Arc<Queue>,
     room: Arc<Semaphore>,
     syncs: Arc<AtomicU64>,
@@ -321,7 +323,7 @@ impl Disk {
         if let Some(line) = lines.get(&name).filter(|l| l.reference == *reference) {
             return Ok(Log::new(self.clone(), Arc::clone(line)));
         }
-        let line = Line::open(&self.0.rows, &self.0.file, reference);
+        let line = LineStore::open(&self.0.rows, &self.0.file, reference);
         let line = Arc::new(line.map_err(|error| match error {
             Error::Rows(source) => Error::Open {
                 folder: layout::store(&self.0.data),

@@ -12,7 +12,7 @@ use domain::LogId;
 use openraft::storage::IOFlushed;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::line::Line;
+use super::line::LineStore;
 use super::pin::Kept;
 use super::record::Encoded;
 use crate::storage::raft::{TypeConfig, Vote};
@@ -28,28 +28,28 @@ const IDLE: Duration = Duration::from_millis(100);
 pub(super) enum Task {
     /// Store entries.
     Append {
-        line: Arc<Line>,
+        line: Arc<LineStore>,
         entries: Vec<Encoded>,
         ticket: u64,
     },
     /// Store or remove one of the line's facts.
     Fact {
-        line: Arc<Line>,
+        line: Arc<LineStore>,
         key: Vec<u8>,
         value: Option<Vec<u8>>,
     },
     /// Remove entries from this index on.
-    Truncate { line: Arc<Line>, from: u64 },
+    Truncate { line: Arc<LineStore>, from: u64 },
     /// Note what is purged, and remove the entries up to there but those kept for a pin.
     Purge {
-        line: Arc<Line>,
+        line: Arc<LineStore>,
         purged: LogId,
         kept: Kept,
     },
     /// Remove everything of a line.
     Forget { name: String },
     /// Store what is noted as committed and still waits for an entry to go with.
-    Commit { line: Arc<Line> },
+    Commit { line: Arc<LineStore> },
     /// Nothing: only wait for what was asked before.
     Barrier,
 }
@@ -77,7 +77,7 @@ pub(super) enum Done {
     /// Someone who waits.
     Durable(oneshot::Sender<io::Result<()>>),
     /// Someone who waits for a vote, which counts as saved from then on.
-    Voted(Arc<Line>, Vote, oneshot::Sender<io::Result<()>>),
+    Voted(Arc<LineStore>, Vote, oneshot::Sender<io::Result<()>>),
     /// Nobody.
     Nobody,
 }
@@ -137,7 +137,7 @@ type Arrived = tokio::sync::Notify;
 struct Waiting {
     works: VecDeque<Work>,
     /// Lines of which what is committed goes to the disk once nothing else has for a while.
-    later: Vec<Arc<Line>>,
+    later: Vec<Arc<LineStore>>,
     closed: bool,
 }
 
@@ -164,7 +164,7 @@ impl Queue {
 
     /// Leaves it until the disk has nothing else to do to store what is committed of a line. It may
     /// never come to it.
-    pub(super) fn commit_later(&self, line: &Arc<Line>) {
+    pub(super) fn commit_later(&self, line: &Arc<LineStore>) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         if waiting.later.iter().any(|other| Arc::ptr_eq(other, line)) {
             return;

@@ -8,8 +8,8 @@ use std::ops::{Bound, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::dice;
-use super::files::{self, Change};
+use crate::simulated::dice;
+use crate::simulated::files::{self, Change};
 use crate::storage::layout;
 
 type Bytes = Vec<u8>;

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use domain::LogId;
 use domain::apply::planted::{self, Fault};
 
-use super::line::{self, Line};
+use super::line::{self, LineStore};
 use super::pin::Kept;
 use super::queue::{Done, Queue, Task, Work};
 use super::record::{self, Encoded};
@@ -37,7 +37,7 @@ pub(super) struct Writer {
 /// Entries of a line that a purge has let go of. They are removed step by step, when nobody waits or
 /// between those who do: a million accounts that were brought in leave half a gigabyte.
 pub(super) struct Leftover {
-    line: Arc<Line>,
+    line: Arc<LineStore>,
     next: u64,
     purged: LogId,
     kept: Kept,
@@ -45,7 +45,7 @@ pub(super) struct Leftover {
 
 /// What is to be applied to a line's trees in one go.
 struct Pending {
-    line: Arc<Line>,
+    line: Arc<LineStore>,
     entries: Vec<Encoded>,
     meta: Batch,
     ticket: u64,
@@ -263,7 +263,7 @@ fn guarded<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     work()
 }
 
-fn pending<'a>(pendings: &'a mut Vec<Pending>, line: &Arc<Line>) -> &'a mut Pending {
+fn pending<'a>(pendings: &'a mut Vec<Pending>, line: &Arc<LineStore>) -> &'a mut Pending {
     let at = pendings
         .iter()
         .position(|pending| Arc::ptr_eq(&pending.line, line))
@@ -284,7 +284,7 @@ fn pending<'a>(pendings: &'a mut Vec<Pending>, line: &Arc<Line>) -> &'a mut Pend
 }
 
 /// Applies what is pending for the line, before something that must see it in the trees.
-fn settle(pendings: &mut Vec<Pending>, line: &Arc<Line>) -> io::Result<()> {
+fn settle(pendings: &mut Vec<Pending>, line: &Arc<LineStore>) -> io::Result<()> {
     match pendings
         .iter()
         .position(|pending| Arc::ptr_eq(&pending.line, line))
@@ -312,7 +312,7 @@ fn apply(mut pending: Pending) -> io::Result<()> {
 }
 
 impl Leftover {
-    pub(super) fn of(line: Arc<Line>, purged: LogId, kept: Kept) -> Self {
+    pub(super) fn of(line: Arc<LineStore>, purged: LogId, kept: Kept) -> Self {
         Self {
             line,
             next: 0,
@@ -349,7 +349,7 @@ impl Leftover {
 }
 
 /// Removes the entries from `from` on, in one batch: half a truncation could leave a hole.
-fn truncate(line: &Line, from: u64) -> io::Result<()> {
+fn truncate(line: &LineStore, from: u64) -> io::Result<()> {
     let mut batch = Batch::default();
     for row in line.log.range(record::key(from, 0)..) {
         let (key, _) = row?;

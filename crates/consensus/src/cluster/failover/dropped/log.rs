@@ -10,16 +10,17 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::failed;
-use crate::storage::export::{self, FORMAT, Header, Writer};
-use crate::cluster::node::{Error, Node, blocking};
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::failover::dropped::DroppedTails;
 use crate::cluster::failover::promotion::{ANSWER_MAX, answered};
+use crate::storage::export::{self, FORMAT, Header, Writer};
 use crate::storage::store::record;
 use crate::storage::{files, image, layout};
 
 /// Entries that are read from the disk, or written to it, at once.
 const PAGE: usize = 64;
 
-impl Node {
+impl DroppedTails {
     /// The entries of a main line that has stopped here for good, from this one on.
     pub(crate) fn tail_log(
         &self,
@@ -28,7 +29,7 @@ impl Node {
     ) -> Result<impl Stream<Item = Result<peer::FetchTailLogResponse, Error>> + use<>, Error> {
         let main = self.fenced()?;
         if main.reference().epoch != epoch {
-            let id = self.id();
+            let id = self.local.id();
             return Err(failed(format!(
                 "node {id} has no main line of epoch {epoch}"
             )));
@@ -63,19 +64,19 @@ impl Node {
     /// Keeps the log of a tail, from the entry of its first audit record on, as far as the node that
     /// has it has not purged it; durable when this returns.
     pub(super) async fn keep_log(&self, tail: &Tail, from: u64) -> Result<(), Error> {
-        let path = layout::dropped_log(self.data(), &layout::dropped_name(tail));
-        let _one_at_a_time = self.inner.promotion.keeping().await;
+        let path = layout::dropped_log(self.local.data(), &layout::dropped_name(tail));
+        let _one_at_a_time = self.keeping.lock().await;
         let known = path.clone();
         if blocking(move || Ok(files::exists(&known) && whole(&known).is_ok())).await? {
             return Ok(());
         }
         let node = tail.node;
         let request = peer::FetchTailLogRequest {
-            cluster: self.cluster().0.to_vec().into(),
+            cluster: self.local.cluster().0.to_vec().into(),
             epoch: tail.epoch,
             from_index: from,
         };
-        let client = self.peers().file_client(node);
+        let client = self.local.peers().file_client(node);
         let mut client =
             client.ok_or_else(|| failed(format!("node {node} is not in the directory")))?;
         let entries = answered(node, ANSWER_MAX, client.fetch_tail_log(request)).await?;

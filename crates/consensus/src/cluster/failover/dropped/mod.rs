@@ -7,6 +7,7 @@
 //! operators are shown (the server).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
@@ -19,12 +20,14 @@ use proto::peer::v1 as peer;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::storage::audit::Trail;
+use crate::cluster::audit::AuditTrails;
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::failover::promotion::{ANSWER_MAX, Failover, FailoverClient, answered};
+use crate::cluster::local::LocalNode;
 use crate::replication::line::Line;
-use crate::cluster::node::{Error, Node, blocking};
-use crate::cluster::failover::promotion::{ANSWER_MAX, answered};
-use crate::storage::{files, layout};
 use crate::replication::transport::wire;
+use crate::storage::audit::Trail;
+use crate::storage::{files, layout};
 
 mod log;
 
@@ -37,7 +40,7 @@ const KEEP_MAX: Duration = Duration::from_secs(60);
 
 /// What a fenced node says of its old main line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Said {
+struct TailSummary {
     epoch: u64,
     applied: LogId,
     last: LogId,
@@ -47,7 +50,7 @@ struct Said {
 
 /// What was found of an old main line at its nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
+pub struct FoundTail {
     /// What is to be dropped: of the node with the greatest last log id.
     pub tail: Tail,
     /// Records from this one on are of entries not known to have been committed.
@@ -60,13 +63,38 @@ fn failed(why: impl Into<String>) -> Error {
     Error::Promotion(why.into())
 }
 
-impl Node {
+/// Finds and keeps the records of an old primary that a promotion dropped.
+pub struct DroppedTails {
+    local: Arc<LocalNode>,
+    failover: Failover,
+    client: Arc<FailoverClient>,
+    audit: Arc<AuditTrails>,
+    /// Held while a dropped log is copied to this node.
+    keeping: tokio::sync::Mutex<()>,
+}
+
+impl DroppedTails {
+    pub(crate) fn new(
+        local: &Arc<LocalNode>,
+        failover: &Failover,
+        client: &Arc<FailoverClient>,
+        audit: &Arc<AuditTrails>,
+    ) -> Self {
+        Self {
+            local: Arc::clone(local),
+            failover: failover.clone(),
+            client: Arc::clone(client),
+            audit: Arc::clone(audit),
+            keeping: tokio::sync::Mutex::default(),
+        }
+    }
+
     /// What this node has of a main line that has stopped here for good. All of it is in the audit
     /// trail when this returns, so that others can fetch it.
     pub(crate) async fn own_tail(&self) -> Result<peer::GetTailResponse, Error> {
         let main = self.fenced()?;
         let epoch = main.reference().epoch;
-        let tail = self.stopped_tail(&main).await?;
+        let tail = self.failover.stopped_tail(&main).await?;
         Ok(peer::GetTailResponse {
             epoch,
             applied: Some(wire::log_id(tail.applied)),
@@ -81,12 +109,16 @@ impl Node {
 
     /// The main line here, if it has stopped for good.
     fn fenced(&self) -> Result<Line, Error> {
-        let main = self.main();
-        let accepted = self.standing().accepted.map_or(0, |one| one.terms.epoch);
+        let main = self.local.main();
+        let accepted = self
+            .failover
+            .standing()
+            .accepted
+            .map_or(0, |one| one.terms.epoch);
         if accepted <= main.reference().epoch {
             return Err(failed(format!(
                 "node {} was shown no certificate: its main line may go on",
-                self.id()
+                self.local.id()
             )));
         }
         Ok(main)
@@ -97,7 +129,7 @@ impl Node {
     /// # Errors
     /// `Promotion` when none of them can be asked, or this node cannot tell where they part.
     #[crate::boxed]
-    pub async fn find_tail(&self, nodes: Vec<NodeId>) -> Result<Found, Error> {
+    pub async fn find_tail(&self, nodes: Vec<NodeId>) -> Result<FoundTail, Error> {
         let mut said = BTreeMap::new();
         let mut problems = BTreeMap::new();
         let asked = nodes.into_iter();
@@ -136,7 +168,7 @@ impl Node {
                 tail.records()
             )));
         }
-        Ok(Found {
+        Ok(FoundTail {
             tail,
             uncommitted_from: best.uncommitted_from,
             problems,
@@ -145,35 +177,42 @@ impl Node {
 
     /// As `ask_tail`. A node that was away for the promotion may be back since a moment, and not have
     /// been shown the certificate yet.
-    async fn ask_again(&self, node: NodeId) -> Result<Said, Error> {
+    async fn ask_again(&self, node: NodeId) -> Result<TailSummary, Error> {
         let began = Instant::now();
         let said = self.ask_tail(node).await;
         // A silent one is not waited for twice.
         let answers = began.elapsed() < ANSWER_MAX;
-        let accepted = self.standing().accepted;
+        let accepted = self.failover.standing().accepted;
         let accepted = accepted.filter(|_| said.is_err() && answers);
         if let Some(certificate) = accepted
-            && self.show(node, &certificate, true, None).await.is_ok()
+            && self
+                .client
+                .show(node, &certificate, true, None)
+                .await
+                .is_ok()
         {
             return self.ask_tail(node).await;
         }
         said
     }
 
-    async fn ask_tail(&self, node: NodeId) -> Result<Said, Error> {
-        let mut client = self.promising(node)?;
+    async fn ask_tail(&self, node: NodeId) -> Result<TailSummary, Error> {
+        let mut client = self.client.promising(node)?;
         let request = peer::GetTailRequest {
-            cluster: self.cluster().0.to_vec().into(),
+            cluster: self.local.cluster().0.to_vec().into(),
         };
         let answer = answered(node, ANSWER_MAX, client.get_tail(request)).await?;
         read(answer).map_err(|status| failed(format!("node {node}: {}", status.message())))
     }
 
     /// The sequence number of the first record of the old line that this one does not have.
-    async fn parts_at(&self, node: NodeId, said: &Said) -> Result<u64, Error> {
+    async fn parts_at(&self, node: NodeId, said: &TailSummary) -> Result<u64, Error> {
         let line = self.main_of(said.epoch);
         // What the line after the old one began with knows how far it went with it.
-        let began = self.began_with(said.epoch.saturating_add(1)).await?;
+        let began = self
+            .failover
+            .began_with(said.epoch.saturating_add(1))
+            .await?;
         let mut end = began.sequence.min(said.head.sequence);
         if end == began.sequence && self.leads_to(node, &line, &began).await? {
             return Ok(end);
@@ -181,9 +220,9 @@ impl Node {
         while end > 0 {
             let start = end.saturating_sub(u64::from(PAGE));
             let wanted = u32::try_from(end - start).unwrap_or(PAGE);
-            let theirs = self.fetch_audit(&line, start, wanted, node).await?;
+            let theirs = self.audit.fetch_audit(&line, start, wanted, node).await?;
             let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
-            let ours = self.audit_rows(&line, start, wanted).await?;
+            let ours = self.audit.audit_rows(&line, start, wanted).await?;
             let ours: BTreeMap<u64, Digest> =
                 ours.iter().map(|row| (row.sequence, row.hash())).collect();
             let common = theirs
@@ -204,12 +243,12 @@ impl Node {
         let Some(last) = head.sequence.checked_sub(1) else {
             return Ok(true);
         };
-        let rows = self.fetch_audit(line, last, 1, node).await?;
+        let rows = self.audit.fetch_audit(line, last, 1, node).await?;
         Ok(rows.first().map(Row::head) == Some(*head))
     }
 
     fn main_of(&self, epoch: u64) -> LineRef {
-        let main = self.main().reference();
+        let main = self.local.main().reference();
         LineRef { epoch, ..main }
     }
 
@@ -229,12 +268,12 @@ impl Node {
     }
 
     async fn ask_to_keep(&self, tail: &Tail, node: NodeId) -> Result<(), Error> {
-        if node == self.id() {
+        if node == self.local.id() {
             return self.keep_tail(tail).await;
         }
-        let mut client = self.promising(node)?;
+        let mut client = self.client.promising(node)?;
         let request = peer::KeepTailRequest {
-            cluster: self.cluster().0.to_vec().into(),
+            cluster: self.local.cluster().0.to_vec().into(),
             tail: encoding::encode(tail).into(),
         };
         answered(node, KEEP_MAX, client.keep_tail(request)).await?;
@@ -257,7 +296,7 @@ impl Node {
                 break;
             }
             let wanted = u32::try_from(left).unwrap_or(PAGE).min(PAGE);
-            let rows = self.fetch_audit(&line, at, wanted, tail.node).await?;
+            let rows = self.audit.fetch_audit(&line, at, wanted, tail.node).await?;
             let Some(first) = rows.first() else {
                 let node = tail.node;
                 return Err(failed(format!("node {node} lacks audit record {at}")));
@@ -298,9 +337,9 @@ impl Node {
     }
 
     async fn kept_trail(&self, tail: &Tail) -> Result<Trail, Error> {
-        let trails = self.inner.trails.clone();
+        let trails = self.local.trails.clone();
         let name = layout::dropped_name(tail);
-        let folder = layout::dropped(self.data(), &name);
+        let folder = layout::dropped(self.local.data(), &name);
         blocking(move || trails.at(folder, name).map_err(foreign)).await
     }
 
@@ -311,11 +350,11 @@ impl Node {
     /// `Promotion` when no such trail is kept here, or it is damaged.
     #[crate::boxed]
     pub async fn dropped_rows(&self, name: &str, from: u64, max: usize) -> Result<Vec<Row>, Error> {
-        let folder = layout::dropped(self.data(), name);
+        let folder = layout::dropped(self.local.data(), name);
         if !layout::is_dropped(name) || !files::is_dir(&folder) {
             return Err(failed(format!("{name:?} is not kept at this node")));
         }
-        let (trails, name) = (self.inner.trails.clone(), name.to_owned());
+        let (trails, name) = (self.local.trails.clone(), name.to_owned());
         blocking(move || {
             let trail = trails.at(folder, name).map_err(foreign)?;
             trail.rows(from..u64::MAX, max).map_err(foreign)
@@ -328,11 +367,11 @@ fn foreign(error: crate::storage::audit::Error) -> Error {
     Error::Promotion(error.to_string())
 }
 
-fn read(answer: peer::GetTailResponse) -> Result<Said, Status> {
+fn read(answer: peer::GetTailResponse) -> Result<TailSummary, Status> {
     let missing = || Status::data_loss("the answer is not whole");
     let head = answer.head.ok_or_else(missing)?;
     let hash = <[u8; 32]>::try_from(head.hash.as_ref()).map_err(|_| missing())?;
-    Ok(Said {
+    Ok(TailSummary {
         epoch: answer.epoch,
         applied: wire::read_log_id(answer.applied.ok_or_else(missing)?),
         last: wire::read_log_id(answer.last.ok_or_else(missing)?),

@@ -1,21 +1,25 @@
 //! Asking other nodes for their promises, and showing them a certificate.
 
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use domain::LineId;
+use domain::NodeId;
 use domain::primitives::encoding;
 use domain::topology::promotion::{Certificate, SealId};
-use domain::{Digest, NodeId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tonic::Status;
 
 use super::{Accepted, Answer, Report, best, refused};
+use crate::cluster::error::Error;
+use crate::cluster::failover::promotion::Failover;
+use crate::cluster::local::LocalNode;
+use crate::cluster::monitor::PeerMonitor;
 use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
+use crate::cluster::node::Node;
 use crate::replication::line::Line;
-use crate::cluster::node::{Error, Node};
 use crate::replication::transport::peers::Client;
-use crate::replication::transport::wire;
 
 /// How long a node may take to promise, or to accept. One with a long tail replays it first.
 pub const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -26,7 +30,29 @@ const REACHED_MAX: Duration = Duration::from_secs(2);
 /// primary.
 pub const SILENT_MAX: Duration = Duration::from_secs(1);
 
-impl Node {
+/// Sends the requests of a promotion to other nodes, or to this one.
+pub struct FailoverClient {
+    local: Arc<LocalNode>,
+    monitor: Arc<PeerMonitor>,
+    failover: Failover,
+    /// The nodes that have accepted the order of an epoch from this node.
+    accepted: Mutex<BTreeSet<(NodeId, u64)>>,
+}
+
+impl FailoverClient {
+    pub(crate) fn new(
+        local: &Arc<LocalNode>,
+        monitor: &Arc<PeerMonitor>,
+        failover: &Failover,
+    ) -> Self {
+        Self {
+            local: Arc::clone(local),
+            monitor: Arc::clone(monitor),
+            failover: failover.clone(),
+            accepted: Mutex::default(),
+        }
+    }
+
     /// Seals these nodes for the epoch, each under this name or the one that its promise has, and
     /// gives what each of them said. A machine that is being replaced is let go again, and counts as a
     /// node that is away.
@@ -50,21 +76,21 @@ impl Node {
     }
 
     async fn ask_to_seal(&self, node: NodeId, epoch: u64, id: SealId) -> Result<Report, Error> {
-        let line = self.main_named();
-        if node == self.id() {
-            return self.seal(epoch, id, line).await;
+        let line = self.local.main_named();
+        if node == self.local.id() {
+            return self.failover.seal(epoch, id, line).await;
         }
         let request = peer::SealRequest {
-            cluster: self.cluster().0.to_vec().into(),
+            cluster: self.local.cluster().0.to_vec().into(),
             epoch,
             seal: id.0.to_vec().into(),
             beginning: line.map(|line| line.0.to_vec().into()).unwrap_or_default(),
         };
         let mut client = self.promising(node)?;
         let at_all = peer::GetNodeStatusRequest {
-            cluster: self.cluster().0.to_vec().into(),
+            cluster: self.local.cluster().0.to_vec().into(),
         };
-        let heard = self.heard().from(node);
+        let heard = self.monitor.heard().from(node);
         let limit = match heard.is_some_and(|(ago, _)| ago <= WORD_AGE_MAX) {
             true => REACHED_MAX,
             false => SILENT_MAX,
@@ -81,8 +107,8 @@ impl Node {
     /// `Promotion` when it cannot be reached, or has no such promise.
     #[crate::boxed]
     pub async fn ask_to_release(&self, node: NodeId, id: SealId) -> Result<(), Error> {
-        if node == self.id() {
-            return self.release(id).await;
+        if node == self.local.id() {
+            return self.failover.release(id).await;
         }
         self.ask_to_let_go(node, id.0.to_vec()).await?;
         Ok(())
@@ -95,15 +121,15 @@ impl Node {
     /// `Promotion` when it cannot be reached.
     #[crate::boxed]
     pub async fn ask_to_release_any(&self, node: NodeId) -> Result<bool, Error> {
-        if node == self.id() {
-            return self.let_go(None).await;
+        if node == self.local.id() {
+            return self.failover.let_go(None).await;
         }
         self.ask_to_let_go(node, Vec::new()).await
     }
 
     async fn ask_to_let_go(&self, node: NodeId, seal: Vec<u8>) -> Result<bool, Error> {
         let request = peer::ReleaseSealRequest {
-            cluster: self.cluster().0.to_vec().into(),
+            cluster: self.local.cluster().0.to_vec().into(),
             seal: seal.into(),
         };
         let mut client = self.promising(node)?;
@@ -149,11 +175,14 @@ impl Node {
         has_begun: bool,
         read: Option<SealId>,
     ) -> Result<Answer, Error> {
-        if node == self.id() {
-            return self.be_shown(certificate.clone(), has_begun, read).await;
+        if node == self.local.id() {
+            return self
+                .failover
+                .be_shown(certificate.clone(), has_begun, read)
+                .await;
         }
         let request = peer::ShowCertificateRequest {
-            cluster: self.cluster().0.to_vec().into(),
+            cluster: self.local.cluster().0.to_vec().into(),
             certificate: encoding::encode(certificate).into(),
             has_begun,
             read_seal: read.map(|seal| seal.0.to_vec().into()).unwrap_or_default(),
@@ -177,8 +206,20 @@ impl Node {
     /// # Errors
     /// `Promotion` when it is not in the directory.
     pub(crate) fn promising(&self, node: NodeId) -> Result<Client, Error> {
-        let client = self.peers().client(node);
+        let client = self.local.peers().client(node);
         client.ok_or_else(|| refused(format!("node {node} is not in the directory")))
+    }
+
+    fn accepted(&self) -> std::sync::MutexGuard<'_, BTreeSet<(NodeId, u64)>> {
+        self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn has_accepted(&self, node: NodeId, epoch: u64) -> bool {
+        self.accepted().contains(&(node, epoch))
+    }
+
+    pub(super) fn note_accepted(&self, node: NodeId, epoch: u64) {
+        self.accepted().insert((node, epoch));
     }
 }
 
@@ -227,7 +268,11 @@ pub(super) async fn spread(node: &Node, certificate: &Certificate) {
     let others = terms.voters.keys().filter(|voter| **voter != node.id());
     let waiting = others.filter(|voter| late(node, **voter, terms.epoch).is_some());
     let shown = waiting.map(|voter| async move {
-        match node.show_certificate(*voter, certificate).await {
+        match node
+            .failover_client()
+            .show_certificate(*voter, certificate)
+            .await
+        {
             Ok(_) => tracing::info!(node = %voter, "showed the certificate that names it"),
             Err(error) => tracing::debug!(node = %voter, %error, "does not accept yet"),
         }
@@ -239,7 +284,7 @@ pub(super) async fn spread(node: &Node, certificate: &Certificate) {
 /// epoch: a late one of the centre, sealed or not, or one of the old primary's that comes back.
 pub(crate) async fn inform(node: &Node, main: &Line) {
     let epoch = main.reference().epoch;
-    let certificate = node.standing().accepted;
+    let certificate = node.failover().standing().accepted;
     let Some(certificate) = certificate.filter(|one| one.terms.epoch == epoch) else {
         return;
     };
@@ -247,17 +292,20 @@ pub(crate) async fn inform(node: &Node, main: &Line) {
         let is_due = late(node, peer.node, epoch).is_some_and(|late| match late {
             Late::Runs => true,
             // Who has accepted it, and is not of the centre, stays where it is.
-            Late::StandsStill => !node.inner.promotion.has_accepted(peer.node, epoch),
+            Late::StandsStill => !node.failover_client().has_accepted(peer.node, epoch),
         });
         if !is_due && !began_otherwise(node, peer.node, main) {
             continue;
         }
-        let shown = node.show(peer.node, &certificate, true, None).await;
+        let shown = node
+            .failover_client()
+            .show(peer.node, &certificate, true, None)
+            .await;
         tracing::warn!(node = %peer.node, ?shown, "showed the certificate");
         let Ok(shown) = shown else { continue };
-        node.inner.promotion.note_accepted(peer.node, epoch);
+        node.failover_client().note_accepted(peer.node, epoch);
         if let Answer::Another(other) = shown
-            && let Err(error) = node.be_shown(*other, false, None).await
+            && let Err(error) = node.failover().be_shown(*other, false, None).await
         {
             tracing::error!(%error, "another certificate for this epoch does not hold");
         }
@@ -272,7 +320,10 @@ enum Late {
 
 /// Whether a node said lately that its main line is of an epoch before this one.
 fn late(node: &Node, peer: NodeId, epoch: u64) -> Option<Late> {
-    let of = main_lines(node, peer).find(|said| said.epoch < epoch)?;
+    let of = node
+        .monitor()
+        .main_lines(peer)
+        .find(|said| said.epoch < epoch)?;
     Some(match of.runs {
         true => Late::Runs,
         false => Late::StandsStill,
@@ -283,42 +334,7 @@ fn late(node: &Node, peer: NodeId, epoch: u64) -> Option<Late> {
 /// that has stopped is asked too: it may not have been heard to say why.
 fn began_otherwise(node: &Node, peer: NodeId, main: &Line) -> bool {
     let epoch = main.reference().epoch;
-    let mut said = main_lines(node, peer);
+    let mut said = node.monitor().main_lines(peer);
     let other = said.any(|said| said.epoch == epoch && said.beginning != main.inner.beginning);
-    other && !node.inner.promotion.has_accepted(peer, epoch)
-}
-
-/// A main line that a node said lately it has.
-pub(super) struct Said {
-    pub(super) epoch: u64,
-    pub(super) runs: bool,
-    pub(super) beginning: Option<Digest>,
-}
-
-pub(super) fn main_lines(node: &Node, peer: NodeId) -> impl Iterator<Item = Said> {
-    let heard = node.heard().from(peer);
-    let said = heard.filter(|(ago, _)| *ago <= WORD_AGE_MAX);
-    let lines = said.into_iter().flat_map(|(_, said)| said.lines);
-    lines.filter_map(|line| {
-        let named = line.line?;
-        let beginning = wire::beginning(&named);
-        let of = wire::read_line_ref(Some(named)).ok()?;
-        (of.line == LineId::Main).then_some(Said {
-            epoch: of.epoch,
-            runs: line.running,
-            beginning,
-        })
-    })
-}
-
-impl Node {
-    /// Whether another node runs the main line of this epoch, or a later one.
-    pub(super) fn hears_of(&self, epoch: u64) -> bool {
-        let others = self.peers().others();
-        let mut lines = others
-            .iter()
-            .flat_map(|peer| main_lines(self, peer.node))
-            .filter(|said| said.runs);
-        lines.any(|said| said.epoch >= epoch)
-    }
+    other && !node.failover_client().has_accepted(peer, epoch)
 }

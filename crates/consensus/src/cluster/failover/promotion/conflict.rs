@@ -5,17 +5,15 @@
 //! certificates say by themselves (`Terms::excludes`). Deliberately absent: which of two lines goes
 //! on. Two operators decide that with the certificate of the next epoch.
 
-use std::sync::Arc;
-
 use domain::state::State;
-use domain::topology::promotion::{Certificate, Terms};
+use domain::topology::promotion::Certificate;
 use domain::{Digest, NodeId};
 use futures::future::join_all;
 
 use super::Accepted;
-use super::client::main_lines;
-use crate::cluster::node::{Error, FIRST_EPOCH, Node};
+use crate::cluster::error::Error;
 use crate::cluster::failover::standing::Standing;
+use crate::cluster::node::Node;
 
 /// What a node says to a certificate that holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,68 +43,6 @@ pub(crate) fn named(state: &State, standing: &Standing, epoch: u64) -> Option<Di
     certificate.map(|certificate| certificate.terms.line())
 }
 
-impl Node {
-    /// What names this node's main line among others of its epoch; none in the first.
-    #[must_use]
-    pub fn main_named(&self) -> Option<Digest> {
-        self.main().inner.beginning
-    }
-
-    /// Whether these terms go on from another line than the one that is here, so that what was
-    /// answered here would be dropped unseen.
-    pub(super) fn has_another_line(&self, terms: &Terms) -> bool {
-        let main = self.main();
-        let epoch = main.reference().epoch;
-        let is_next = epoch.saturating_add(1) == terms.epoch && epoch > FIRST_EPOCH;
-        let differs = terms.old.is_some() && terms.old != main.inner.beginning;
-        is_next && differs || self.standing().is_contested(epoch)
-    }
-
-    /// Looks at another certificate for the epoch of one that was accepted here. Where two lines may
-    /// have begun, this one stops.
-    pub(super) async fn contest(
-        &self,
-        known: &Certificate,
-        other: Certificate,
-        has_begun: bool,
-    ) -> Result<(), Error> {
-        let mut standing = self.standing();
-        let epoch = other.terms.epoch;
-        if standing.is_contested(epoch) {
-            return Ok(());
-        }
-        let main = self.main();
-        let is_on = main.reference().epoch >= epoch;
-        // It is judged by the state that the first one was judged by.
-        let state = match is_on {
-            true => Arc::new(main.inner.shared.base().clone()),
-            false => self.judging(&main).await?,
-        };
-        self.holds(&state, &other)?;
-        let stops = if is_on && main.state().header().epoch == epoch {
-            !known.terms.excludes(&other.terms)
-        } else {
-            // What never began has answered nothing: it stops only for a line that did.
-            has_begun
-        };
-        if !stops {
-            tracing::error!(
-                epoch,
-                "there is another certificate for this epoch; no line of it"
-            );
-            return Ok(());
-        }
-        standing.conflicting = Some(other);
-        self.promise(standing).await?;
-        main.stop().await;
-        tracing::error!(
-            epoch,
-            "two certificates for one epoch: this node has stopped; wake someone"
-        );
-        Ok(())
-    }
-}
-
 /// Shows every node whose line of the contested epoch runs the certificate that it does not have.
 pub(super) async fn tell(node: &Node, accepted: &Certificate, other: &Certificate) {
     let epoch = accepted.terms.epoch;
@@ -114,9 +50,9 @@ pub(super) async fn tell(node: &Node, accepted: &Certificate, other: &Certificat
     let own = Some(accepted.terms.line());
     let peers = node.peers().others().into_iter();
     let shown = peers.filter_map(|peer| {
-        let mut said = main_lines(node, peer.node);
+        let mut said = node.monitor().main_lines(peer.node);
         let said = said.find(|said| said.epoch == epoch && said.runs)?;
-        if node.inner.promotion.has_accepted(peer.node, epoch) {
+        if node.failover_client().has_accepted(peer.node, epoch) {
             return None;
         }
         let (certificate, has_begun) = match said.beginning == own {
@@ -124,10 +60,13 @@ pub(super) async fn tell(node: &Node, accepted: &Certificate, other: &Certificat
             false => (accepted, began),
         };
         Some(async move {
-            let shown = node.show(peer.node, certificate, has_begun, None).await;
+            let shown = node
+                .failover_client()
+                .show(peer.node, certificate, has_begun, None)
+                .await;
             tracing::warn!(node = %peer.node, ?shown, "told of two certificates");
             if shown.is_ok() {
-                node.inner.promotion.note_accepted(peer.node, epoch);
+                node.failover_client().note_accepted(peer.node, epoch);
             }
         })
     });

@@ -6,9 +6,8 @@
 //! are shown (the server).
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use domain::state::State;
@@ -17,14 +16,19 @@ use domain::{Actor, Command, LineRef, LogId, NodeId};
 use tokio::sync::{MutexGuard, watch};
 use tokio::time::Instant;
 
-use crate::storage::image::{self, Header, Kind};
-use crate::replication::line::{self, Line, PATIENCE};
-use crate::cluster::node::{Error, FIRST_EPOCH, Node, blocking};
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::failover::standing::{Freeze, Standing};
+use crate::cluster::local::LocalNode;
+use crate::cluster::monitor::PeerMonitor;
+use crate::cluster::node::Node;
+use crate::cluster::session::genesis_transfer::receive_beginning;
 use crate::replication::line::propose::{Attempt, Proposal};
+use crate::replication::line::{self, Line, PATIENCE};
+use crate::storage::image::{self, Header, Kind};
 use crate::storage::raft::Members;
-use crate::cluster::failover::standing::{Seal, Standing};
-use crate::cluster::session::branches;
-use crate::storage::layout;
+use crate::storage::{FIRST_EPOCH, layout};
+use client::spread;
+use tail::write_rows;
 
 pub(crate) mod client;
 pub(crate) mod conflict;
@@ -32,111 +36,68 @@ mod promise;
 mod report;
 mod tail;
 
-pub use ask::{ANSWER_MAX, SILENT_MAX};
-pub(crate) use ask::{answered, inform};
-use ask::{main_lines, spread};
-pub(crate) use contest::{Answer, named};
+pub use client::{ANSWER_MAX, FailoverClient, SILENT_MAX};
+pub(crate) use client::{answered, inform};
+pub(crate) use conflict::{Answer, named};
 pub use report::{Accepted, Report, best, stopped};
-use tail::write_rows;
 pub(crate) use tail::{Tail, replay};
 
 /// How often a node looks whether it has to go on with another main line.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Checks the signatures of a certificate against the state that it is shown to.
-pub type Judge = Arc<dyn Fn(&State, &Certificate) -> Result<(), String> + Send + Sync>;
-
-/// What a node has promised, and the state that it would go on from.
-pub(crate) struct Promotion {
-    standing: watch::Sender<Standing>,
-    tail: Mutex<Option<Tail>>,
-    /// Whether the node has stopped, so that nothing changes any more.
-    change: tokio::sync::Mutex<bool>,
-    keeping: tokio::sync::Mutex<()>,
-    judge: Judge,
-    /// The nodes that accepted the certificate of an epoch when this one showed it to them.
-    accepted: Mutex<BTreeSet<(NodeId, u64)>>,
-}
-
-impl fmt::Debug for Promotion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Promotion")
-            .field("standing", &*self.standing.borrow())
-            .finish_non_exhaustive()
-    }
-}
-
-impl Promotion {
-    pub(crate) fn new(standing: Standing, judge: Judge) -> Self {
-        Self {
-            standing: watch::Sender::new(standing),
-            tail: Mutex::default(),
-            change: tokio::sync::Mutex::new(false),
-            keeping: tokio::sync::Mutex::new(()),
-            judge,
-            accepted: Mutex::default(),
-        }
-    }
-
-    /// What is promised, as it changes.
-    pub(crate) fn promised(&self) -> watch::Receiver<Standing> {
-        self.standing.subscribe()
-    }
-
-    fn accepted(&self) -> std::sync::MutexGuard<'_, BTreeSet<(NodeId, u64)>> {
-        self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn has_accepted(&self, node: NodeId, epoch: u64) -> bool {
-        self.accepted().contains(&(node, epoch))
-    }
-
-    fn note_accepted(&self, node: NodeId, epoch: u64) {
-        self.accepted().insert((node, epoch));
-    }
-
-    /// Held while the log of what an old primary alone had is copied here.
-    pub(crate) async fn keeping(&self) -> MutexGuard<'_, ()> {
-        self.keeping.lock().await
-    }
-
-    /// Held while a promise is made or kept; nobody gets it once the node has stopped.
-    async fn change(&self) -> Result<MutexGuard<'_, bool>, line::Error> {
-        let change = self.change.lock().await;
-        match *change {
-            true => Err(line::Error::Stopped),
-            false => Ok(change),
-        }
-    }
-
-    /// Waits for the change that is under way, and lets none begin after it.
-    pub(crate) async fn end(&self) {
-        *self.change.lock().await = true;
-    }
-}
+pub type OrderVerifier = Arc<dyn Fn(&State, &Certificate) -> Result<(), String> + Send + Sync>;
 
 fn refused(why: impl Into<String>) -> Error {
     Error::Promotion(why.into())
 }
 
-impl Node {
+/// This node's side of a promotion: it freezes, accepts an order and starts the next epoch.
+#[derive(Clone)]
+pub struct Failover {
+    local: Arc<LocalNode>,
+    monitor: Arc<PeerMonitor>,
+    standing: watch::Sender<Standing>,
+    tail: Arc<Mutex<Option<Tail>>>,
+    /// Serialises changes. True once the node has stopped.
+    change: Arc<tokio::sync::Mutex<bool>>,
+    judge: OrderVerifier,
+}
+
+impl Failover {
+    pub(crate) fn new(
+        local: &Arc<LocalNode>,
+        monitor: &Arc<PeerMonitor>,
+        standing: Standing,
+        judge: OrderVerifier,
+    ) -> Self {
+        Self {
+            local: Arc::clone(local),
+            monitor: Arc::clone(monitor),
+            standing: watch::Sender::new(standing),
+            tail: Arc::default(),
+            change: Arc::default(),
+            judge,
+        }
+    }
+
     /// What this node has promised.
     #[must_use]
     pub fn standing(&self) -> Standing {
-        self.inner.promotion.standing.borrow().clone()
+        self.standing.borrow().clone()
     }
 
     /// Whether the main line here stands still on purpose: by a promise, or because one is being
     /// made, kept or taken back.
     #[must_use]
     pub fn stands_still(&self) -> bool {
-        let epoch = self.main().reference().epoch;
-        self.standing().stops(epoch) || self.inner.promotion.change.try_lock().is_err()
+        let epoch = self.local.main().reference().epoch;
+        self.standing().stops(epoch) || self.change.try_lock().is_err()
     }
 
     /// Goes on with the main line that an accepted certificate names.
-    async fn go_on(&self, certificate: &Certificate) -> Result<(), Error> {
-        let _one_at_a_time = self.inner.promotion.change().await?;
-        let old = self.main();
+    pub(crate) async fn go_on(&self, certificate: &Certificate) -> Result<(), Error> {
+        let _one_at_a_time = self.change().await?;
+        let old = self.local.main();
         let terms = &certificate.terms;
         let reference = LineRef {
             epoch: terms.epoch,
@@ -159,10 +120,10 @@ impl Node {
         let own = tail.filter(|tail| tail.last == terms.boundary && tail.digest == terms.genesis);
         let genesis = if let Some(tail) = own {
             write_rows(&old, tail.rows.clone()).await?;
-            let path = layout::beginning(self.data(), &reference);
+            let path = layout::beginning(self.local.data(), &reference);
             let (header, state) = (header(&old.reference(), terms.boundary), tail.state.clone());
             blocking(move || {
-                branches::make_folder(&path)?;
+                layout::create_parent(&path)?;
                 image::write(&path, &header, &state)?;
                 Ok(())
             })
@@ -172,7 +133,9 @@ impl Node {
             self.fetch_beginning(&reference, terms).await?
         };
         drop(old);
-        self.replace_main(reference.clone(), genesis).await?;
+        self.local
+            .replace_main(reference.clone(), genesis, || self.standing())
+            .await?;
         *self.tails() = None;
         tracing::warn!(epoch = reference.epoch, "the new main line runs here");
         Ok(())
@@ -182,19 +145,46 @@ impl Node {
     /// it: an old primary behind a link that is cut would be waited for in vain.
     async fn fetch_beginning(&self, reference: &LineRef, terms: &Terms) -> Result<State, Error> {
         let mut last = refused("no node of the new main line can be asked");
-        let others = self.peers().others().into_iter().map(|peer| peer.node);
+        let others = self
+            .local
+            .peers()
+            .others()
+            .into_iter()
+            .map(|peer| peer.node);
         let others = others.filter(|other| {
-            let has_it = main_lines(self, *other).any(|said| said.epoch >= terms.epoch);
+            let has_it = self
+                .monitor
+                .main_lines(*other)
+                .any(|said| said.epoch >= terms.epoch);
             has_it && !terms.voters.contains_key(other)
         });
         let from = terms.voters.keys().copied().chain(others);
-        for from in from.filter(|from| *from != self.id()) {
-            match self.receive_beginning(reference, terms, from).await {
+        for from in from.filter(|from| *from != self.local.id()) {
+            match receive_beginning(&self.local, reference, terms, from).await {
                 Ok(state) => return Ok(state),
                 Err(error) => last = error,
             }
         }
         Err(last)
+    }
+
+    /// What is promised, as it changes.
+    pub(crate) fn promised(&self) -> watch::Receiver<Standing> {
+        self.standing.subscribe()
+    }
+
+    /// Held while a promise is made or kept; nobody gets it once the node has stopped.
+    async fn change(&self) -> Result<MutexGuard<'_, bool>, line::Error> {
+        let change = self.change.lock().await;
+        match *change {
+            true => Err(line::Error::Stopped),
+            false => Ok(change),
+        }
+    }
+
+    /// Waits for the change that is under way, and lets none begin after it.
+    pub(crate) async fn end(&self) {
+        *self.change.lock().await = true;
     }
 }
 
@@ -202,7 +192,7 @@ impl Standing {
     /// The promise that can be taken back: who has accepted a certificate goes on with the new main
     /// line, and never with this one.
     #[must_use]
-    pub fn releasable(&self) -> Option<Seal> {
+    pub fn releasable(&self) -> Option<Freeze> {
         let sealed = self.sealed;
         sealed.filter(|seal| self.accepted_epoch() < seal.epoch)
     }
@@ -236,16 +226,16 @@ pub(crate) async fn base(data: &Path, reference: &LineRef, founded: State) -> Re
 
 /// Follows what was promised, for as long as the node runs.
 pub(crate) async fn follow(node: Node) {
-    let mut standing = node.inner.promotion.promised();
+    let mut standing = node.failover().promised();
     loop {
         let now = standing.borrow_and_update().clone();
         if let (Some(accepted), Some(other)) = (&now.accepted, &now.conflicting) {
-            contest::tell(&node, accepted, other).await;
+            conflict::tell(&node, accepted, other).await;
         } else if let Some(certificate) = &now.accepted {
             let is_next = certificate.terms.epoch > node.main().reference().epoch;
             if is_next
-                && !node.is_fenced_by(&certificate.terms, &now)
-                && let Err(error) = Box::pin(node.go_on(certificate)).await
+                && !node.failover().is_fenced_by(&certificate.terms, &now)
+                && let Err(error) = Box::pin(node.failover().go_on(certificate)).await
             {
                 tracing::warn!(%error, "the new main line does not run here yet; will try again");
             }
@@ -258,7 +248,7 @@ pub(crate) async fn follow(node: Node) {
 /// The nodes that form the group of a main line after the first epoch; none here if this is not one
 /// of them.
 pub(crate) fn founders(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
-    let certificate = node.standing().accepted?;
+    let certificate = node.failover().standing().accepted?;
     let terms = certificate.terms;
     (terms.epoch == main.reference().epoch && terms.voters.contains_key(&node.id()))
         .then(|| terms.voters.into_keys().collect())
@@ -272,7 +262,7 @@ pub(crate) async fn begin(node: &Node, main: &Line) -> Result<(), line::Error> {
     }
     // A state that lags behind the log may only look as if it had not begun.
     main.lead_and_apply(Instant::now() + PATIENCE).await?;
-    let certificate = node.standing().accepted;
+    let certificate = node.failover().standing().accepted;
     let certificate = certificate.filter(|one| one.terms.epoch == reference.epoch);
     let (Some(certificate), true) = (certificate, main.state().header().epoch != reference.epoch)
     else {

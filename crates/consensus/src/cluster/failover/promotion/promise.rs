@@ -5,16 +5,20 @@
 //! a main line stopped that nobody starts again, or a promise being written that the next one writes
 //! over.
 
+use std::sync::Arc;
+
 use domain::apply::planted::{self, Fault};
 use domain::state::State;
 use domain::topology::promotion::{Certificate, SealId, Terms, ends_at};
 use domain::{Digest, Rejection};
 
 use super::{Accepted, Answer, LOOK_EVERY, Report, refused};
-use crate::runtime::blocking::to_its_end;
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::failover::promotion::Failover;
+use crate::cluster::failover::standing::{self, Freeze, Standing};
 use crate::replication::line::Line;
-use crate::cluster::node::{Error, Node, blocking};
-use crate::cluster::failover::standing::{self, Seal, Standing};
+use crate::runtime::blocking::to_its_end;
+use crate::storage::FIRST_EPOCH;
 
 #[allow(
     clippy::needless_pass_by_value,
@@ -24,7 +28,7 @@ fn does_not_hold(rejection: Rejection) -> Error {
     refused(format!("the certificate does not hold: {rejection:?}"))
 }
 
-impl Node {
+impl Failover {
     /// Promises durably to take part in no main line of an epoch below `epoch`, stops the one that
     /// runs, and says what is here. A node that is sealed for that epoch says so again, under the
     /// name that its promise has. Who asks names its own main line where it has a name.
@@ -39,8 +43,8 @@ impl Node {
         id: SealId,
         line: Option<Digest>,
     ) -> Result<Report, Error> {
-        let node = self.clone();
-        to_its_end(async move { node.promise_to_stop(epoch, id, line).await }).await
+        let this = self.clone();
+        to_its_end(async move { this.promise_to_stop(epoch, id, line).await }).await
     }
 
     async fn promise_to_stop(
@@ -49,19 +53,19 @@ impl Node {
         id: SealId,
         line: Option<Digest>,
     ) -> Result<Report, Error> {
-        let _one_at_a_time = self.inner.promotion.change().await?;
-        let main = self.main();
+        let _one_at_a_time = self.change().await?;
+        let main = self.local.main();
         let mine = main.reference().epoch;
         if line.is_some() && main.inner.beginning != line {
             return Err(refused(format!(
                 "node {} has another main line of epoch {mine}",
-                self.id()
+                self.local.id()
             )));
         }
         if epoch != mine.saturating_add(1) {
             return Err(refused(format!(
                 "node {} is in epoch {mine}, and cannot be sealed for epoch {epoch}",
-                self.id()
+                self.local.id()
             )));
         }
         let mut standing = self.standing();
@@ -70,12 +74,12 @@ impl Node {
             // it accepted took its own promises back, and is promoted anew.
             main.stop().await;
             let tail = self.tail(&main).await?;
-            return Ok(Report::of(self.id(), Seal { epoch, id }, &tail));
+            return Ok(Report::of(self.local.id(), Freeze { epoch, id }, &tail));
         }
         if standing.accepted_epoch() >= epoch {
             return Err(refused(format!(
                 "node {} has accepted a certificate for epoch {epoch}",
-                self.id()
+                self.local.id()
             )));
         }
         let seal = match standing.sealed {
@@ -87,7 +91,7 @@ impl Node {
                     self.tail(&main).await?;
                     tokio::time::sleep(LOOK_EVERY).await;
                 }
-                let seal = Seal { epoch, id };
+                let seal = Freeze { epoch, id };
                 standing.sealed = Some(seal);
                 self.promise(standing).await?;
                 tracing::warn!(epoch, seal = %id, "sealed: the main line stops here");
@@ -97,7 +101,7 @@ impl Node {
         // After this nothing is written to its log any more, and nothing acknowledged.
         main.stop().await;
         let tail = self.tail(&main).await?;
-        Ok(Report::of(self.id(), seal, &tail))
+        Ok(Report::of(self.local.id(), seal, &tail))
     }
 
     /// Takes a promise back that no certificate followed, and goes on with the main line.
@@ -109,7 +113,7 @@ impl Node {
         if self.let_go(Some(id)).await? {
             return Ok(());
         }
-        let node = self.id();
+        let node = self.local.id();
         Err(refused(format!(
             "node {node} has no seal {id} that could be released"
         )))
@@ -117,23 +121,23 @@ impl Node {
 
     /// Takes the promise of this name back, or whichever stands; whether there was one.
     pub(crate) async fn let_go(&self, id: Option<SealId>) -> Result<bool, Error> {
-        let node = self.clone();
-        to_its_end(async move { node.take_back(id).await }).await
+        let this = self.clone();
+        to_its_end(async move { this.take_back(id).await }).await
     }
 
     async fn take_back(&self, id: Option<SealId>) -> Result<bool, Error> {
-        let _one_at_a_time = self.inner.promotion.change().await?;
+        let _one_at_a_time = self.change().await?;
         let mut standing = self.standing();
         let sealed = standing
             .releasable()
             .filter(|seal| id.is_none_or(|id| id == seal.id));
-        let Some(Seal { id, .. }) = sealed else {
+        let Some(Freeze { id, .. }) = sealed else {
             return Ok(false);
         };
         standing.sealed = None;
         self.write_standing(&standing).await?;
         *self.tails() = None;
-        let main = self.main();
+        let main = self.local.main();
         let reference = main.reference();
         if standing.stops(reference.epoch) {
             tracing::warn!(seal = %id, "the seal is released: the main line stands still");
@@ -141,10 +145,12 @@ impl Node {
             let base = main.inner.shared.base().clone();
             drop(main);
             tracing::warn!(seal = %id, "the seal is released: the main line goes on here");
-            self.replace_main(reference, base).await?;
+            self.local
+                .replace_main(reference, base, || self.standing())
+                .await?;
         }
         // Only now: where the line could not be started, the seal can be released again.
-        self.inner.promotion.standing.send_replace(standing);
+        self.standing.send_replace(standing);
         Ok(true)
     }
 
@@ -159,7 +165,7 @@ impl Node {
         let epoch = certificate.terms.epoch;
         self.be_shown(certificate, false, None)
             .await?
-            .accepted(self.id(), epoch)
+            .accepted(self.local.id(), epoch)
     }
 
     /// As `accept`, by who says whether a line has begun with it, and under which promise this node
@@ -170,8 +176,8 @@ impl Node {
         has_begun: bool,
         read: Option<SealId>,
     ) -> Result<Answer, Error> {
-        let node = self.clone();
-        to_its_end(async move { node.answer(certificate, has_begun, read).await }).await
+        let this = self.clone();
+        to_its_end(async move { this.answer(certificate, has_begun, read).await }).await
     }
 
     async fn answer(
@@ -180,10 +186,10 @@ impl Node {
         has_begun: bool,
         read: Option<SealId>,
     ) -> Result<Answer, Error> {
-        let _one_at_a_time = self.inner.promotion.change().await?;
-        let main = self.main();
+        let _one_at_a_time = self.change().await?;
+        let main = self.local.main();
         let terms = &certificate.terms;
-        let (epoch, is_voter) = (terms.epoch, terms.voters.contains_key(&self.id()));
+        let (epoch, is_voter) = (terms.epoch, terms.voters.contains_key(&self.local.id()));
         if planted::is(Fault::SkipFence) && !is_voter {
             return Ok(Answer::Accepted(Accepted {
                 fenced: true,
@@ -210,14 +216,14 @@ impl Node {
                 // What it has stopped for counts, whichever line it had come to (I12).
                 let later = standing.accepted_epoch();
                 if later > epoch {
-                    let id = self.id();
+                    let id = self.local.id();
                     return Err(refused(format!(
                         "node {id} has accepted a certificate for epoch {later}"
                     )));
                 }
                 let mine = main.reference().epoch;
                 if mine >= epoch {
-                    let id = self.id();
+                    let id = self.local.id();
                     return Err(refused(format!("node {id} is in epoch {mine} already")));
                 }
                 if has_begun && self.comes_late_with_nothing(&main, epoch).await? {
@@ -231,7 +237,7 @@ impl Node {
                 if !is_replaced && read.is_some() && read != sealed {
                     return Err(refused(format!(
                         "node {} has gone on since it was read: its seal was taken back",
-                        self.id()
+                        self.local.id()
                     )));
                 }
                 standing.accepted = Some(certificate.clone());
@@ -259,7 +265,7 @@ impl Node {
         has_begun: bool,
     ) -> Result<(), Error> {
         let terms = &certificate.terms;
-        let named = terms.voters.get(&self.id());
+        let named = terms.voters.get(&self.local.id());
         if named.is_none() && self.has_another_line(terms) {
             standing.apart = terms.epoch;
         }
@@ -271,7 +277,7 @@ impl Node {
         if !has_begun && named.is_some_and(|seal| Some(*seal) != sealed) {
             return Err(refused(format!(
                 "node {} is not sealed as the certificate says",
-                self.id()
+                self.local.id()
             )));
         }
         Ok(())
@@ -280,8 +286,8 @@ impl Node {
     /// Whether this is a node of the line that began, and had joined the one before it without ever
     /// hearing of it. It takes the word of who runs the line, as one that joins now does.
     async fn comes_late_with_nothing(&self, main: &Line, epoch: u64) -> Result<bool, Error> {
-        let is_among = self.lives_heard(epoch).contains(&self.id());
-        Ok(is_among && !self.has_yet_to_begin() && self.is_blank(main).await?)
+        let is_among = self.monitor.lives_heard(epoch).contains(&self.local.id());
+        Ok(is_among && !self.local.has_yet_to_begin() && self.is_blank(main).await?)
     }
 
     /// Whether the secondary was given up in what is in the log of a line that has stopped, applied
@@ -297,9 +303,9 @@ impl Node {
     }
 
     /// Whether the certificate stops this node for good.
-    pub(super) fn is_fenced_by(&self, terms: &Terms, standing: &Standing) -> bool {
+    pub(crate) fn is_fenced_by(&self, terms: &Terms, standing: &Standing) -> bool {
         // One that lags behind may not find itself in what it has.
-        let is_elsewhere = !terms.names(self.id()) && !self.is_at(&terms.centre);
+        let is_elsewhere = !terms.names(self.local.id()) && !self.local.is_at(&terms.centre);
         standing.joined < terms.epoch && (is_elsewhere || standing.apart >= terms.epoch)
     }
 
@@ -318,13 +324,13 @@ impl Node {
         let stopped = accepted.is_some_and(|accepted| {
             accepted.terms.epoch == epoch && self.is_fenced_by(&accepted.terms, standing)
         });
-        stopped && self.main().reference().epoch < epoch && !standing.is_contested(epoch)
+        stopped && self.local.main().reference().epoch < epoch && !standing.is_contested(epoch)
     }
 
     pub(super) fn holds(&self, state: &State, certificate: &Certificate) -> Result<(), Error> {
         let certified = state.is_certified(certificate);
         certified.map_err(does_not_hold)?;
-        (self.inner.promotion.judge)(state, certificate).map_err(Error::Promotion)
+        (self.judge)(state, certificate).map_err(Error::Promotion)
     }
 
     fn judge(
@@ -339,7 +345,7 @@ impl Node {
             // Which nodes those epochs had it cannot know; to stop is all that it is asked.
             let overtaken = state.is_overtaken(certificate);
             overtaken.map_err(does_not_hold)?;
-            return (self.inner.promotion.judge)(state, certificate).map_err(Error::Promotion);
+            return (self.judge)(state, certificate).map_err(Error::Promotion);
         }
         self.holds(state, certificate)?;
         let is_apart = standing.apart >= certificate.terms.epoch;
@@ -350,9 +356,9 @@ impl Node {
             whole.map_err(does_not_hold)?;
         }
         // Who comes late is shown it long after: others have accepted it in time then.
-        let is_voter = certificate.terms.voters.contains_key(&self.id());
-        let is_over = ends_at(certificate) <= self.time();
-        if is_voter && is_over && !self.hears_of(certificate.terms.epoch) {
+        let is_voter = certificate.terms.voters.contains_key(&self.local.id());
+        let is_over = ends_at(certificate) <= self.local.time();
+        if is_voter && is_over && !self.monitor.hears_of(certificate.terms.epoch) {
             return Err(refused("the certificate has expired: sign anew"));
         }
         Ok(())
@@ -361,12 +367,66 @@ impl Node {
     /// Makes a promise durable, then known.
     pub(super) async fn promise(&self, standing: Standing) -> Result<(), Error> {
         self.write_standing(&standing).await?;
-        self.inner.promotion.standing.send_replace(standing);
+        self.standing.send_replace(standing);
         Ok(())
     }
 
     async fn write_standing(&self, standing: &Standing) -> Result<(), Error> {
-        let (data, written) = (self.data().to_owned(), standing.clone());
+        let (data, written) = (self.local.data().to_owned(), standing.clone());
         blocking(move || Ok(standing::write(&data, &written)?)).await
+    }
+
+    /// Whether these terms go on from another line than the one that is here, so that what was
+    /// answered here would be dropped unseen.
+    fn has_another_line(&self, terms: &Terms) -> bool {
+        let main = self.local.main();
+        let epoch = main.reference().epoch;
+        let is_next = epoch.saturating_add(1) == terms.epoch && epoch > FIRST_EPOCH;
+        let differs = terms.old.is_some() && terms.old != main.inner.beginning;
+        is_next && differs || self.standing().is_contested(epoch)
+    }
+
+    /// Looks at another certificate for the epoch of one that was accepted here. Where two lines may
+    /// have begun, this one stops.
+    async fn contest(
+        &self,
+        known: &Certificate,
+        other: Certificate,
+        has_begun: bool,
+    ) -> Result<(), Error> {
+        let mut standing = self.standing();
+        let epoch = other.terms.epoch;
+        if standing.is_contested(epoch) {
+            return Ok(());
+        }
+        let main = self.local.main();
+        let is_on = main.reference().epoch >= epoch;
+        // It is judged by the state that the first one was judged by.
+        let state = match is_on {
+            true => Arc::new(main.inner.shared.base().clone()),
+            false => self.judging(&main).await?,
+        };
+        self.holds(&state, &other)?;
+        let stops = if is_on && main.state().header().epoch == epoch {
+            !known.terms.excludes(&other.terms)
+        } else {
+            // What never began has answered nothing: it stops only for a line that did.
+            has_begun
+        };
+        if !stops {
+            tracing::error!(
+                epoch,
+                "there is another certificate for this epoch; no line of it"
+            );
+            return Ok(());
+        }
+        standing.conflicting = Some(other);
+        self.promise(standing).await?;
+        main.stop().await;
+        tracing::error!(
+            epoch,
+            "two certificates for one epoch: this node has stopped; wake someone"
+        );
+        Ok(())
     }
 }

@@ -11,7 +11,7 @@ use domain::{Digest, LogId, NodeId, UnixMs};
 use serde::{Deserialize, Serialize};
 
 use super::Tail;
-use crate::cluster::failover::standing::Seal;
+use crate::cluster::failover::standing::Freeze;
 
 /// What a sealed node has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub struct Report {
     /// The node.
     pub node: NodeId,
     /// Its promise.
-    pub seal: Seal,
+    pub seal: Freeze,
     /// The last entry in its log.
     pub last: LogId,
     /// The last one that it knows to be committed.
@@ -89,7 +89,7 @@ fn common(last: LogId, new: &Report) -> u64 {
 
 impl Report {
     /// What is in the log of a node that has made this promise.
-    pub(super) fn of(node: NodeId, seal: Seal, tail: &Tail) -> Self {
+    pub(super) fn of(node: NodeId, seal: Freeze, tail: &Tail) -> Self {
         Self {
             node,
             seal,
@@ -129,7 +129,7 @@ pub struct Accepted {
 mod tests {
     use std::collections::BTreeSet;
 
-    use crate::cluster::failover::standing::Seal;
+    use crate::cluster::failover::standing::Freeze;
     use domain::topology::promotion::SealId;
     use domain::topology::protection::Mode;
     use domain::{Digest, LogId, NodeId, UnixMs};
@@ -143,7 +143,7 @@ mod tests {
     fn report(node: u64, last: LogId, applied: LogId) -> Report {
         Report {
             node: NodeId(node),
-            seal: Seal {
+            seal: Freeze {
                 epoch: 2,
                 id: SealId([1; 16]),
             },

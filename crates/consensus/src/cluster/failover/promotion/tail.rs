@@ -9,9 +9,10 @@ use domain::{Digest, LineId, LineRef, LogId, audit};
 use openraft::EntryPayload;
 
 use super::refused;
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::failover::promotion::Failover;
 use crate::replication::line::Line;
 use crate::replication::machine::Shared;
-use crate::cluster::node::{Error, Node, blocking};
 use crate::storage::raft::{self, Proposed};
 use crate::storage::{image, layout};
 
@@ -43,9 +44,9 @@ pub(crate) struct Stopped {
     pub(crate) uncommitted_from: u64,
 }
 
-impl Node {
+impl Failover {
     pub(super) fn tails(&self) -> std::sync::MutexGuard<'_, Option<Tail>> {
-        let tail = &self.inner.promotion.tail;
+        let tail = &self.tail;
         tail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -102,14 +103,14 @@ impl Node {
     /// `Promotion` when the main line has not begun here; else the disk's.
     #[crate::boxed]
     pub async fn promoted_from(&self) -> Result<Arc<State>, Error> {
-        let _one_at_a_time = self.inner.promotion.change().await?;
-        self.judging(&self.main()).await
+        let _one_at_a_time = self.change().await?;
+        self.judging(&self.local.main()).await
     }
 
     /// What is in the log of a main line that has stopped for good; its audit trail holds all of it
     /// when this returns.
     pub(crate) async fn stopped_tail(&self, main: &Line) -> Result<Stopped, Error> {
-        let _one_at_a_time = self.inner.promotion.change().await?;
+        let _one_at_a_time = self.change().await?;
         let tail = self.tail(main).await?;
         let uncommitted_from = tail.rows.first().map(|row| row.sequence);
         let head = write_rows(main, tail.rows).await?;
@@ -123,12 +124,12 @@ impl Node {
 
     /// The end of the audit chain that the main line of this epoch began with.
     pub(crate) async fn began_with(&self, epoch: u64) -> Result<audit::Head, Error> {
-        let main = self.main();
+        let main = self.local.main();
         let reference = main.reference();
         if reference.epoch == epoch {
             return Ok(main.began_with());
         }
-        let path = layout::beginning(self.data(), &LineRef { epoch, ..reference });
+        let path = layout::beginning(self.local.data(), &LineRef { epoch, ..reference });
         blocking(move || Ok(image::read(&path)?.state.header().audit)).await
     }
 }
@@ -142,8 +143,12 @@ fn has_begun(state: &State, epoch: u64) -> bool {
 pub(super) async fn write_rows(main: &Line, rows: Vec<audit::Row>) -> Result<audit::Head, Error> {
     let trail = main.inner.shared.audit().clone();
     blocking(move || {
-        trail.append(&rows).map_err(crate::replication::machine::Error::from)?;
-        trail.sync().map_err(crate::replication::machine::Error::from)?;
+        trail
+            .append(&rows)
+            .map_err(crate::replication::machine::Error::from)?;
+        trail
+            .sync()
+            .map_err(crate::replication::machine::Error::from)?;
         Ok(trail.head())
     })
     .await

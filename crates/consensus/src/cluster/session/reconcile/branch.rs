@@ -7,11 +7,13 @@ use domain::apply::planted::{self, Fault};
 use domain::schedule::session::{Command, Phase, Plan};
 use domain::{Digest, LineId, LineRef, NodeId, SessionId, State};
 
-use super::{main_line, evidence, step};
-use crate::replication::line::{self, Line};
-use crate::cluster::node::{Error, FIRST_EPOCH, Node, blocking};
+use super::{evidence, main_line, step};
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::node::Node;
 use crate::cluster::session::unplanned;
+use crate::replication::line::{self, Line};
 use crate::replication::transport::wire;
+use crate::storage::FIRST_EPOCH;
 
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let state = node.main().state();
@@ -28,12 +30,12 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         && (has_ended(&state, &session) || plan.is_unplanned_and_stands())
     {
         // It makes room. Whether it can be dropped yet is another question.
-        node.stop_branch(&session).await;
+        node.branches().stop_branch(&session).await;
     }
     let branch = match node.branch() {
         Some(branch) if is_another(node, &branch, plan) => {
             tracing::warn!(session = %plan.session.id, "the main line decided for another branch");
-            return node.drop_branch(&plan.session.id).await;
+            return node.branches().drop_branch(&plan.session.id).await;
         }
         Some(branch) => branch,
         None if !begins => return Ok(()),
@@ -52,7 +54,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
 /// its evidence may still be found and attached (LINES.md, Abandon).
 pub(super) fn attended(node: &Node, state: &State) -> Option<Plan> {
     let epoch = node.main().reference().epoch;
-    let ordered = node.orders().into_iter().find(|order| {
+    let ordered = node.order_store().orders().into_iter().find(|order| {
         let plan = state.plan(&order.session.id);
         order.epoch == epoch
             && plan.is_none_or(|plan| plan.gives_way() && plan.phase != Phase::Abandoned)
@@ -76,7 +78,7 @@ pub(super) fn attended(node: &Node, state: &State) -> Option<Plan> {
 /// Whether the branch is of the plan's session, and the one of the two was opened without the
 /// primary and not the other.
 fn is_another(node: &Node, branch: &Line, plan: &Plan) -> bool {
-    if plan.unplanned.is_none() && node.order(&plan.session.id).is_none() {
+    if plan.unplanned.is_none() && node.order_store().order(&plan.session.id).is_none() {
         return false;
     }
     let expected = plan.boundary.and_then(|boundary| boundary.digest);
@@ -94,7 +96,7 @@ async fn was_started(node: &Node, plan: &Plan) -> Result<bool, Error> {
 
 /// The branches that have a log here, whether they run or not: session, and digest of the genesis.
 async fn logged(node: &Node) -> Result<BTreeMap<SessionId, Digest>, Error> {
-    let disk = node.inner.disk.clone();
+    let disk = node.disk.clone();
     let lines = blocking(move || Ok(disk.lines()?)).await?;
     let branch = |line: LineRef| match line.line {
         LineId::Main => None,
@@ -136,7 +138,7 @@ pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
             return Ok(());
         }
         // A branch that still applies what it missed writes to the trail that is completed.
-        node.stop_branch(&session).await;
+        node.branches().stop_branch(&session).await;
         if let Some(plan) = state.plan(&session)
             && let Err(error) = evidence::complete(node, plan).await
         {
@@ -144,7 +146,7 @@ pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
             failed = Some(error);
             continue;
         }
-        node.drop_branch(&session).await?;
+        node.branches().drop_branch(&session).await?;
         tracing::info!(%session, "dropped the branch");
     }
     if attended.is_none() {
@@ -164,7 +166,8 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
     let is_left_behind = |session: &SessionId| {
         let state = main.state();
         let plan = state.plan(session);
-        plan.is_none_or(|plan| plan.boundary.is_none()) && !node.may_be_ordered(session)
+        plan.is_none_or(|plan| plan.boundary.is_none())
+            && !node.order_store().may_be_ordered(session)
     };
     let mut sessions = kept(node).await?;
     sessions.retain(is_left_behind);
@@ -175,7 +178,7 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
     main.read_index().await.map_err(unsafe_yet)?;
     for session in sessions {
         let still = || node.main().reference() == main.reference() && is_left_behind(&session);
-        if node.drop_branch_if(&session, still).await? {
+        if node.branches().drop_branch_if(&session, still).await? {
             tracing::warn!(%session, "dropped a branch whose opening the promotion left behind");
         }
     }
@@ -185,10 +188,15 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
 /// The sessions of whose branches something is here, the one that runs first: it may have nothing
 /// to mail, and is not to make room for another before that is seen.
 async fn kept(node: &Node) -> Result<Vec<SessionId>, Error> {
-    let mut here: BTreeSet<SessionId> = node.verified().into_keys().collect();
+    let mut here: BTreeSet<SessionId> = node.branches().verified().into_keys().collect();
     // One that runs has a log, and one whose genesis went with a power cut may have.
     here.extend(logged(node).await?.into_keys());
-    here.extend(node.orders().into_iter().map(|order| order.session.id));
+    here.extend(
+        node.order_store()
+            .orders()
+            .into_iter()
+            .map(|order| order.session.id),
+    );
     let mut here: Vec<SessionId> = here.into_iter().collect();
     let running = node.branch();
     here.sort_by_key(|session| {
@@ -219,11 +227,14 @@ async fn mail_has_left(node: &Node, plan: &Plan) -> Result<bool, Error> {
         && (state.header().ended || !is_closed)
     {
         if state.header().ended {
-            node.note_mailed(session);
+            node.branch_mail().note_mailed(session);
         }
         return Ok(true);
     }
-    if node.needs_no_mail(plan, &main_line::voters(node, plan)) {
+    if node
+        .branch_mail()
+        .needs_no_mail(plan, &main_line::voters(node, plan))
+    {
         return Ok(true);
     }
     Ok(running.is_none() && !was_started(node, plan).await?)
@@ -237,7 +248,7 @@ async fn run_for_mail(
     unmailed: &BTreeSet<SessionId>,
 ) -> Result<(), Error> {
     for plan in unmailed.iter().filter_map(|session| state.plan(session)) {
-        let is_here = node.verified().contains_key(&plan.session.id);
+        let is_here = node.branches().verified().contains_key(&plan.session.id);
         match node.branch() {
             Some(branch) if is_of(&branch, &plan.session.id) => return Ok(()),
             Some(branch) => match branch.reference().line {
@@ -246,7 +257,7 @@ async fn run_for_mail(
                     continue;
                 }
                 LineId::Branch { session, .. } if has_ended(state, &session) => {
-                    node.stop_branch(&session).await;
+                    node.branches().stop_branch(&session).await;
                 }
                 // A session has begun since this was asked.
                 LineId::Branch { .. } | LineId::Main => return Ok(()),
@@ -270,13 +281,17 @@ fn is_of(branch: &Line, session: &SessionId) -> bool {
 /// Starts the branch, once its genesis is here and is the one of the boundary.
 async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
     let session = &plan.session.id;
-    let (Some(boundary), false) = (plan.boundary, node.has_refused(session)) else {
+    let (Some(boundary), false) = (plan.boundary, node.branches().has_refused(session)) else {
         return Ok(None);
     };
     if planted::is(Fault::SkipBoundaryWait) {
         let voters = main_line::voters(node, plan);
         let early = State::clone(&node.main().state());
-        return node.start_branch(session, early, &voters).await.map(Some);
+        return node
+            .branches()
+            .start_branch(session, early, &voters)
+            .await
+            .map(Some);
     }
     let main = node.main();
     let is_of_main = boundary.epoch == main.reference().epoch;
@@ -287,7 +302,7 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
         .digest
         .or(own.map(|digests| digests.full))
         .or(begun);
-    let found = match node.genesis(session).await {
+    let found = match node.branches().genesis(session).await {
         Ok(Some((state, at, digest))) if at == boundary.at => Some((state, digest)),
         Ok(Some(_) | None) => None,
         Err(error) => {
@@ -308,7 +323,7 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
     planted::alter_genesis(&mut genesis);
     let voters = formed_by(node, plan, &genesis);
     // On the heap: it holds a state across awaits.
-    Box::pin(node.start_branch(session, genesis, &voters))
+    Box::pin(node.branches().start_branch(session, genesis, &voters))
         .await
         .map(Some)
 }
@@ -335,6 +350,7 @@ async fn fetch(node: &Node, plan: &Plan, expected: Digest) -> Result<Option<Stat
     for peer in node.peers().others() {
         if verified_by(node, plan, peer.node) == Some(expected) {
             match node
+                .branches()
                 .fetch_genesis(session, boundary.at, expected, peer.node)
                 .await
             {
@@ -350,9 +366,9 @@ async fn fetch(node: &Node, plan: &Plan, expected: Digest) -> Result<Option<Stat
 pub(super) fn verified_by(node: &Node, plan: &Plan, by: NodeId) -> Option<Digest> {
     let (session, boundary) = (&plan.session.id, plan.boundary?.at);
     if by == node.id() {
-        return node.verified_at(session, boundary);
+        return node.branches().verified_at(session, boundary);
     }
-    let (_, status) = node.heard().from(by)?;
+    let (_, status) = node.monitor().heard().from(by)?;
     let genesis = status.geneses.into_iter().find(|genesis| {
         // An earlier program names none (decision 18).
         let named = genesis.boundary.map(wire::read_log_id);
@@ -381,8 +397,8 @@ async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
         return Ok(());
     }
     let voters = formed_by(node, plan, &state);
-    if branch.membership().voters.is_empty() && !voters.is_empty() {
-        branch.initialize(&voters).await?;
+    if branch.group().membership().voters.is_empty() && !voters.is_empty() {
+        branch.group().initialize(&voters).await?;
     }
     if branch.leader().is_none()
         && voters.first() == Some(&node.id())

@@ -1,5 +1,7 @@
 //! From the branch's close to its rollover: the evidence, and its audit rows in both centres.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
@@ -7,18 +9,24 @@ use domain::schedule::session::{Evidence, Phase, Plan};
 use domain::{LineId, LineRef, NodeId, SessionId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{branch, main_line};
+use crate::cluster::audit::AuditTrails;
+use crate::cluster::error::Error;
+use crate::cluster::local::LocalNode;
+use crate::cluster::monitor::PeerMonitor;
+use crate::cluster::node::Node;
+use crate::cluster::session::branches::Branches;
 use crate::replication::line::Line;
-use crate::cluster::node::{Error, Node};
 
 /// How long a node may take to refuse a branch.
 const REFUSAL_MAX: Duration = Duration::from_secs(3);
 
 /// What a rollover needs to know of a closed branch.
 #[derive(Debug, Clone)]
-pub struct Gathered {
+pub struct GatheredEvidence {
     /// What the branch leaves behind.
     pub evidence: Evidence,
     /// Nodes of the primary on which the branch's audit rows are durable.
@@ -29,22 +37,46 @@ pub struct Gathered {
 
 /// What is waited for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wanted {
+pub enum EvidenceGoal {
     /// That some node has the evidence.
     Evidence,
     /// That the branch's audit rows are durable in both centres too.
     InBothCentres,
 }
 
-impl Node {
+/// Collects a closed branch's evidence for its rollover, or the refusals to abandon it.
+pub struct EvidenceCollector {
+    local: Arc<LocalNode>,
+    monitor: Arc<PeerMonitor>,
+    branches: Branches,
+    audit: Arc<AuditTrails>,
+    copied: CopiedEvidence,
+}
+
+impl EvidenceCollector {
+    pub(crate) fn new(
+        local: &Arc<LocalNode>,
+        monitor: &Arc<PeerMonitor>,
+        branches: &Branches,
+        audit: &Arc<AuditTrails>,
+    ) -> Self {
+        Self {
+            local: Arc::clone(local),
+            monitor: Arc::clone(monitor),
+            branches: branches.clone(),
+            audit: Arc::clone(audit),
+            copied: CopiedEvidence::default(),
+        }
+    }
+
     /// The evidence of the session's closed branch, and how far its audit rows are safe.
     ///
     /// # Errors
     /// `Branch` when the session is not at the secondary, its branch is not closed, or none of its
     /// nodes can be asked.
     #[crate::boxed]
-    pub async fn gather(&self, session: &SessionId) -> Result<Gathered, Error> {
-        let state = self.main().state();
+    pub async fn gather(&self, session: &SessionId) -> Result<GatheredEvidence, Error> {
+        let state = self.local.main().state();
         let plan = state
             .plan(session)
             .ok_or_else(|| Error::Branch(format!("session {session} was not opened")))?;
@@ -61,11 +93,11 @@ impl Node {
     pub async fn gather_by(
         &self,
         session: &SessionId,
-        wanted: Wanted,
+        wanted: EvidenceGoal,
         deadline: Instant,
-    ) -> Result<Gathered, Error> {
-        let (mut heard, mut copied) = (self.heard().watch(), self.copied().watch());
-        let mut found: Option<Gathered> = None;
+    ) -> Result<GatheredEvidence, Error> {
+        let (mut heard, mut copied) = (self.monitor.heard().watch(), self.copied().watch());
+        let mut found: Option<GatheredEvidence> = None;
         loop {
             heard.mark_unchanged();
             copied.mark_unchanged();
@@ -75,8 +107,8 @@ impl Node {
                 None => self.gather(session).await,
             };
             let is_enough = latest.as_ref().is_ok_and(|latest| match wanted {
-                Wanted::Evidence => true,
-                Wanted::InBothCentres => latest.in_both_centres,
+                EvidenceGoal::Evidence => true,
+                EvidenceGoal::InBothCentres => latest.in_both_centres,
             });
             if is_enough || Instant::now() >= deadline {
                 return latest;
@@ -95,11 +127,11 @@ impl Node {
     /// is not among them.
     #[crate::boxed]
     pub async fn collect_refusals(&self, session: &SessionId) -> Vec<NodeId> {
-        let state = self.main().state();
+        let state = self.local.main().state();
         let Some(plan) = state.plan(session) else {
             return Vec::new();
         };
-        let asked = main_line::voters(self, plan)
+        let asked = main_line::voters(&self.local, plan)
             .into_iter()
             .map(|voter| async move {
                 match self.ask_to_refuse(session, voter).await {
@@ -114,16 +146,17 @@ impl Node {
     }
 
     async fn ask_to_refuse(&self, session: &SessionId, voter: NodeId) -> Result<(), Error> {
-        if voter == self.id() {
-            return self.refuse_branch(session).await;
+        if voter == self.local.id() {
+            return self.branches.refuse_branch(session).await;
         }
         let failed = |why: &str| Error::Branch(format!("node {voter}: {why}"));
         let mut client = self
+            .local
             .peers()
             .client(voter)
             .ok_or_else(|| failed("it is not in the directory"))?;
         let request = peer::RefuseBranchRequest {
-            cluster: self.cluster().0.to_vec().into(),
+            cluster: self.local.cluster().0.to_vec().into(),
             session: session.as_str().to_owned(),
         };
         tokio::time::timeout(REFUSAL_MAX, client.refuse_branch(request))
@@ -132,21 +165,26 @@ impl Node {
             .map_err(|status| failed(status.message()))?;
         Ok(())
     }
+
+    /// The evidence of the closed branch whose audit trail this node has copied.
+    pub(crate) fn copied(&self) -> &CopiedEvidence {
+        &self.copied
+    }
 }
 
-fn gathered(node: &Node, evidence: Evidence) -> Gathered {
-    let state = node.main().state();
+fn gathered(collector: &EvidenceCollector, evidence: Evidence) -> GatheredEvidence {
+    let state = collector.local.main().state();
     let primary: Vec<NodeId> = state
         .primary()
         .into_iter()
-        .flat_map(|primary| primary.nodes.iter().map(|node| node.id))
+        .flat_map(|primary| primary.nodes.iter().map(|member| member.id))
         .collect();
     let durable_at: Vec<NodeId> = primary
         .iter()
         .copied()
-        .filter(|primary| has_copied(node, *primary, &evidence))
+        .filter(|primary| has_copied(collector, *primary, &evidence))
         .collect();
-    Gathered {
+    GatheredEvidence {
         in_both_centres: durable_at.len() > primary.len() / 2 || planted::is(Fault::EarlyEvidence),
         durable_at,
         evidence,
@@ -169,15 +207,15 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         note_own(node, plan).await?;
         return seal_dropped(node, plan).await;
     }
-    if is_voter || node.copied().of(&plan.session.id).is_some() {
+    if is_voter || node.evidence().copied().of(&plan.session.id).is_some() {
         return Ok(());
     }
-    let branch = confirmed(node, plan)?;
+    let branch = confirmed(node.branches(), plan)?;
     let mut last = nobody(plan);
     for voter in main_line::voters(node, plan) {
         match copy(node, &branch, voter).await {
             Ok(evidence) => {
-                node.copied().note(evidence);
+                node.evidence().copied().note(evidence);
                 return Ok(());
             }
             Err(error) => last = error,
@@ -191,9 +229,11 @@ async fn note_own(node: &Node, plan: &Plan) -> Result<(), Error> {
     let own = node.branch().filter(|branch| is_of(branch, plan));
     let closed = own.filter(|branch| branch.state().header().ended);
     if let Some(branch) = closed
-        && node.copied().of(&plan.session.id).is_none()
+        && node.evidence().copied().of(&plan.session.id).is_none()
     {
-        node.copied().note(node.branch_evidence(&branch).await?);
+        node.evidence()
+            .copied()
+            .note(node.audit().branch_evidence(&branch).await?);
     }
     Ok(())
 }
@@ -204,7 +244,7 @@ async fn seal_dropped(node: &Node, plan: &Plan) -> Result<(), Error> {
     if !main.is_leader() || !main.clock_is_ok() {
         return Ok(());
     }
-    confirmed(node, plan)?;
+    confirmed(node.branches(), plan)?;
     // Nobody is asked before that can come to anything: the branch may be lost for good.
     let voters = main_line::voters(node, plan);
     let have = voters.iter().filter(|of| says_copied(node, **of, plan));
@@ -218,9 +258,9 @@ async fn seal_dropped(node: &Node, plan: &Plan) -> Result<(), Error> {
 fn says_copied(node: &Node, of: NodeId, plan: &Plan) -> bool {
     let session = &plan.session.id;
     if of == node.id() {
-        return node.copied().of(session).is_some();
+        return node.evidence().copied().of(session).is_some();
     }
-    let heard = node.heard().from(of);
+    let heard = node.monitor().heard().from(of);
     let mut copied = heard.into_iter().flat_map(|(_, status)| status.copied);
     copied.any(|trail| trail.session == session.as_str())
 }
@@ -235,16 +275,22 @@ pub(super) async fn complete(node: &Node, plan: &Plan) -> Result<(), Error> {
     let Some(evidence) = sealed.and_then(|sealed| sealed.evidence.as_ref()) else {
         return Ok(());
     };
-    let branch = node.branch_reference(&evidence.session, evidence.genesis);
+    let branch = node
+        .branches()
+        .branch_reference(&evidence.session, evidence.genesis);
     let (from, head) = (evidence.audit_from, evidence.audit);
     // The latest rows may be all here, and not be durable yet.
-    node.sync_audit(&branch).await?;
-    if node.has_audit(&branch, from, &head).await? {
+    node.branches().sync_audit(&branch).await?;
+    if node.audit().has_audit(&branch, from, &head).await? {
         return Ok(());
     }
     let mut last = nobody(plan);
     for peer in node.peers().others() {
-        match node.copy_audit(&branch, from, head, peer.node).await {
+        match node
+            .audit()
+            .copy_audit(&branch, from, head, peer.node)
+            .await
+        {
             Ok(()) => return Ok(()),
             Err(error) => last = error,
         }
@@ -254,32 +300,36 @@ pub(super) async fn complete(node: &Node, plan: &Plan) -> Result<(), Error> {
 
 /// What one of the branch's voters has to show, and the audit rows that prove it.
 async fn copy(node: &Node, branch: &LineRef, from: NodeId) -> Result<Evidence, Error> {
-    let evidence = node.fetch_evidence(branch, from).await?;
-    node.copy_audit(branch, evidence.audit_from, evidence.audit, from)
+    let evidence = node.audit().fetch_evidence(branch, from).await?;
+    node.audit()
+        .copy_audit(branch, evidence.audit_from, evidence.audit, from)
         .await?;
     tracing::info!(session = %evidence.session, %from, "copied the branch's audit rows");
     Ok(evidence)
 }
 
 /// The evidence, from this node or from one of the branch's voters.
-async fn fetch(node: &Node, plan: &Plan) -> Result<Evidence, Error> {
+async fn fetch(collector: &EvidenceCollector, plan: &Plan) -> Result<Evidence, Error> {
     let mut last = nobody(plan);
-    let own = node.branch().filter(|branch| is_of(branch, plan));
+    let own = collector
+        .local
+        .branch()
+        .filter(|branch| is_of(branch, plan));
     let branch = match own {
         Some(own) => {
-            match node.branch_evidence(&own).await {
+            match collector.audit.branch_evidence(&own).await {
                 Ok(evidence) => return Ok(evidence),
                 Err(error) => last = error,
             }
             own.reference()
         }
-        None => confirmed(node, plan)?,
+        None => confirmed(&collector.branches, plan)?,
     };
-    for voter in main_line::voters(node, plan) {
-        if voter == node.id() {
+    for voter in main_line::voters(&collector.local, plan) {
+        if voter == collector.local.id() {
             continue;
         }
-        match node.fetch_evidence(&branch, voter).await {
+        match collector.audit.fetch_evidence(&branch, voter).await {
             Ok(evidence) => return Ok(evidence),
             Err(error) => last = error,
         }
@@ -292,11 +342,11 @@ fn nobody(plan: &Plan) -> Error {
 }
 
 /// The branch that the plan's opening was confirmed with.
-fn confirmed(node: &Node, plan: &Plan) -> Result<LineRef, Error> {
+fn confirmed(branches: &Branches, plan: &Plan) -> Result<LineRef, Error> {
     let session = &plan.session.id;
     let digest = plan.boundary.and_then(|boundary| boundary.digest);
     match digest {
-        Some(digest) => Ok(node.branch_reference(session, digest)),
+        Some(digest) => Ok(branches.branch_reference(session, digest)),
         None => Err(Error::Branch(format!(
             "the branch of {session} is not confirmed: too few of its nodes are heard to have it; \
              reach them, or abandon it"
@@ -312,11 +362,11 @@ fn is_of(branch: &Line, plan: &Plan) -> bool {
 }
 
 /// Whether a node says that the branch's audit rows are durable there.
-fn has_copied(node: &Node, of: NodeId, evidence: &Evidence) -> bool {
-    if of == node.id() {
-        return node.copied().of(&evidence.session).as_ref() == Some(evidence);
+fn has_copied(collector: &EvidenceCollector, of: NodeId, evidence: &Evidence) -> bool {
+    if of == collector.local.id() {
+        return collector.copied().of(&evidence.session).as_ref() == Some(evidence);
     }
-    let heard = node.heard().from(of);
+    let heard = collector.monitor.heard().from(of);
     heard
         .into_iter()
         .flat_map(|(_, status)| status.copied)
@@ -325,4 +375,29 @@ fn has_copied(node: &Node, of: NodeId, evidence: &Evidence) -> bool {
                 && trail.sequence == evidence.audit.sequence
                 && trail.hash.as_ref() == evidence.audit.hash.0
         })
+}
+
+/// What a node has copied of closed branches, durably.
+#[derive(Debug, Default)]
+pub(crate) struct CopiedEvidence(watch::Sender<BTreeMap<SessionId, Evidence>>);
+
+impl CopiedEvidence {
+    pub(crate) fn of(&self, session: &SessionId) -> Option<Evidence> {
+        self.0.borrow().get(session).cloned()
+    }
+
+    pub(crate) fn all(&self) -> Vec<Evidence> {
+        self.0.borrow().values().cloned().collect()
+    }
+
+    /// Moves with everything that is copied.
+    fn watch(&self) -> watch::Receiver<BTreeMap<SessionId, Evidence>> {
+        self.0.subscribe()
+    }
+
+    fn note(&self, evidence: Evidence) {
+        // Plans follow one another: what is older than the latest is sealed.
+        let latest = BTreeMap::from([(evidence.session.clone(), evidence)]);
+        self.0.send_replace(latest);
+    }
 }

@@ -7,9 +7,11 @@ use domain::schedule::session::{Command, Phase, Plan};
 use domain::{Digest, NodeId, SessionId, State, UnixMs};
 
 use super::step;
-use crate::replication::line::Line;
-use crate::cluster::node::{Error, Node};
+use crate::cluster::error::Error;
+use crate::cluster::local::LocalNode;
+use crate::cluster::node::Node;
 use crate::cluster::session::unplanned;
+use crate::replication::line::Line;
 
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let main = node.main();
@@ -152,7 +154,7 @@ async fn confirm(node: &Node, main: &Line, plan: &Plan) -> Result<bool, Error> {
     };
     let is_of_main = boundary.epoch == main.reference().epoch;
     // What was ordered without a primary is taken over instead: its boundary is another.
-    if !is_of_main && node.is_ordered(&plan.session.id) {
+    if !is_of_main && node.unplanned().is_ordered(&plan.session.id) {
         return Ok(false);
     }
     let own = is_of_main.then(|| main.digests_at(boundary.at)).flatten();
@@ -174,8 +176,8 @@ async fn confirm(node: &Node, main: &Line, plan: &Plan) -> Result<bool, Error> {
 }
 
 /// The nodes that vote on the plan's branch.
-pub(super) fn voters(node: &Node, plan: &Plan) -> BTreeSet<NodeId> {
-    let state = node.main().state();
+pub(super) fn voters(local: &LocalNode, plan: &Plan) -> BTreeSet<NodeId> {
+    let state = local.main().state();
     state.nodes_of(&plan.session.centre).collect()
 }
 
@@ -192,7 +194,7 @@ fn verified(node: &Node, plan: &Plan) -> BTreeMap<Digest, BTreeSet<NodeId>> {
 
 /// The rollover that nobody ordered: unanswered items are held.
 pub(super) async fn roll_over(node: &Node, main: &Line, session: &SessionId) -> Result<(), Error> {
-    let gathered = node.gather(session).await?;
+    let gathered = node.evidence().gather(session).await?;
     if !gathered.in_both_centres {
         return Err(Error::Branch(format!(
             "{session} is to be sealed, but the branch's audit rows are durable in too few nodes of \

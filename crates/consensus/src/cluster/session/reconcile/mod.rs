@@ -5,59 +5,31 @@
 //! where the state says. Deliberately absent: deciding. What an operator must decide stays open
 //! until an operator does, or until the rollover has to run by itself.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use domain::apply::outcome;
-use domain::schedule::session;
-use domain::schedule::session::Evidence;
-use domain::{Actor, Command, SessionId};
+use domain::schedule::session::{self, Evidence};
+use domain::{Actor, Command};
 use futures::future::join_all;
-use tokio::sync::watch;
 
-use crate::replication::line::Line;
 use crate::cluster::node::{self, Node};
+use crate::replication::line::Line;
 use crate::replication::line::propose::Proposal;
 
-pub(crate) mod evidence;
-pub(crate) mod notices;
 mod branch;
+pub(crate) mod evidence;
 mod main_line;
+pub(crate) mod notices;
 
 pub(crate) use branch::has_ended;
+pub use evidence::{EvidenceCollector, EvidenceGoal, GatheredEvidence};
 pub use main_line::rollover_due;
-pub use seal::{Gathered, Wanted};
 
 /// How often the timetable is looked at, when nothing else woke the node.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// How long a step that failed is left alone.
 const PAUSE: Duration = Duration::from_secs(1);
-
-/// What a node has copied of closed branches, durably.
-#[derive(Debug, Default)]
-pub(crate) struct Copied(watch::Sender<BTreeMap<SessionId, Evidence>>);
-
-impl Copied {
-    pub(crate) fn of(&self, session: &SessionId) -> Option<Evidence> {
-        self.0.borrow().get(session).cloned()
-    }
-
-    pub(crate) fn all(&self) -> Vec<Evidence> {
-        self.0.borrow().values().cloned().collect()
-    }
-
-    /// Moves with everything that is copied.
-    fn watch(&self) -> watch::Receiver<BTreeMap<SessionId, Evidence>> {
-        self.0.subscribe()
-    }
-
-    fn note(&self, evidence: Evidence) {
-        // Plans follow one another: what is older than the latest is sealed.
-        let latest = BTreeMap::from([(evidence.session.clone(), evidence)]);
-        self.0.send_replace(latest);
-    }
-}
 
 /// One of the things that a node follows.
 #[derive(Debug, Clone, Copy)]
@@ -103,8 +75,8 @@ impl Lane {
                 branch::drop_left_behind(node).await?;
                 branch::drop_ended(node).await
             }
-            Self::Evidence => seal::round(node).await,
-            Self::Telling => telling::round(node).await,
+            Self::Evidence => evidence::round(node).await,
+            Self::Telling => notices::round(node).await,
         }
     }
 }

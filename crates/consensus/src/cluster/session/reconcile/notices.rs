@@ -8,8 +8,9 @@ use domain::schedule::session::{Evidence, Plan};
 use domain::{Actor, Command, State};
 
 use super::evidence;
+use crate::cluster::error::Error;
+use crate::cluster::node::Node;
 use crate::replication::line::Line;
-use crate::cluster::node::{Error, Node};
 use crate::replication::line::propose::Proposal;
 
 /// Most accounts that one pass over the records gathers.
@@ -69,11 +70,13 @@ async fn gather(node: &Node, plan: &Plan) -> Result<(Changes, bool), Error> {
         return Ok((Changes::new(), true));
     };
     evidence::complete(node, plan).await?;
-    let branch = node.branch_reference(&evidence.session, evidence.genesis);
+    let branch = node
+        .branches()
+        .branch_reference(&evidence.session, evidence.genesis);
     let mut gathering = Gathering::new(telling, GATHERED_MAX);
     let mut at = evidence.audit_from;
     while at < evidence.audit.sequence {
-        let rows = node.audit_rows(&branch, at, PAGE).await?;
+        let rows = node.audit().audit_rows(&branch, at, PAGE).await?;
         let Some(last) = rows.last() else { break };
         let next = last.sequence.saturating_add(1);
         let own = rows

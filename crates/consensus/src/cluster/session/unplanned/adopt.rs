@@ -9,27 +9,38 @@ use domain::schedule::session::Command;
 use domain::schedule::session::unplanned::{Found, Order};
 use domain::{LogId, NodeId, SessionId, State};
 
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::node::Node;
 use crate::cluster::session::reconcile;
+use crate::cluster::session::unplanned::UnplannedOpen;
 use crate::replication::line::Line;
 use crate::replication::machine::{self, Shared};
-use crate::cluster::node::{Error, Node, blocking};
 use crate::storage::raft;
 
 /// Entries that are read at once.
 const PAGE: u64 = 256;
 
 /// The orders that nodes say to follow, each with those nodes.
-fn heard(node: &Node) -> Vec<(Order, BTreeSet<NodeId>)> {
+fn heard(unplanned: &UnplannedOpen) -> Vec<(Order, BTreeSet<NodeId>)> {
     let mut found: BTreeMap<SessionId, Vec<(Order, BTreeSet<NodeId>)>> = BTreeMap::new();
-    let own = node.orders().into_iter().map(|order| (node.id(), order));
-    let others = node.peers().others().into_iter().flat_map(|peer| {
-        let said = node.heard().from(peer.node);
-        let orders = said.into_iter().flat_map(|(_, status)| status.unplanned);
-        orders
-            .filter_map(|order| encoding::decode::<Order>(&order).ok())
-            .map(|order| (peer.node, order))
-            .collect::<Vec<_>>()
-    });
+    let own = unplanned
+        .orders
+        .orders()
+        .into_iter()
+        .map(|order| (unplanned.local.id(), order));
+    let others = unplanned
+        .local
+        .peers()
+        .others()
+        .into_iter()
+        .flat_map(|peer| {
+            let said = unplanned.monitor.heard().from(peer.node);
+            let orders = said.into_iter().flat_map(|(_, status)| status.unplanned);
+            orders
+                .filter_map(|order| encoding::decode::<Order>(&order).ok())
+                .map(|order| (peer.node, order))
+                .collect::<Vec<_>>()
+        });
     for (from, order) in own.chain(others) {
         let same = found.entry(order.session.id.clone()).or_default();
         match same.iter_mut().find(|(known, _)| *known == order) {
@@ -42,7 +53,7 @@ fn heard(node: &Node) -> Vec<(Order, BTreeSet<NodeId>)> {
     found.into_values().flatten().collect()
 }
 
-impl Node {
+impl UnplannedOpen {
     /// Whether any node says that the session is open without the primary.
     #[must_use]
     pub fn is_ordered(&self, session: &SessionId) -> bool {
@@ -56,7 +67,7 @@ impl Node {
 pub(crate) async fn learn(node: &Node) -> Result<(), Error> {
     let main = node.main();
     let state = main.state();
-    for (order, _) in heard(node) {
+    for (order, _) in heard(node.unplanned()) {
         let session = &order.session.id;
         let is_voter = state
             .nodes_of(&order.session.centre)
@@ -70,9 +81,9 @@ pub(crate) async fn learn(node: &Node) -> Result<(), Error> {
         if is_voter
             && stands
             && order.epoch == main.reference().epoch
-            && node.order(session).is_none()
+            && node.order_store().order(session).is_none()
         {
-            node.decide_unplanned(order).await?;
+            node.unplanned().decide_unplanned(order).await?;
         }
     }
     Ok(())
@@ -80,7 +91,7 @@ pub(crate) async fn learn(node: &Node) -> Result<(), Error> {
 
 /// Takes over, as the main line's leader, what was opened without it. Says whether it did.
 pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<bool, Error> {
-    for (order, nodes) in heard(node) {
+    for (order, nodes) in heard(node.unplanned()) {
         let wanted = match state.plan(&order.session.id) {
             None => true,
             // A majority that follows the order can never be one that has the other genesis.

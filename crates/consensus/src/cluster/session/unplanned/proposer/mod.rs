@@ -11,8 +11,9 @@ use paxos::{Failure, Proposer, Reply, Request, Step};
 use proto::peer::v1 as peer;
 use tonic::Status;
 
-use super::{Ballot, Promise, Wanted, refused};
-use crate::cluster::node::{Error, Node};
+use super::{Ballot, OpenRequest, Promise, refused};
+use crate::cluster::error::Error;
+use crate::cluster::session::unplanned::UnplannedOpen;
 use crate::replication::transport::peers::Client;
 
 /// How long a node may take to read the main line's tail, or to note a decision.
@@ -46,7 +47,7 @@ impl paxos::Value for Proposed {
     }
 }
 
-impl Node {
+impl UnplannedOpen {
     /// Opens the session at this node's centre without the primary: from the best node's last
     /// entry, once a majority of the centre has the genesis and the order durably. May be repeated,
     /// and then goes on with the order that was begun, if a majority may have accepted that.
@@ -54,11 +55,11 @@ impl Node {
     /// # Errors
     /// `Branch` when too few nodes take part, and why each of them does not.
     #[crate::boxed]
-    pub async fn open_unplanned(&self, wanted: &Wanted) -> Result<Order, Error> {
-        let centres = self.centres();
+    pub async fn open_unplanned(&self, wanted: &OpenRequest) -> Result<Order, Error> {
+        let centres = self.local.centres();
         let centre = centres
-            .of_node(self.id())
-            .ok_or_else(|| refused(format!("node {} belongs to no centre", self.id())))?;
+            .of_node(self.local.id())
+            .ok_or_else(|| refused(format!("node {} belongs to no centre", self.local.id())))?;
         let ballot = self.next_ballot(&wanted.session);
         let nodes = centre.nodes.iter().map(|node| node.id.0).collect();
         let (mut proposer, mut step) = Proposer::start(nodes);
@@ -79,7 +80,7 @@ impl Node {
     async fn send(
         &self,
         node: NodeId,
-        wanted: &Wanted,
+        wanted: &OpenRequest,
         ballot: Ballot,
         request: &Request<Proposed>,
     ) -> Reply<Proposed, LogId, Error> {
@@ -104,26 +105,26 @@ impl Node {
     }
 
     fn next_ballot(&self, session: &SessionId) -> Ballot {
-        let promised = self.acceptor(session).promised();
+        let promised = self.orders.acceptor(session).promised();
         // Two nodes' clocks are near one another, so that a repeat elsewhere comes later too.
         let round = promised.round.saturating_add(1);
         Ballot {
-            round: round.max(self.base_time().0),
-            node: self.id().0,
+            round: round.max(self.local.base_time().0),
+            node: self.local.id().0,
         }
     }
 
     async fn ask_to_promise(
         &self,
         node: NodeId,
-        wanted: &Wanted,
+        wanted: &OpenRequest,
         ballot: Ballot,
     ) -> Result<Promise, Error> {
-        if node == self.id() {
+        if node == self.local.id() {
             return self.promise_unplanned(wanted, ballot).await;
         }
         let request = peer::PromiseUnplannedRequest {
-            cluster: self.cluster().0.to_vec().into(),
+            cluster: self.local.cluster().0.to_vec().into(),
             wanted: encoding::encode(wanted).into(),
             ballot: encoding::encode(&ballot).into(),
         };
@@ -140,11 +141,11 @@ impl Node {
         ballot: Ballot,
         source: NodeId,
     ) -> Result<(), Error> {
-        if node == self.id() {
+        if node == self.local.id() {
             return self.accept_unplanned(order.clone(), ballot, source).await;
         }
         let request = peer::AcceptUnplannedRequest {
-            cluster: self.cluster().0.to_vec().into(),
+            cluster: self.local.cluster().0.to_vec().into(),
             order: encoding::encode(order).into(),
             ballot: encoding::encode(&ballot).into(),
             source: source.0,
@@ -155,11 +156,11 @@ impl Node {
     }
 
     async fn ask_to_decide(&self, node: NodeId, order: &Order) -> Result<(), Error> {
-        if node == self.id() {
+        if node == self.local.id() {
             return self.decide_unplanned(order.clone()).await;
         }
         let request = peer::DecideUnplannedRequest {
-            cluster: self.cluster().0.to_vec().into(),
+            cluster: self.local.cluster().0.to_vec().into(),
             order: encoding::encode(order).into(),
         };
         let mut client = self.client_of(node)?;
@@ -168,7 +169,7 @@ impl Node {
     }
 
     fn client_of(&self, node: NodeId) -> Result<Client, Error> {
-        let client = self.peers().file_client(node);
+        let client = self.local.peers().file_client(node);
         client.ok_or_else(|| refused(format!("node {node} is not in the directory")))
     }
 }

@@ -1,0 +1,69 @@
+//! The error type of the cluster layer.
+
+use domain::NodeId;
+use domain::topology::cluster::Founding;
+
+use crate::cluster::failover::promotion::Promotion;
+use crate::cluster::membership::rollback::RolledBack;
+use crate::replication::line::{self, Line};
+use crate::replication::machine;
+use crate::replication::transport::peers::BadAddress;
+use crate::storage::{identity, image, store};
+
+/// Why a node cannot start, or cannot do what was asked of it.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// What is no place for a node.
+    #[error("{0} is no node's number: check the node's configuration")]
+    NoPlace(NodeId),
+    /// No cluster can be founded from the founding record.
+    #[error("the founding record cannot be used: {0}")]
+    Founding(String),
+    /// The data folder is another node's or cluster's.
+    #[error(transparent)]
+    Identity(#[from] identity::Error),
+    /// The data folder is an older copy.
+    #[error(transparent)]
+    RolledBack(#[from] RolledBack),
+    /// The store is damaged, or in use.
+    #[error(transparent)]
+    Store(#[from] store::Error),
+    /// A snapshot or genesis is damaged, or another one.
+    #[error(transparent)]
+    Image(#[from] image::Error),
+    /// A line's state, snapshots or audit trail are damaged.
+    #[error(transparent)]
+    Machine(#[from] machine::Error),
+    /// A peer's address is none.
+    #[error(transparent)]
+    Address(#[from] BadAddress),
+    /// A line.
+    #[error(transparent)]
+    Line(#[from] line::Error),
+    /// A promise or a certificate cannot be taken.
+    #[error("{0}")]
+    Promotion(String),
+    /// A node has accepted another certificate for the same epoch before.
+    #[error("node {node} has accepted another certificate for epoch {epoch}")]
+    OtherCertificate {
+        /// The node.
+        node: NodeId,
+        /// The epoch.
+        epoch: u64,
+    },
+    /// A branch cannot be started, fetched or summed up.
+    #[error("{0}")]
+    Branch(String),
+    /// The file system.
+    #[error(transparent)]
+    File(#[from] std::io::Error),
+}
+
+/// Runs something that blocks, off the threads that must not.
+pub(crate) async fn blocking<T, F>(work: F) -> Result<T, Error>
+where
+    T: Send + 'static,
+    F: FnOnce() -> Result<T, Error> + Send + 'static,
+{
+    crate::runtime::blocking::run(work).await?
+}

@@ -1,0 +1,318 @@
+//! The base that all components share: a node's identity, storage, clock and running lines.
+
+use std::path::Path;
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+
+use domain::apply::planted::{self, Fault};
+use domain::state::State;
+use domain::topology::centre::Centres;
+use domain::topology::cluster::{Centre, Founding};
+use domain::{CentreName, ClusterId, Digest, LineId, LineRef, NodeId, UnixMs};
+use tokio::sync::{Semaphore, watch};
+
+use crate::cluster::failover::promotion;
+use crate::cluster::failover::standing::{self, Standing};
+use crate::cluster::membership::join;
+use crate::cluster::session::boundary;
+use crate::cluster::startup::open_main;
+use crate::replication::line::{self, Error, Line};
+use crate::replication::machine::{Machine, Shared};
+use crate::replication::transport::peers::Peers;
+use crate::replication::transport::versions::Versions;
+use crate::runtime::clock::{Clock, ClockVerdict, LastGood};
+use crate::storage::audit::Trails;
+use crate::storage::store::{Disk, Log};
+use crate::storage::{FIRST_EPOCH, base};
+
+/// This node's identity, storage, clock, peer directory and running lines.
+pub struct LocalNode {
+    pub(super) id: NodeId,
+    pub(super) founding: Founding,
+    pub(super) versions: Versions,
+    pub(super) peers: Peers,
+    pub(super) clock: NodeClock,
+    pub(super) last_good: LastGood,
+    pub(super) verdict: watch::Receiver<ClockVerdict>,
+    pub(super) main: watch::Sender<Line>,
+    pub(super) branch: RwLock<Option<Line>>,
+    pub(super) boundaries: boundary::Sender,
+    pub(super) disk: Disk,
+    pub(super) trails: Trails,
+    pub(super) builders: Arc<Semaphore>,
+}
+
+impl LocalNode {
+    /// This node.
+    #[must_use]
+    pub fn id(&self) -> NodeId {
+        self.id
+    }
+
+    /// What this node's program understands.
+    #[must_use]
+    pub fn versions(&self) -> &Versions {
+        &self.versions
+    }
+
+    /// The cluster.
+    #[must_use]
+    pub fn cluster(&self) -> ClusterId {
+        self.founding.cluster
+    }
+
+    /// The record that the cluster is founded from.
+    #[must_use]
+    pub fn founding(&self) -> &Founding {
+        &self.founding
+    }
+
+    /// The node's data folder.
+    #[must_use]
+    pub fn data(&self) -> &Path {
+        self.disk.data()
+    }
+
+    /// How many times the log was synced since the node was opened.
+    #[must_use]
+    pub fn syncs(&self) -> u64 {
+        self.disk.syncs()
+    }
+
+    /// The directory of nodes.
+    #[must_use]
+    pub fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    /// What comparing clocks found last.
+    #[must_use]
+    pub fn clock_verdict(&self) -> ClockVerdict {
+        *self.verdict.borrow()
+    }
+
+    /// The clock that stamps this node's proposals, a simulated offset included.
+    #[must_use]
+    pub fn clock(&self) -> Arc<dyn Clock> {
+        Arc::new(self.clock.clone())
+    }
+
+    /// The size of a forward step of the machine's clock that this node ignores for now.
+    #[must_use]
+    pub fn clock_step_held_ms(&self) -> Option<u64> {
+        self.clock.base().held_step_ms()
+    }
+
+    /// The time by `clock`.
+    #[must_use]
+    pub fn time(&self) -> UnixMs {
+        self.clock.now()
+    }
+
+    /// The machine's own time.
+    #[must_use]
+    pub fn base_time(&self) -> UnixMs {
+        self.clock.base().now()
+    }
+
+    /// The main line.
+    #[must_use]
+    pub fn main(&self) -> Line {
+        self.main.borrow().clone()
+    }
+
+    /// Resolves once another main line runs here than this one.
+    #[crate::boxed]
+    pub async fn another_main(&self, than: &Line) {
+        let mut main = self.main.subscribe();
+        // The sender lives as long as this handle does.
+        let _closed = main.wait_for(|main| !main.is(than)).await;
+    }
+
+    /// Opens the main line of this reference on the state that it begins with, and puts it in the
+    /// place of the former one, which must have stopped.
+    pub(crate) async fn replace_main(
+        &self,
+        reference: LineRef,
+        base: State,
+        standing: impl FnOnce() -> Standing,
+    ) -> Result<(), Error> {
+        let (log, machine) =
+            open_main(&self.disk, &self.trails, &self.boundaries, &reference, base).await?;
+        let machine = machine.knowing(self.versions.rules);
+        let shared = machine.shared();
+        let named = promotion::named(&shared.state(), &standing(), reference.epoch);
+        let start = self.line_start(reference, log, machine);
+        let line = Line::start_as(start, named).await?;
+        self.clock.follow(shared);
+        self.main.send_replace(line);
+        Ok(())
+    }
+
+    /// The branch, if one runs here.
+    #[must_use]
+    pub fn branch(&self) -> Option<Line> {
+        self.branch
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// The line of this reference, if it runs here.
+    ///
+    /// # Errors
+    /// `WrongLine`, saying which was meant and which is here.
+    pub fn line(&self, named: &LineRef) -> Result<Line, line::Error> {
+        let wrong = |detail: String| line::Error::WrongLine { detail };
+        let mine = self.main().reference();
+        if named.cluster != mine.cluster {
+            return Err(wrong(format!(
+                "the message is of cluster {}, this node belongs to {}",
+                named.cluster, mine.cluster
+            )));
+        }
+        match &named.line {
+            LineId::Main if named.epoch != mine.epoch => Err(wrong(format!(
+                "the message is of epoch {}, this node is in epoch {}",
+                named.epoch, mine.epoch
+            ))),
+            LineId::Main => Ok(self.main()),
+            LineId::Branch { .. }
+                if planted::is(Fault::BranchOnMainLine) && self.branch().is_none() =>
+            {
+                Ok(self.main())
+            }
+            // A branch keeps the epoch of its boundary, whatever becomes of the main line.
+            LineId::Branch { .. } => match self.branch() {
+                Some(branch) if branch.reference() == *named => Ok(branch),
+                Some(branch) => Err(wrong(format!(
+                    "the message is of {} in epoch {}, here runs {} in epoch {}",
+                    named.line,
+                    named.epoch,
+                    branch.reference().line,
+                    branch.reference().epoch
+                ))),
+                None => Err(wrong(format!("{} does not run here", named.line))),
+            },
+        }
+    }
+
+    /// The centres as they are now; before the cluster is founded, as it will be.
+    #[must_use]
+    pub fn centres(&self) -> Centres {
+        let state = self.main().state();
+        let centres = state.centres().cloned();
+        centres.unwrap_or_else(|| Centres::founded(self.founding()))
+    }
+
+    /// The centre that this node belongs to; none once it is gone from both.
+    #[must_use]
+    pub fn centre(&self) -> Option<Centre> {
+        self.centres().of_node(self.id()).cloned()
+    }
+
+    /// Whether this node belongs to the centre; each call of a person asks it.
+    #[must_use]
+    pub fn is_at(&self, centre: &CentreName) -> bool {
+        let is_here = |centres: &Centres| {
+            let here = centres.of_node(self.id());
+            here.is_some_and(|here| here.name == *centre)
+        };
+        let state = self.main().state();
+        state
+            .centres()
+            .map_or_else(|| is_here(&self.centres()), is_here)
+    }
+
+    /// How far the line's clock is ahead of this node's, if that affects logins. A node whose own
+    /// clock disagrees with its peers' reports nothing: the line is probably right.
+    #[must_use]
+    pub fn line_clock_ahead_ms(&self, line: &Line) -> Option<u64> {
+        let state = line.state();
+        if state.header().ended || matches!(self.clock_verdict(), ClockVerdict::Off { .. }) {
+            return None;
+        }
+        state.clock_ahead_ms(self.time())
+    }
+
+    /// What names this node's main line among others of its epoch; none in the first.
+    #[must_use]
+    pub fn main_named(&self) -> Option<Digest> {
+        self.main().inner.beginning
+    }
+
+    /// Whether this node forms the group of the first main line, and has not. Where that line is all the
+    /// same, this node formed it with a disk that is lost.
+    pub(crate) fn has_yet_to_begin(&self) -> bool {
+        let main = self.main();
+        join::first(self.founding()) == Some(self.id())
+            && main.reference().epoch == FIRST_EPOCH
+            && main.last_log_index().is_none()
+    }
+
+    /// The settings with which this node starts a line.
+    pub(crate) fn line_start(&self, reference: LineRef, log: Log, machine: Machine) -> line::Start {
+        line::Start {
+            reference,
+            peers: self.peers.clone(),
+            clock: self.clock(),
+            clock_is_ok: self.clock_verdict().is_good(),
+            last_good: self.last_good.clone(),
+            log,
+            machine,
+            builders: Arc::clone(&self.builders),
+        }
+    }
+
+    /// Write access to the running branch. Only `Branches` uses it, under its change lock.
+    pub(crate) fn branch_slot(&self) -> RwLockWriteGuard<'_, Option<Line>> {
+        self.branch.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The main line, then the branch if one is running.
+    pub(crate) fn running_lines(&self) -> impl Iterator<Item = Line> + use<> {
+        std::iter::once(self.main()).chain(self.branch())
+    }
+}
+
+/// The clock that stamps a node's proposals: the machine's, and in a cluster with a simulated clock
+/// the offset that the main line's state gives.
+#[derive(Clone)]
+pub(crate) struct NodeClock {
+    base: Arc<dyn Clock>,
+    founded_offset_ms: i64,
+    main: Arc<RwLock<Option<Arc<Shared>>>>,
+}
+
+impl NodeClock {
+    /// The machine's clock with the offset of the founding record, until there is a main line.
+    pub(crate) fn new(base: Arc<dyn Clock>, founded_offset_ms: i64) -> Self {
+        Self {
+            base,
+            founded_offset_ms,
+            main: Arc::default(),
+        }
+    }
+
+    /// The machine's clock.
+    pub(crate) fn base(&self) -> &Arc<dyn Clock> {
+        &self.base
+    }
+
+    /// From now on the offset is this main line's.
+    pub(crate) fn follow(&self, main: Arc<Shared>) {
+        *self.main.write().unwrap_or_else(PoisonError::into_inner) = Some(main);
+    }
+}
+
+impl Clock for NodeClock {
+    fn now(&self) -> UnixMs {
+        let main = self.main.read().unwrap_or_else(PoisonError::into_inner);
+        let state = main.as_ref().map(|shared| shared.state());
+        let offset_ms = state
+            .filter(|state| state.founding().is_some())
+            .map_or(self.founded_offset_ms, |state| {
+                state.header().clock_offset_ms
+            });
+        UnixMs(self.base.now().0.saturating_add_signed(offset_ms))
+    }
+}

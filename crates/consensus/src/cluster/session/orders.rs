@@ -1,0 +1,138 @@
+//! Durable Paxos acceptor records of sessions that are opened without the primary.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use domain::schedule::session::unplanned::Order;
+use domain::{LineId, SessionId};
+
+use crate::cluster::error::{Error, blocking};
+use crate::cluster::local::LocalNode;
+use crate::storage::{files, genesis, identity, layout};
+
+const CONTEXT: &[u8] = b"unplanned";
+
+const EXTENSION: &str = "unplanned";
+
+/// A node's durable votes for one session.
+pub(crate) type Record = paxos::Acceptor<Order>;
+
+/// Stores this node's promises and decided orders for unplanned opens.
+pub struct OrderStore {
+    local: Arc<LocalNode>,
+    records: Mutex<BTreeMap<SessionId, Record>>,
+    /// Held while a record changes, and while the genesis that it needs is written or dropped.
+    pub(super) change: tokio::sync::Mutex<()>,
+}
+
+impl OrderStore {
+    pub(crate) fn new(local: &Arc<LocalNode>, records: BTreeMap<SessionId, Record>) -> Self {
+        Self {
+            local: Arc::clone(local),
+            records: Mutex::new(records),
+            change: tokio::sync::Mutex::default(),
+        }
+    }
+
+    fn records(&self) -> MutexGuard<'_, BTreeMap<SessionId, Record>> {
+        let records = &self.records;
+        records.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The order by which the session is open at this centre without the primary, if it is.
+    #[must_use]
+    pub fn order(&self, session: &SessionId) -> Option<Order> {
+        self.records().get(session)?.decided().cloned()
+    }
+
+    pub(crate) fn acceptor(&self, session: &SessionId) -> Record {
+        let records = self.records();
+        records.get(session).cloned().unwrap_or_default()
+    }
+
+    /// Whether an order counts on this node's genesis of the session, or may come to: one that is
+    /// accepted in this epoch can be decided without a word to this node.
+    pub(crate) fn may_be_ordered(&self, session: &SessionId) -> bool {
+        let epoch = self.local.main().reference().epoch;
+        self.records().get(session).is_some_and(|record| {
+            let accepted = record.accepted();
+            record.decided().is_some() || accepted.is_some_and(|(_, order)| order.epoch == epoch)
+        })
+    }
+
+    /// All orders by which a session is open here without the primary.
+    #[must_use]
+    pub fn orders(&self) -> Vec<Order> {
+        let records = self.records();
+        records
+            .values()
+            .filter_map(Record::decided)
+            .cloned()
+            .collect()
+    }
+
+    pub(crate) async fn keep_record(
+        &self,
+        session: &SessionId,
+        record: Record,
+    ) -> Result<(), Error> {
+        let (path, written) = (path(self.local.data(), session), record.clone());
+        blocking(move || Ok(identity::write_record(&path, CONTEXT, &written)?)).await?;
+        self.records().insert(session.clone(), record);
+        Ok(())
+    }
+
+    /// Forgets what was promised and ordered of a session whose branch is gone. The caller holds
+    /// `Unplanned::change`.
+    pub(crate) async fn forget_order(&self, session: &SessionId) -> Result<(), Error> {
+        let path = path(self.local.data(), session);
+        blocking(move || Ok(layout::remove_file(&path)?)).await?;
+        self.records().remove(session);
+        Ok(())
+    }
+
+    /// Whether the line is the branch of a session that is open here without the primary, and that
+    /// the main line has not ended.
+    #[must_use]
+    pub fn runs_unplanned(&self, line: &LineId) -> bool {
+        let LineId::Branch { session, genesis } = line else {
+            return false;
+        };
+        let order = self.order(session);
+        let main = self.local.main();
+        // A promotion drops it.
+        let is_own = order.is_some_and(|order| {
+            order.genesis == *genesis && order.epoch == main.reference().epoch
+        });
+        let state = main.state();
+        is_own
+            && state
+                .plan(session)
+                .is_none_or(|plan| plan.gives_way() || plan.is_unplanned_and_stands())
+    }
+}
+
+fn path(data: &Path, session: &SessionId) -> PathBuf {
+    genesis::path(data, session).with_extension(EXTENSION)
+}
+
+/// What is on the disk. Blocks.
+///
+/// # Errors
+/// `Damaged`: such a node must not start, since it may have promised anything.
+pub(crate) fn read(data: &Path) -> Result<BTreeMap<SessionId, Record>, Error> {
+    let mut records = BTreeMap::new();
+    let files = files::read_dir(data.join("genesis")).into_iter().flatten();
+    for file in files.flatten().map(|file| file.path()) {
+        let session = file
+            .file_stem()
+            .filter(|_| file.extension().is_some_and(|kind| kind == EXTENSION))
+            .and_then(|name| SessionId::parse(name.to_str()?).ok());
+        let Some(session) = session else { continue };
+        if let Some(record) = identity::read_record(&file, CONTEXT)? {
+            records.insert(session, record);
+        }
+    }
+    Ok(records)
+}

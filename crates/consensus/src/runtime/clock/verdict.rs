@@ -1,0 +1,112 @@
+//! The result of a clock check, and detection of clock steps since the last good one.
+
+use std::fmt;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use domain::UnixMs;
+use tokio::time::Instant;
+
+use crate::runtime::clock::Clock;
+
+/// How far a clock may be from its peers'.
+pub const AHEAD_MS_MAX: u64 = 2_000;
+
+/// What comparing clocks found.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ClockVerdict {
+    /// Too few nodes have answered since this one started.
+    #[default]
+    Unknown,
+    /// This clock is near the others.
+    Good {
+        /// How far this clock is ahead of them, in milliseconds.
+        ahead_ms: i64,
+    },
+    /// This clock is not to be trusted.
+    Off {
+        /// How far this clock is ahead of the others, in milliseconds.
+        ahead_ms: i64,
+    },
+}
+
+impl ClockVerdict {
+    /// Whether a node with this clock may lead, propose and serve.
+    #[must_use]
+    pub fn is_good(self) -> bool {
+        match self {
+            Self::Good { .. } => true,
+            Self::Unknown | Self::Off { .. } => false,
+        }
+    }
+
+    pub(crate) fn of(ahead_ms: i64) -> Self {
+        if ahead_ms.unsigned_abs() > AHEAD_MS_MAX {
+            Self::Off { ahead_ms }
+        } else {
+            Self::Good { ahead_ms }
+        }
+    }
+}
+
+/// The latest reading of this node's clock that a comparison with its peers found good. It shows
+/// at once that the clock has stepped since, before anything is stamped with it.
+#[derive(Clone)]
+pub struct LastGood {
+    pub(crate) base: Arc<dyn Clock>,
+    reading: Arc<RwLock<Option<Reading>>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Reading {
+    at: Instant,
+    shown: UnixMs,
+}
+
+impl fmt::Debug for LastGood {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("LastGood").field(&self.reading).finish()
+    }
+}
+
+impl LastGood {
+    /// Of this clock, which nothing has been compared with yet.
+    #[must_use]
+    pub fn none_yet(base: Arc<dyn Clock>) -> Self {
+        Self {
+            base,
+            reading: Arc::default(),
+        }
+    }
+
+    /// Whether the clock goes on from its last good reading: it is not more than `AHEAD_MS_MAX`
+    /// from where that and the monotonic clock say. False as long as there was none.
+    #[must_use]
+    pub fn holds(&self) -> bool {
+        self.ahead_ms()
+            .is_some_and(|ahead_ms| ClockVerdict::of(ahead_ms).is_good())
+    }
+
+    /// How far the clock has stepped ahead since its last good reading.
+    pub(crate) fn ahead_ms(&self) -> Option<i64> {
+        let last = *self.reading.read().unwrap_or_else(PoisonError::into_inner);
+        let last = last?;
+        let elapsed_ms = u64::try_from(last.at.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let expected = last.shown.plus(elapsed_ms);
+        Some(signed(self.base.now().0).saturating_sub(signed(expected.0)))
+    }
+
+    pub(crate) fn read(&self) -> Reading {
+        Reading {
+            at: Instant::now(),
+            shown: self.base.now(),
+        }
+    }
+
+    pub(crate) fn note(&self, reading: Reading) {
+        *self.reading.write().unwrap_or_else(PoisonError::into_inner) = Some(reading);
+    }
+}
+
+pub(crate) fn signed(ms: u64) -> i64 {
+    i64::try_from(ms).unwrap_or(i64::MAX)
+}
