@@ -183,7 +183,7 @@ impl World {
         self.phase(Phase::Closed).await;
         let mut gathered = None;
         until("the evidence is in both centres", async || {
-            gathered = self.cluster.node(1).gather(&s2()).await.ok();
+            gathered = self.cluster.node(1).evidence().gather(&s2()).await.ok();
             gathered.as_ref().is_some_and(|found| found.in_both_centres)
         })
         .await;

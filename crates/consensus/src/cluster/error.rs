@@ -14,10 +14,10 @@ use crate::storage::{identity, image, store};
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// What is no place for a node.
-    #[error("{0} is no node's number: check the node's configuration")]
+    #[error("{0} is not a valid node number: check the node's configuration")]
     NoPlace(NodeId),
     /// No cluster can be founded from the founding record.
-    #[error("the founding record cannot be used: {0}")]
+    #[error("the cluster's bootstrap record is invalid: {0}")]
     Founding(String),
     /// The data folder is another node's or cluster's.
     #[error(transparent)]
@@ -44,7 +44,7 @@ pub enum Error {
     #[error("{0}")]
     Promotion(String),
     /// A node has accepted another certificate for the same epoch before.
-    #[error("node {node} has accepted another certificate for epoch {epoch}")]
+    #[error("node {node} has accepted another promotion order for epoch {epoch}")]
     OtherCertificate {
         /// The node.
         node: NodeId,

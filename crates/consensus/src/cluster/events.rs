@@ -34,7 +34,8 @@ pub(super) fn hook(log: &Log) -> Hook {
     })
 }
 
-fn session_event(command: &session::Command) -> Option<(&SessionId, &'static str)> {
+/// The session that a command changes, and the name of the event.
+pub(super) fn session_event(command: &session::Command) -> Option<(&SessionId, &'static str)> {
     use session::Command as C;
     Some(match command {
         C::Open { session } => (session, "session opening: boundary set"),

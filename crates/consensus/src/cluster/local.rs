@@ -166,13 +166,13 @@ impl LocalNode {
         let mine = self.main().reference();
         if named.cluster != mine.cluster {
             return Err(wrong(format!(
-                "the message is of cluster {}, this node belongs to {}",
+                "the message is for cluster {}, but this node belongs to {}",
                 named.cluster, mine.cluster
             )));
         }
         match &named.line {
             LineId::Main if named.epoch != mine.epoch => Err(wrong(format!(
-                "the message is of epoch {}, this node is in epoch {}",
+                "the message is for epoch {}, but this node is in epoch {}",
                 named.epoch, mine.epoch
             ))),
             LineId::Main => Ok(self.main()),
@@ -185,13 +185,13 @@ impl LocalNode {
             LineId::Branch { .. } => match self.branch() {
                 Some(branch) if branch.reference() == *named => Ok(branch),
                 Some(branch) => Err(wrong(format!(
-                    "the message is of {} in epoch {}, here runs {} in epoch {}",
+                    "the message is for {} in epoch {}, but this node runs {} in epoch {}",
                     named.line,
                     named.epoch,
                     branch.reference().line,
                     branch.reference().epoch
                 ))),
-                None => Err(wrong(format!("{} does not run here", named.line))),
+                None => Err(wrong(format!("{} is not running on this node", named.line))),
             },
         }
     }

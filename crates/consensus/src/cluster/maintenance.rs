@@ -1,6 +1,5 @@
-//! What a node does for its lines without being asked: forms the main line's group once, keeps
-//! its learners in it, founds the cluster, fills holes in audit trails, and follows the verdict on
-//! its clock.
+//! Background upkeep of a node: bootstraps the cluster, adds learners, fills gaps in audit trails,
+//! and applies the result of the clock check.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +11,7 @@ use tokio::sync::watch;
 use crate::cluster::failover::promotion;
 use crate::cluster::membership::{self, join, rollback, switchover, upgrade};
 use crate::cluster::node::Node;
-use crate::replication::line::propose::Proposal;
+use crate::replication::line::propose::{self, Proposal};
 use crate::replication::line::{Error, Line};
 use crate::runtime::clock::ClockVerdict;
 use crate::storage::FIRST_EPOCH;
@@ -43,16 +42,16 @@ pub(crate) async fn see_to_place(node: Node) {
         node.membership().follow_centres();
         node.monitor().look_for_canaries();
         if let Err(error) = node.membership().note_seen().await {
-            tracing::warn!(%error, "cannot keep which nodes were seen");
+            tracing::warn!(%error, "cannot save the list of nodes that have held log entries");
         }
         if let Some(life) = node.membership().another_life_heard() {
-            tracing::warn!(own = %node.id(), %life, "this place has another id now: giving up what is here");
+            tracing::warn!(own = %node.id(), new_id = %life, "this node was replaced; wiping its data to rejoin under the new id");
             match node.membership().begin_wipe().await {
                 Ok(()) => {
                     node.membership().another_life.send_replace(Some(life));
                     return;
                 }
-                Err(error) => tracing::error!(%error, "cannot give up what is here"),
+                Err(error) => tracing::error!(%error, "cannot mark the data folder for wiping"),
             }
         }
         let _elapsed = tokio::time::timeout(LOOK_EVERY, heard.changed()).await;
@@ -64,12 +63,12 @@ pub(crate) async fn see_to_main(node: Node) {
     loop {
         let main = node.main();
         if let Err(error) = main.running() {
-            tracing::warn!(%error, "the main line has stopped here");
+            tracing::warn!(%error, "the main line has stopped on this node");
             node.another_main(&main).await;
             continue;
         }
         if let Err(error) = round(&node, &main).await {
-            tracing::debug!(%error, "will try again");
+            tracing::debug!(%error, "background step failed; retrying");
         }
         let _elapsed = tokio::time::timeout(LOOK_EVERY, main.changed()).await;
     }
@@ -78,7 +77,7 @@ pub(crate) async fn see_to_main(node: Node) {
 async fn round(node: &Node, main: &Line) -> Result<(), Error> {
     for line in std::iter::once(main).chain(&node.branch()) {
         if let Err(error) = node.audit().fill_audit(line).await {
-            tracing::debug!(line = %line.reference().line, %error, "audit rows are missing here");
+            tracing::debug!(line = %line.reference().line, %error, "audit records are missing on this node");
         }
     }
     if main.clock_is_ok()
@@ -161,6 +160,6 @@ async fn found(node: &Node, main: &Line) -> Result<(), Error> {
             command: Command::Cluster(cluster::Command::Found(Box::new(node.founding().clone()))),
         })
         .await?;
-    tracing::info!(result = ?outcome.result, "proposed the founding");
+    tracing::info!(result = %propose::outcome_name(&outcome), "proposed the cluster's bootstrap record");
     Ok(())
 }

@@ -1,7 +1,4 @@
-//! A node: its data folder, its peers, its clock, the main line, and at most one branch.
-//!
-//! Deliberately absent: when a branch starts and ends. That is the plan in the main line's state;
-//! who follows it uses the primitives in `branch`.
+//! The node: opens the data folder, creates the components and starts the background tasks.
 
 use std::fmt;
 use std::ops::Deref;

@@ -1,8 +1,7 @@
-//! The peer service: what other nodes ask of this one.
+//! The peer gRPC service, which handles requests from other nodes.
 //!
-//! Every message names its line, and is compared with the lines that run here before anything
-//! else looks at it: Raft's log ids do not say which line they belong to. Deliberately absent:
-//! who may connect (mutual TLS on the listener, roles at the edge).
+//! Every message names its line. That name is checked first, because Raft log ids do not identify a
+//! line. The server crate authenticates the caller.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -75,7 +74,7 @@ impl Service {
         let meant = named.as_ref().map_or(0, |named| named.node);
         if meant != 0 && NodeId(meant) != self.node.id() {
             return Err(Status::failed_precondition(format!(
-                "the message is for node {meant}, this is node {}",
+                "the message is for node {meant}, but this is node {}",
                 self.node.id()
             )));
         }
@@ -90,8 +89,8 @@ impl Service {
         }
         if beginning.is_some() && line.inner.beginning != beginning {
             return Err(Status::failed_precondition(format!(
-                "the message is of another main line of epoch {} than node {} has: two promotions \
-                 began one; wake someone",
+                "the message is for another main line of epoch {} than the one on node {}: \
+             two promotions conflict, and an operator must resolve this",
                 named.epoch,
                 self.node.id()
             )));
@@ -112,9 +111,11 @@ fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Status> {
 /// What a node says of itself, another cannot say for it: that it holds a key, for one.
 fn in_own_name(caller: Option<Caller>, actor: &Actor) -> Result<(), Status> {
     match (caller, actor) {
-        (Some(Caller(caller)), Actor::Node(named)) if caller.place() != named.place() => Err(
-            Status::permission_denied(format!("node {caller} speaks in the name of node {named}")),
-        ),
+        (Some(Caller(caller)), Actor::Node(named)) if caller.place() != named.place() => {
+            Err(Status::permission_denied(format!(
+                "node {caller} may not propose on behalf of node {named}"
+            )))
+        }
         (Some(_) | None, _) => Ok(()),
     }
 }
@@ -182,7 +183,7 @@ impl PeerService for Service {
         let first = inbound.message().await?.and_then(|message| message.part);
         let Some(peer::install_snapshot_request::Part::Header(header)) = first else {
             return Err(Status::invalid_argument(
-                "a snapshot begins with its header",
+                "a snapshot must begin with its header",
             ));
         };
         let line = self.line(header.line.clone())?;
@@ -192,9 +193,9 @@ impl PeerService for Service {
                 .take_until(line.clone().stopped())
                 .map(|message| match message?.part {
                     Some(peer::install_snapshot_request::Part::Chunk(chunk)) => Ok(chunk),
-                    Some(peer::install_snapshot_request::Part::Header(_)) | None => Err(
-                        Status::invalid_argument("a part of a snapshot has no bytes"),
-                    ),
+                    Some(peer::install_snapshot_request::Part::Header(_)) | None => {
+                        Err(Status::invalid_argument("a snapshot chunk has no data"))
+                    }
                 });
         let snapshot = transfer::receive_snapshot(
             &line,
@@ -426,7 +427,9 @@ impl PeerService for Service {
         self.check_cluster(&request.cluster)?;
         let place = NodeId(request.place).place();
         if caller.is_some_and(|Caller(caller)| caller.place() != place) {
-            return Err(Status::permission_denied("a node asks for its own place"));
+            return Err(Status::permission_denied(
+                "a node may only join in its own slot",
+            ));
         }
         Ok(Response::new(self.node.membership().told(place)?))
     }
@@ -532,7 +535,7 @@ fn seal_id(bytes: &[u8]) -> Result<SealId, Status> {
     let bytes = <[u8; 16]>::try_from(bytes);
     bytes
         .map(SealId)
-        .map_err(|_| Status::invalid_argument("a seal's name has 16 bytes"))
+        .map_err(|_| Status::invalid_argument("a freeze id must have 16 bytes"))
 }
 
 fn not_taken(error: &node::Error) -> Status {
@@ -560,7 +563,9 @@ fn append(
             }
             let request = decoded(&message.request)?;
             if !has_no_hole(&request) {
-                return Err(Status::data_loss("an append lacks entries"));
+                return Err(Status::data_loss(
+                    "the append request has a gap in its entries",
+                ));
             }
             Ok(request)
         })

@@ -1,4 +1,4 @@
-//! Work that goes on beside who asks for it: what blocks, and what must not end half-way.
+//! Runs blocking work, and work that must finish even if its caller is cancelled.
 
 use std::io;
 

@@ -70,7 +70,7 @@ pub fn read(path: &Path, founding: &Founding) -> Result<State, Error> {
     }
     if image.digests.full != restored.base {
         let (found, asked) = (image.digests.full, restored.base);
-        return Err(other(format!("its digest is {found}, asked for {asked}")));
+        return Err(other(format!("its digest is {found}, expected {asked}")));
     }
     Ok(image.state)
 }

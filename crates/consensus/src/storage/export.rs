@@ -56,7 +56,7 @@ pub fn write_log(log: &Log, last: LogId, path: &Path) -> Result<Header, Error> {
     };
     if last.index < first || last.index >= end {
         return Err(other(format!(
-            "entry {last} was asked for, the log goes from {first} up to {end}"
+            "entry {last} was requested, but the log covers {first} up to {end}"
         )));
     }
     let header = Header {
@@ -153,7 +153,7 @@ pub fn read_log(path: &Path) -> Result<Reader, Error> {
     };
     let header: Header = frame::decode(&payload).map_err(unreadable)?;
     if header.format != FORMAT {
-        let why = format!("format {}, this program reads {FORMAT}", header.format);
+        let why = format!("format {}, but this version reads {FORMAT}", header.format);
         return Err(unreadable(Later(why).into()));
     }
     Ok(Reader {
@@ -252,14 +252,16 @@ pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<Replayed, Error> {
         Some(path) => {
             let image = image::read(path)?;
             if image.header.reference != header.reference {
-                return Err(other("log and snapshot are of different lines".to_owned()));
+                return Err(other(
+                    "the log and the snapshot belong to different lines".to_owned(),
+                ));
             }
             let start = match (image.header.kind, image.header.last) {
                 (Kind::Base, None) => Start::Restored,
                 (Kind::Snapshot, Some(last)) => Start::Snapshot(last),
                 (kind, _) => {
                     return Err(other(format!(
-                        "a replay begins with no such image: {}",
+                        "a replay cannot start from this kind of image: {}",
                         kind.name()
                     )));
                 }
@@ -273,7 +275,7 @@ pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<Replayed, Error> {
     };
     if header.first > next {
         return Err(other(format!(
-            "it begins at entry {}, needed from {next} on",
+            "it begins at entry {}, but entry {next} is needed",
             header.first
         )));
     }

@@ -24,7 +24,7 @@ pub const FRAME_BYTES_MAX: usize = 16 << 20;
 /// A record that is as it was written, and that this program does not know. It knows all that
 /// earlier ones wrote.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("a later program wrote it: start the later program that ran here ({0})")]
+#[error("it was written by a newer tidemark version; restart with that version ({0})")]
 pub struct Later(pub String);
 
 /// Why a record cannot be read.
@@ -84,7 +84,7 @@ fn check(context: &[u8], head: [u8; HEAD_BYTES], payload: &[u8]) -> Result<(), U
         return Err(Unreadable::Damaged(why));
     }
     if version != VERSION {
-        let why = format!("frame of version {version}, this program reads {VERSION}");
+        let why = format!("frame version {version}, but this binary reads {VERSION}");
         return Err(Later(why).into());
     }
     Ok(())
@@ -99,7 +99,7 @@ pub fn decode<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Unreadable> {
 }
 
 fn too_long(length: usize) -> String {
-    format!("record claims {length} bytes, the most is {FRAME_BYTES_MAX}")
+    format!("record claims {length} bytes, but the limit is {FRAME_BYTES_MAX}")
 }
 
 /// Writes the framed payload with its length before it; gives the bytes written.
@@ -224,7 +224,7 @@ mod tests {
         let framed = seal_as(VERSION + 1, b"kind", b"payload");
         let error = open(b"kind", &framed).unwrap_err();
         assert!(matches!(error, Unreadable::Later(_)), "{error}");
-        assert!(error.to_string().contains("start the later program"));
+        assert!(error.to_string().contains("restart with that version"));
         for bit in 0..framed.len() * 8 {
             let mut damaged = framed.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);

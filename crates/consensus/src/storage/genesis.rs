@@ -75,12 +75,12 @@ pub fn verify(path: &Path, boundary: LogId, full: &Digest) -> Result<Image, Erro
     };
     if image.digests.full != *full {
         let found = image.digests.full;
-        return Err(other(format!("its digest is {found}, asked for {full}")));
+        return Err(other(format!("its digest is {found}, expected {full}")));
     }
     if image.header.last != Some(boundary) {
         let found = image.header.last.unwrap_or_default();
         return Err(other(format!(
-            "its boundary is {found}, asked for {boundary}"
+            "its boundary is {found}, expected {boundary}"
         )));
     }
     Ok(image)

@@ -290,7 +290,7 @@ fn read_image(path: &Path, from: &mut dyn Read) -> Result<Image, Error> {
     match frame::read(&mut pieces.from, &context(pieces.record)) {
         Ok(Next::End) => {}
         Ok(Next::Payload(_) | Next::Torn | Next::Unreadable(_)) => {
-            return Err(pieces.damaged("something follows the footer".to_owned()));
+            return Err(pieces.damaged("there is data after the footer".to_owned()));
         }
         Err(source) => return at(path, Err(source)),
     }
@@ -379,7 +379,7 @@ impl<'a, R: Read> Pieces<'a, R> {
         match self.piece()? {
             Piece::Header(header) if header.format == FORMAT => Ok(header),
             Piece::Header(header) => {
-                let why = format!("format {}, this program reads {FORMAT}", header.format);
+                let why = format!("format {}, but this version reads {FORMAT}", header.format);
                 Err(self.later(why))
             }
             Piece::Row(_) | Piece::Footer(_) => {

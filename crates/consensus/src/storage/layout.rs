@@ -1,23 +1,4 @@
-//! Where a node's files are in its data folder.
-//!
-//! ```text
-//! lock                     held while a process uses the folder
-//! store/                   sled: logs, votes and pins of all lines
-//! acknowledged             how many batches the store has acknowledged
-//! snapshots/<line>/        the snapshots of a line
-//! genesis/<session>.genesis
-//! genesis/main.e<epoch>    what the main line of a later epoch begins with
-//! standing                 what was promised about epochs
-//! peer-progress            how far each other node's store has got
-//! rolled-back              there once this folder was found to be an older copy
-//! wiping                   there while all but the audit is being removed
-//! audit/<line>/            the audit trail of a line, with its signed checkpoints; never removed
-//! audit/reads/             what was read at this node, by whom; never removed
-//! audit/dropped.e<epoch>.<head>/  what an old primary answered and the main line does not have;
-//!                          entries.log is its log, as `log export` writes one
-//! audit/diverged.<line>.<head>/  a local copy of an earlier epoch that the history does not follow
-//! audit.<node>/            the audit trails of an earlier life of this node; never removed
-//! ```
+//! The layout of a node's data folder, and durable file operations.
 
 use std::collections::BTreeSet;
 use std::io;

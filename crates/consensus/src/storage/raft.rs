@@ -1,6 +1,6 @@
-//! What openraft is told about our types, and the way between its log ids and ours.
+//! The openraft type configuration, and conversion between its log ids and ours.
 //!
-//! openraft stays inside this crate: other crates see `domain::LogId`, envelopes and outcomes.
+//! Other crates never see openraft types.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

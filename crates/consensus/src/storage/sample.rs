@@ -177,8 +177,8 @@ pub(crate) fn with_unknown(encoded: &[u8], name: &str) -> Vec<u8> {
     other
 }
 
-/// Whether an operator is told to start the later program, and of no damage.
+/// Whether an operator is told to restart with that version, and of no damage.
 pub(crate) fn names_the_later_program(told: &str) -> bool {
     let says = |words: &str| told.contains(words);
-    says("start the later program that ran here") && !says("damaged") && !says("restore")
+    says("restart with that version") && !says("damaged") && !says("restore")
 }

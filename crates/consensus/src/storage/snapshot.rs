@@ -322,7 +322,7 @@ impl Folder {
                 left.push((last, path));
             } else if let Err(error) = layout::remove_file(&path) {
                 // It costs room, no more; the next sweep tries again.
-                tracing::warn!(path = %path.display(), %error, "an old snapshot stays");
+                tracing::warn!(path = %path.display(), %error, "cannot remove an old snapshot");
                 left.push((last, path));
             }
         }

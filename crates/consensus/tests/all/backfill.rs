@@ -12,7 +12,7 @@ use crate::nodes::{change, say};
 use crate::promotion::{certified, seal, serves, show};
 
 async fn has_whole_history(cluster: &Cluster, node: u64) -> bool {
-    let catalog = TrailCatalog::new(cluster.node(node));
+    let catalog = TrailCatalog::new(cluster.node(node).audit());
     let history = catalog.main_history().await.unwrap();
     let mut head = Head::default();
     let mut promoted = false;
@@ -51,7 +51,7 @@ async fn node_added_after_a_drill_and_a_promotion_gets_both_trails() {
         has_whole_history(cluster, 7).await
     })
     .await;
-    let catalog = TrailCatalog::new(cluster.node(7));
+    let catalog = TrailCatalog::new(cluster.node(7).audit());
     let sealed = catalog.sealed().pop().unwrap();
     until("it has the drill's trail", async || {
         let stored = catalog.stored(&layout::line_name(&sealed.line)).await;
@@ -67,7 +67,7 @@ async fn closed_branch_is_read_from_peers_before_it_is_copied() {
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
     let node = drill.cluster.node(1);
-    let branch = node.branch_reference(&id("S2"), genesis);
+    let branch = node.branches().branch_reference(&id("S2"), genesis);
     // Without the evidence, the primary's nodes copy nothing.
     for voter in 4..=6 {
         let cluster = &drill.cluster;
@@ -78,11 +78,11 @@ async fn closed_branch_is_read_from_peers_before_it_is_copied() {
     let evidence = drill
         .cluster
         .node(4)
-        .gather(&id("S2"))
+        .evidence().gather(&id("S2"))
         .await
         .unwrap()
         .evidence;
-    assert!(node.audit_rows(&branch, 0, 1).await.is_err());
-    let rows = node.closed_branch_rows(&branch, evidence.audit_from).await;
+    assert!(node.audit().audit_rows(&branch, 0, 1).await.is_err());
+    let rows = node.audit().closed_branch_rows(&branch, evidence.audit_from).await;
     assert_eq!(rows.unwrap().last().unwrap().head(), evidence.audit);
 }

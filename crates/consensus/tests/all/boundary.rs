@@ -79,13 +79,13 @@ async fn each_node_keeps_the_state_at_the_boundary() {
     let full = cluster.main(1).digests_at(boundary).unwrap().full;
     for id in 1..=6 {
         until("the genesis is durable", async || {
-            cluster.node(id).geneses() == [(evening().id, full)]
+            cluster.node(id).branches().geneses() == [(evening().id, full)]
         })
         .await;
     }
     let (state, at, _) = cluster
         .node(4)
-        .genesis(&evening().id)
+        .branches().genesis(&evening().id)
         .await
         .unwrap()
         .unwrap();
@@ -109,30 +109,30 @@ async fn a_genesis_that_was_not_written_is_rebuilt_after_snapshot_and_purge() {
     }
     let after = cluster.agree().await;
     purged(&cluster.main(4), after.index).await;
-    assert!(cluster.node(4).geneses().is_empty());
+    assert!(cluster.node(4).branches().geneses().is_empty());
 
     cluster.stop(4).await;
     fs::remove_file(&blocked).unwrap();
     cluster.start(4).await;
     until("the genesis was rebuilt", async || {
-        cluster.node(4).geneses() == [(evening().id, full)]
+        cluster.node(4).branches().geneses() == [(evening().id, full)]
     })
     .await;
     let voters = BTreeSet::from([NodeId(4), NodeId(5), NodeId(6)]);
     let (genesis, _, _) = cluster
         .node(4)
-        .genesis(&evening().id)
+        .branches().genesis(&evening().id)
         .await
         .unwrap()
         .unwrap();
     let branch = cluster
         .node(4)
-        .start_branch(&evening().id, genesis, &voters)
+        .branches().start_branch(&evening().id, genesis, &voters)
         .await
         .unwrap();
     assert_eq!(
         branch.reference(),
-        cluster.node(4).branch_reference(&evening().id, full)
+        cluster.node(4).branches().branch_reference(&evening().id, full)
     );
 }
 
@@ -169,7 +169,7 @@ async fn geneses_come_back() {
     }
     for id in 1..=6 {
         until("the genesis was rebuilt", async || {
-            cluster.node(id).geneses() == [(evening().id, full)]
+            cluster.node(id).branches().geneses() == [(evening().id, full)]
         })
         .await;
     }

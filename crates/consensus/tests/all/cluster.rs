@@ -332,7 +332,7 @@ async fn the_canary_of_a_node_that_is_sent_nothing_grows_old_on_a_quiet_line() {
     const OLD: Duration = Duration::from_secs(4);
     let mut cluster = Cluster::six_running().await;
     let is_old = |cluster: &Cluster, id| {
-        let ages = cluster.node(2).canaries();
+        let ages = cluster.node(2).monitor().canaries();
         ages.get(&NodeId(id)).map(|age| *age > OLD)
     };
     until("a canary has arrived at every node", async || {
@@ -347,7 +347,7 @@ async fn the_canary_of_a_node_that_is_sent_nothing_grows_old_on_a_quiet_line() {
         is_old(&cluster, 6) == Some(true) && is_old(&cluster, 5) == Some(false)
     })
     .await;
-    assert!(cluster.node(2).heard().from(NodeId(6)).is_some());
+    assert!(cluster.node(2).monitor().heard().from(NodeId(6)).is_some());
     cluster.clear(6);
     until("a canary arrives there again", async || {
         is_old(&cluster, 6) == Some(false)

@@ -49,7 +49,7 @@ async fn healed() -> Cluster {
 async fn all_have_stopped(cluster: &Cluster) {
     until("both lines have stopped, and say so", async || {
         (4..=6).all(|id| {
-            let standing = cluster.node(id).standing();
+            let standing = cluster.node(id).failover().standing();
             standing.conflicting.is_some() && cluster.main(id).running().is_err()
         })
     })
@@ -60,7 +60,7 @@ async fn all_have_stopped(cluster: &Cluster) {
 async fn two_halves_of_a_split_secondary_that_both_began_both_stop() {
     let mut cluster = healed().await;
     all_have_stopped(&cluster).await;
-    let of = |id: u64| cluster.node(id).standing();
+    let of = |id: u64| cluster.node(id).failover().standing();
     assert_eq!(
         of(4).conflicting.unwrap().terms,
         of(5).accepted.unwrap().terms
@@ -82,7 +82,7 @@ async fn two_halves_of_a_split_secondary_that_both_began_both_stop() {
         cluster.start(id).await;
     }
     for (node, report) in seal(&cluster, 5).await {
-        let released = cluster.node(5).ask_to_release(node, report.seal.id).await;
+        let released = cluster.node(5).failover_client().ask_to_release(node, report.seal.id).await;
         released.unwrap();
     }
     all_have_stopped(&cluster).await;
@@ -101,10 +101,10 @@ async fn the_half_that_two_operators_choose_goes_on_and_the_other_comes_back_wip
     assert_eq!(next.terms.epoch, 3);
     show(&cluster, 5, &next).await;
     serves(&cluster, &[5, 6], 3).await;
-    assert!((5..=6).all(|id| cluster.node(id).standing().conflicting.is_none()));
+    assert!((5..=6).all(|id| cluster.node(id).failover().standing().conflicting.is_none()));
     mark(&cluster, 5, 51).await;
     until("the other half is told", async || {
-        cluster.node(4).standing().apart == 3
+        cluster.node(4).failover().standing().apart == 3
     })
     .await;
     assert!(cluster.main(4).running().is_err());
@@ -123,7 +123,7 @@ async fn the_half_that_two_operators_choose_goes_on_and_the_other_comes_back_wip
     })
     .await;
     assert!(!has_mark(&cluster, 4, 40));
-    assert!(cluster.node(4).standing().conflicting.is_none());
+    assert!(cluster.node(4).failover().standing().conflicting.is_none());
 
     // The old primary slept through both promotions. It knows no line between, and stops.
     for id in 1..=3 {
@@ -144,7 +144,7 @@ async fn the_lone_half_can_be_chosen_too_and_the_two_come_back_wiped() {
     let id = domain::topology::promotion::SealId([9; 16]);
     let said = cluster
         .node(4)
-        .collect_seals(vec![NodeId(4)], epoch, id)
+        .failover_client().collect_seals(vec![NodeId(4)], epoch, id)
         .await;
     let found = said
         .into_iter()
@@ -160,7 +160,7 @@ async fn the_lone_half_can_be_chosen_too_and_the_two_come_back_wiped() {
     serves(&cluster, &[4], 3).await;
     mark(&cluster, 4, 41).await;
     until("the other half is told", async || {
-        (5..=6).all(|id| cluster.node(id).standing().apart == 3)
+        (5..=6).all(|id| cluster.node(id).failover().standing().apart == 3)
     })
     .await;
     for id in 5..=6 {
@@ -195,10 +195,10 @@ async fn a_second_certificate_that_needs_the_same_voters_is_refused_and_begins_n
     // Before the line has begun, and after.
     for _ in 0..2 {
         for id in 4..=6 {
-            let shown = cluster.node(4).show_certificate(NodeId(id), &other).await;
+            let shown = cluster.node(4).failover_client().show_certificate(NodeId(id), &other).await;
             let told = shown.unwrap_err().to_string();
             assert!(told.contains("has accepted another"), "{told}");
-            let standing = cluster.node(id).standing();
+            let standing = cluster.node(id).failover().standing();
             assert_eq!(standing.accepted.as_ref(), Some(&certificate));
         }
         serves(&cluster, &[4, 5, 6], 2).await;

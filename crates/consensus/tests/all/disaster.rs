@@ -84,12 +84,12 @@ async fn branch_is_dropped(drill: &Drill, evidence: &Evidence) {
     drill.branch_is_gone().await;
     for (number, running) in &drill.cluster.running {
         let node = &running.node;
-        let branch = node.branch_reference(&evidence.session, evidence.genesis);
+        let branch = node.branches().branch_reference(&evidence.session, evidence.genesis);
         assert_eq!(branch.epoch, 1);
         let (from, head) = (evidence.audit_from, evidence.audit);
         until(
             &format!("the trail is whole at node {number}"),
-            async || node.has_audit(&branch, from, &head).await.unwrap(),
+            async || node.audit().has_audit(&branch, from, &head).await.unwrap(),
         )
         .await;
     }
@@ -167,7 +167,7 @@ async fn i9_a_promotion_between_close_and_rollover_seals_it_though_every_node_wa
     let expected = drill
         .cluster
         .node(4)
-        .branch_evidence(&closed)
+        .audit().branch_evidence(&closed)
         .await
         .unwrap();
     drop(closed);
@@ -241,7 +241,7 @@ async fn r41_a_session_without_the_primary_is_sealed_by_a_promotion_that_nobody_
     assert_eq!(to_repeat(&evidence), [who(1)]);
     held_on_main_line(&drill, Some(id("S2"))).await;
     branch_is_dropped(&drill, &evidence).await;
-    assert!((4..=6).all(|node| drill.cluster.node(node).orders().is_empty()));
+    assert!((4..=6).all(|node| drill.cluster.node(node).order_store().orders().is_empty()));
     monday(&drill).await;
 }
 
@@ -259,7 +259,7 @@ async fn a_node_that_lost_its_genesis_has_the_whole_trail_of_the_branch_before_i
     let certificate = certified(&drill.cluster, 4, &found);
     for voter in [4, 5] {
         let shown = drill.cluster.node(4);
-        let shown = shown.show_certificate(NodeId(voter), &certificate);
+        let shown = shown.failover_client().show_certificate(NodeId(voter), &certificate);
         shown.await.unwrap();
     }
     serves(&drill.cluster, &[4, 5], 2).await;
@@ -299,7 +299,7 @@ async fn what_a_lone_survivor_cannot_know_of_the_branch_is_never_told_as_nothing
     drill.set_clocks(at(5).plus(60_000));
     held_on_main_line(&drill, None).await;
     monday(&drill).await;
-    let gathered = drill.cluster.node(4).gather(&id("S2")).await;
+    let gathered = drill.cluster.node(4).evidence().gather(&id("S2")).await;
     assert!(gathered.is_err(), "{gathered:?}");
     let sealed = plan(&drill, 4).sealed.unwrap();
     assert_eq!(sealed.evidence, None);

@@ -68,7 +68,7 @@ async fn promoted_at(centre: &str, here: [u64; 3], there: [u64; 3]) {
     }
     until("the other centre has stopped", async || {
         there.iter().all(|id| {
-            let accepted = cluster.node(*id).standing().accepted;
+            let accepted = cluster.node(*id).failover().standing().accepted;
             accepted.as_ref() == Some(&certificate) && cluster.main(*id).running().is_err()
         })
     })

@@ -44,7 +44,7 @@ async fn a_machine_that_a_dropped_line_replaced_is_in_the_new_one_once_that_repl
     show(&cluster, 4, &certificate).await;
     serves(&cluster, &[4, 5], 2).await;
     until("it says who it is", async || {
-        let said = cluster.node(4).heard().from(NodeId(6));
+        let said = cluster.node(4).monitor().heard().from(NodeId(6));
         said.is_some_and(|(_, said)| said.node == 1_006)
     })
     .await;
@@ -111,7 +111,7 @@ async fn a_machine_that_is_reinstated_under_the_id_that_it_has_says_so_and_is_re
         cluster.node(3).centre().is_some()
     })
     .await;
-    assert!(!cluster.node(3).is_fenced());
+    assert!(!cluster.node(3).failover().is_fenced());
     show(&cluster, 4, &certified(&cluster, 4, &found)).await;
     serves(&cluster, &[4, 5, 6], 2).await;
 
@@ -120,7 +120,7 @@ async fn a_machine_that_is_reinstated_under_the_id_that_it_has_says_so_and_is_re
         cluster.comes_back(id).await;
     }
     until("it says that it has stopped for good", async || {
-        let said = cluster.node(4).heard().from(NodeId(1_003));
+        let said = cluster.node(4).monitor().heard().from(NodeId(1_003));
         said.is_some_and(|(_, said)| said.node == 1_003 && said.fenced)
     })
     .await;
@@ -131,7 +131,7 @@ async fn a_machine_that_is_reinstated_under_the_id_that_it_has_says_so_and_is_re
     has_members(&cluster, &[4, 5, 6], &[1_001, 1_002, 2_003]).await;
     serves(&cluster, &[1, 2, 3], 2).await;
     cluster.agree().await;
-    assert!((1..=6).all(|id| !cluster.node(id).is_fenced()));
+    assert!((1..=6).all(|id| !cluster.node(id).failover().is_fenced()));
 }
 
 /// Node 6 is replaced and keeps its disk, for nobody tells it who has its place. The east is lost once
@@ -160,12 +160,12 @@ async fn is_promoted_without(cluster: &Cluster, third: u64) {
     until("its machine answers", async || {
         let said = cluster
             .node(4)
-            .collect_seals(vec![NodeId(third)], 2, SealId([4; 16]));
+            .failover_client().collect_seals(vec![NodeId(third)], 2, SealId([4; 16]));
         let (_, report) = said.await.remove(0);
         report.unwrap_err().to_string().contains("with entries to")
     })
     .await;
-    assert_eq!(cluster.node(6).standing().sealed, None);
+    assert_eq!(cluster.node(6).failover().standing().sealed, None);
     (4..=6).for_each(|id| cluster.clear(id));
     let found = seal_of(cluster, 4, west.to_vec()).await;
     show(
@@ -234,19 +234,19 @@ async fn the_genesis_of_an_order_that_is_not_decided_yet_was_left_behind_by_no_p
     drill.approve().await;
     let end = drill.cluster.agree().await;
     let last = cut_short(&mut drill, Hindrance::Unheard).await;
-    let accepted = (4..=6).find(|node| !drill.cluster.node(*node).geneses().is_empty());
+    let accepted = (4..=6).find(|node| !drill.cluster.node(*node).branches().geneses().is_empty());
     let node = drill.cluster.node(accepted.unwrap()).clone();
-    let ordered = node.geneses();
+    let ordered = node.branches().geneses();
     // One that nobody wants shows when the node has tidied up.
-    node.fork(&id("S9"), end, &node.main().state())
+    node.branches().fork(&id("S9"), end, &node.main().state())
         .await
         .unwrap();
     primary_on(&mut drill, last).await;
     until("what was left behind is dropped", async || {
-        node.geneses().iter().all(|(of, _)| *of != id("S9"))
+        node.branches().geneses().iter().all(|(of, _)| *of != id("S9"))
     })
     .await;
-    assert_eq!(node.geneses(), ordered);
+    assert_eq!(node.branches().geneses(), ordered);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -262,10 +262,10 @@ async fn an_order_that_is_accepted_while_a_drop_waits_its_turn_keeps_its_genesis
     let made = std::process::Command::new("mkfifo").arg(&pipe).status();
     assert!(made.unwrap().success());
     let slow = node.clone();
-    tokio::spawn(async move { slow.refuse_branch(&id("S8")).await });
+    tokio::spawn(async move { slow.branches().refuse_branch(&id("S8")).await });
     for session in ["S2", "S9"] {
         let state = node.main().state();
-        node.fork(&id(session), end, &state).await.unwrap();
+        node.branches().fork(&id(session), end, &state).await.unwrap();
     }
     for of in 1..=6 {
         let method = if of <= 3 {
@@ -281,10 +281,10 @@ async fn an_order_that_is_accepted_while_a_drop_waits_its_turn_keeps_its_genesis
     let opened = order(&drill, 4).await;
     std::fs::read(&pipe).unwrap();
     until("what was left behind is dropped", async || {
-        node.geneses().iter().all(|(of, _)| *of != id("S9"))
+        node.branches().geneses().iter().all(|(of, _)| *of != id("S9"))
     })
     .await;
-    assert_eq!(node.geneses(), [(id("S2"), opened.unwrap().genesis)]);
+    assert_eq!(node.branches().geneses(), [(id("S2"), opened.unwrap().genesis)]);
 }
 
 /// Node 6 is in the first epoch still. It belongs to the line of the second, which the third stops.
@@ -309,9 +309,9 @@ async fn two_epochs_missed() -> (Cluster, Certificate, Certificate) {
 async fn a_certificate_that_comes_late_does_not_take_a_later_ones_place_i12() {
     let (cluster, second, third) = two_epochs_missed().await;
     let late = cluster.node(6);
-    assert!(late.accept(third.clone()).await.unwrap().fenced);
-    late.accept(second).await.unwrap_err();
-    assert_eq!(late.standing().accepted, Some(third));
+    assert!(late.failover().accept(third.clone()).await.unwrap().fenced);
+    late.failover().accept(second).await.unwrap_err();
+    assert_eq!(late.failover().standing().accepted, Some(third));
 }
 
 /// On one thread, so that the two certificates come in this order, and before the line begins.
@@ -319,9 +319,9 @@ async fn a_certificate_that_comes_late_does_not_take_a_later_ones_place_i12() {
 async fn a_node_that_is_fenced_before_it_began_a_line_does_not_begin_it_i12() {
     let (cluster, second, third) = two_epochs_missed().await;
     let late = cluster.node(6);
-    let (begins, stops) = tokio::join!(late.accept(second), late.accept(third.clone()));
+    let (begins, stops) = tokio::join!(late.failover().accept(second), late.failover().accept(third.clone()));
     assert!(!begins.unwrap().fenced && stops.unwrap().fenced);
     // This waits for whatever the first one set going.
-    late.accept(third).await.unwrap();
+    late.failover().accept(third).await.unwrap();
     assert_eq!(late.main().reference().epoch, 1);
 }

@@ -55,7 +55,7 @@ async fn all_run(drill: &Drill, session: &str) {
 
 fn all_keep(drill: &Drill, session: &str) -> bool {
     (4..=6).all(|node| {
-        let kept = drill.cluster.node(node).verified();
+        let kept = drill.cluster.node(node).branches().verified();
         kept.iter().any(|(of, _)| *of == id(session))
     })
 }
@@ -90,7 +90,7 @@ async fn the_next_session_neither_waits_for_a_branchs_mail_nor_loses_it() {
     })
     .await;
     assert!(!all_keep(&drill, "S3"), "that one had nothing to mail");
-    drill.cluster.node(5).note_mailed(&id("S2"));
+    drill.cluster.node(5).branch_mail().note_mailed(&id("S2"));
     drill.branch_is_gone().await;
 }
 

@@ -118,22 +118,22 @@ async fn while_one_voter_is_replaced_no_other_may_give_up_its_disk() {
         change(centre, &[(id + 1_000, address_of(&cluster, 1, id))], &[id])
     };
     let (second, third, fifth) = (replaced(2), replaced(3), replaced(5));
-    assert!(cluster.node(1).goes_on_through(&third));
+    assert!(cluster.node(1).membership().goes_on_through(&third));
     cluster.stop(2).await;
     cluster.lose_disk(2);
     say(&cluster, 1, &second).await;
-    assert!(!cluster.node(1).goes_on_through(&third));
-    assert!(!cluster.node(1).goes_on_through(&change("east", &[], &[3])));
-    assert!(cluster.node(1).goes_on_through(&fifth), "it does not vote");
+    assert!(!cluster.node(1).membership().goes_on_through(&third));
+    assert!(!cluster.node(1).membership().goes_on_through(&change("east", &[], &[3])));
+    assert!(cluster.node(1).membership().goes_on_through(&fifth), "it does not vote");
     cluster.start(2).await;
     has_members(&cluster, &[1, 3, 1_002], &[4, 5, 6]).await;
     until("the third may go", async || {
-        cluster.node(1).goes_on_through(&third)
+        cluster.node(1).membership().goes_on_through(&third)
     })
     .await;
     let gone = change("east", &[], &[3]);
     assert!(
-        cluster.node(1).goes_on_through(&gone),
+        cluster.node(1).membership().goes_on_through(&gone),
         "nobody is waited for"
     );
     // One that is removed may be switched off, and votes until the one that comes instead does.
@@ -141,7 +141,7 @@ async fn while_one_voter_is_replaced_no_other_may_give_up_its_disk() {
     say(&cluster, 1, &change("east", &[(7, address)], &[3])).await;
     let address = address_of(&cluster, 1, 1_002);
     let again = change("east", &[(2_002, address)], &[1_002]);
-    assert!(!cluster.node(1).goes_on_through(&again));
+    assert!(!cluster.node(1).membership().goes_on_through(&again));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -151,7 +151,7 @@ async fn a_disk_that_was_lost_while_all_nodes_were_off_does_not_come_back_under_
     let others = [1, 2, 3, 4, 6];
     until("all have seen it", async || {
         let mut others = others.iter();
-        others.all(|at| cluster.node(*at).has_seen(NodeId(5)))
+        others.all(|at| cluster.node(*at).membership().has_seen(NodeId(5)))
     })
     .await;
     for node in 1..=6 {
@@ -332,7 +332,7 @@ pub(crate) async fn found_tail(cluster: &Cluster, at: u64) -> Tail {
     until("the old primary says what it has", async || {
         let east: Vec<NodeId> = east.clone().collect();
         let all = east.len();
-        let found = cluster.node(at).find_tail(east);
+        let found = cluster.node(at).dropped_tails().find_tail(east);
         tail = found.await.ok().map(|found| found.tail);
         tail.as_ref().is_some_and(|tail| tail.read.len() == all)
     })
@@ -378,9 +378,9 @@ async fn an_old_primary_comes_back_with_what_it_alone_had_kept_and_told_i11() {
 
     let tail = found_tail(&cluster, 6).await;
     let west = ids(&[4, 5, 6]).into_iter().collect();
-    let kept = cluster.node(6).have_tail_kept(&tail, west).await;
+    let kept = cluster.node(6).dropped_tails().have_tail_kept(&tail, west).await;
     assert_eq!(kept.len(), 3);
-    let rows = cluster.node(5).kept_tail(&tail, 0, 1_000).await.unwrap();
+    let rows = cluster.node(5).dropped_tails().kept_tail(&tail, 0, 1_000).await.unwrap();
     assert_eq!(u64::try_from(rows.len()).unwrap(), tail.records());
     let told: Vec<&str> = rows
         .iter()
@@ -395,7 +395,7 @@ async fn an_old_primary_comes_back_with_what_it_alone_had_kept_and_told_i11() {
         ..tail.clone()
     };
     assert!(
-        cluster.node(4).keep_tail(&other).await.is_ok(),
+        cluster.node(4).dropped_tails().keep_tail(&other).await.is_ok(),
         "a part of it is kept for itself"
     );
 
@@ -448,7 +448,7 @@ async fn an_old_primary_comes_back_with_what_it_alone_had_kept_and_told_i11() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_line_that_may_go_on_tells_nothing_of_a_tail() {
     let cluster = six(Mode::Sync).await;
-    let found = cluster.node(4).find_tail(vec![NodeId(1), NodeId(2)]).await;
+    let found = cluster.node(4).dropped_tails().find_tail(vec![NodeId(1), NodeId(2)]).await;
     let told = found.unwrap_err().to_string();
-    assert!(told.contains("was shown no certificate"), "{told}");
+    assert!(told.contains("has not received the promotion order"), "{told}");
 }

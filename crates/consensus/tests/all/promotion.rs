@@ -54,7 +54,7 @@ pub(crate) async fn seal_of(
     let epoch = cluster.main(at).reference().epoch + 1;
     let said = cluster
         .node(at)
-        .collect_seals(nodes, epoch, SealId([u8::try_from(at).unwrap(); 16]))
+        .failover_client().collect_seals(nodes, epoch, SealId([u8::try_from(at).unwrap(); 16]))
         .await;
     said.into_iter()
         .filter_map(|(node, report)| {
@@ -117,7 +117,7 @@ pub(crate) async fn show(cluster: &Cluster, at: u64, certificate: &Certificate) 
     for voter in certificate.terms.voters.keys() {
         cluster
             .node(at)
-            .show_certificate(*voter, certificate)
+            .failover_client().show_certificate(*voter, certificate)
             .await
             .unwrap();
     }
@@ -215,7 +215,7 @@ async fn a_released_seal_lets_the_line_go_on_and_its_certificate_does_not_hold()
     for (node, report) in &found {
         cluster
             .node(4)
-            .ask_to_release(*node, report.seal.id)
+            .failover_client().ask_to_release(*node, report.seal.id)
             .await
             .unwrap();
     }
@@ -228,7 +228,7 @@ async fn a_released_seal_lets_the_line_go_on_and_its_certificate_does_not_hold()
     for node in 4..=6 {
         let shown = cluster
             .node(4)
-            .show_certificate(NodeId(node), &certificate)
+            .failover_client().show_certificate(NodeId(node), &certificate)
             .await;
         assert!(shown.is_err(), "what was answered since would be lost");
     }
@@ -288,7 +288,7 @@ async fn an_old_primary_that_holds_its_giving_up_unapplied_says_that_it_gave_up_
     for _ in 0..2 {
         let shown = cluster
             .node(4)
-            .show_certificate(NodeId(leader), &certificate);
+            .failover_client().show_certificate(NodeId(leader), &certificate);
         let shown = shown.await.unwrap();
         assert!(shown.fenced && shown.degraded, "{shown:?}");
     }
@@ -502,7 +502,7 @@ async fn a_sealed_node_takes_no_snapshot_of_the_old_line() {
     assert_eq!(told(&cluster).await, before);
 
     cluster.clear(6);
-    let released = cluster.node(4).ask_to_release_any(NodeId(6)).await;
+    let released = cluster.node(4).failover_client().ask_to_release_any(NodeId(6)).await;
     assert!(released.unwrap());
     until("it has what it lacked", async || has_mark(&cluster, 6, 3)).await;
 }
@@ -520,10 +520,10 @@ async fn a_certificate_whose_signatures_have_expired_is_to_be_signed_anew() {
         clock.set_offset_ms(i64::try_from(LIFE_MS_MAX).unwrap());
     }
     for node in 4..=6 {
-        let shown = cluster.node(4).show_certificate(NodeId(node), &late).await;
+        let shown = cluster.node(4).failover_client().show_certificate(NodeId(node), &late).await;
         let why = shown.unwrap_err().to_string();
-        assert!(why.contains("sign anew"), "node {node}: {why}");
-        assert_eq!(cluster.node(node).standing().accepted, None);
+        assert!(why.contains("sign it again"), "node {node}: {why}");
+        assert_eq!(cluster.node(node).failover().standing().accepted, None);
     }
     show(&cluster, 4, &certified(&cluster, 4, &found)).await;
     serves(&cluster, &[4, 5, 6], 2).await;

@@ -96,7 +96,7 @@ async fn leadership_that_is_lost_while_an_answer_waits_leaves_the_outcome_unknow
     let answer = tokio::spawn(async move { asked.propose(marking(1)).await });
     until("it is committed", async || mark_of(&main) == "mark 1").await;
     assert!(!answer.is_finished(), "it waits for the secondary");
-    main.leave().await;
+    main.group().leave().await;
     assert!(!main.is_leader());
     let told = tokio::time::timeout(AT_ONCE, answer).await;
     let told = told.expect("it is told at once").unwrap();

@@ -18,14 +18,14 @@ async fn after_a_release_in_the_middle_the_next_promotion_knows_the_loss_and_rai
     let found = seal(&cluster, 4).await;
     let first = certified(&cluster, 4, &found);
     for node in &east {
-        let shown = cluster.node(4).show_certificate(*node, &first).await;
+        let shown = cluster.node(4).failover_client().show_certificate(*node, &first).await;
         assert!(shown.unwrap().fenced);
     }
     for (node, report) in &found {
-        let released = cluster.node(5).ask_to_release(*node, report.seal.id);
+        let released = cluster.node(5).failover_client().ask_to_release(*node, report.seal.id);
         released.await.unwrap();
     }
-    let shown = cluster.node(4).show_certificate(NodeId(4), &first).await;
+    let shown = cluster.node(4).failover_client().show_certificate(NodeId(4), &first).await;
     assert!(shown.is_err(), "its promises were taken back");
 
     // One of the east is away, and hears of the second certificate late.
@@ -40,7 +40,7 @@ async fn after_a_release_in_the_middle_the_next_promotion_knows_the_loss_and_rai
     assert!(lost.beyond.is_some(), "what could be lost is known");
     let second = certified(&cluster, 5, &again);
     for node in &east[..2] {
-        let shown = cluster.node(5).show_certificate(*node, &second).await;
+        let shown = cluster.node(5).failover_client().show_certificate(*node, &second).await;
         assert!(shown.unwrap().fenced, "node {node} has stopped for it too");
     }
     show(&cluster, 5, &second).await;
@@ -48,11 +48,11 @@ async fn after_a_release_in_the_middle_the_next_promotion_knows_the_loss_and_rai
     cluster.main(6).propose(marking(2)).await.unwrap();
     cluster.start(3).await;
     until("the late one knows the line that began", async || {
-        cluster.node(3).standing().accepted.as_ref() == Some(&second)
+        cluster.node(3).failover().standing().accepted.as_ref() == Some(&second)
     })
     .await;
     for id in 1..=6 {
-        let standing = cluster.node(id).standing();
+        let standing = cluster.node(id).failover().standing();
         assert_eq!(standing.accepted.as_ref(), Some(&second), "node {id}");
         assert_eq!(standing.conflicting, None, "node {id}");
     }
@@ -70,7 +70,7 @@ async fn an_old_primary_that_was_let_go_since_it_was_read_does_not_accept_the_ce
     let read = seal_of(&cluster, 4, east.clone()).await;
     assert_eq!(read.len(), 3);
     for node in &east {
-        assert!(cluster.node(1).ask_to_release_any(*node).await.unwrap());
+        assert!(cluster.node(1).failover_client().ask_to_release_any(*node).await.unwrap());
     }
     until("it answers again, alone", async || {
         cluster.main(1).propose(marking(2)).await.is_ok()
@@ -79,9 +79,9 @@ async fn an_old_primary_that_was_let_go_since_it_was_read_does_not_accept_the_ce
     let decider = cluster.node(4);
     for (node, report) in &read {
         let seal = Some(report.seal.id);
-        let shown = decider.show_unless_released(*node, &certificate, seal);
+        let shown = decider.failover_client().show_unless_released(*node, &certificate, seal);
         let why = shown.await.unwrap_err().to_string();
-        assert!(why.contains("gone on since it was read"), "{why}");
+        assert!(why.contains("resumed since it was assessed"), "{why}");
     }
     assert!((1..=3).all(|id| cluster.main(id).running().is_ok()));
 
@@ -94,7 +94,7 @@ async fn an_old_primary_that_was_let_go_since_it_was_read_does_not_accept_the_ce
     for (node, report) in &again {
         assert_ne!(report.seal, read[node].seal, "it is another promise");
         let seal = Some(report.seal.id);
-        let shown = decider.show_unless_released(*node, &certificate, seal);
+        let shown = decider.failover_client().show_unless_released(*node, &certificate, seal);
         assert!(shown.await.unwrap().fenced, "node {node}");
     }
 }
@@ -104,14 +104,14 @@ async fn a_promise_is_made_and_taken_back_whole_where_who_asked_gives_up() {
     let cluster = six(Mode::Sync).await;
     let node = cluster.node(4);
     let id = SealId([7; 16]);
-    let given_up = node.seal(2, id, None).now_or_never();
+    let given_up = node.failover().seal(2, id, None).now_or_never();
     assert!(given_up.is_none(), "it waits for the disk");
     until("it stands still", async || {
         cluster.main(4).running().is_err()
     })
     .await;
-    let given_up = node.release(id).now_or_never();
+    let given_up = node.failover().release(id).now_or_never();
     assert!(given_up.is_none(), "it waits for the disk");
     until("it goes on", async || cluster.main(4).running().is_ok()).await;
-    assert!(!node.standing().stops(1));
+    assert!(!node.failover().standing().stops(1));
 }

@@ -100,7 +100,7 @@ async fn voter_on_an_older_copy_elects_no_leader_that_lacks_committed_entries_i1
     let mut cluster = six(Mode::Sync).await;
     cluster.stop(3).await;
     let snapshot = snapshot_then_write(&mut cluster, 2).await;
-    cluster.node(4).hear().await;
+    cluster.node(4).monitor().hear().await;
     let progress = cluster.data(4).join("peer-progress");
     // The second write after this point must hold what node 4 has just heard.
     for mark in 21..=22 {

@@ -30,7 +30,7 @@ fn primary_of(line: &Line) -> String {
 
 pub(crate) fn is_at(line: &Line, name: &str, voters: &[u64]) -> bool {
     let state = line.state();
-    let members = line.membership();
+    let members = line.group().membership();
     let wanted: BTreeSet<NodeId> = voters.iter().map(|id| NodeId(*id)).collect();
     let centres = state
         .centres()

@@ -25,11 +25,11 @@ async fn a_node_under_another_name_is_not_spoken_to() {
         cluster.start(id).await;
     }
     until("the others have met", async || {
-        cluster.node(1).heard().from(NodeId(3)).is_some()
-            && cluster.node(4).heard().from(NodeId(3)).is_some()
+        cluster.node(1).monitor().heard().from(NodeId(3)).is_some()
+            && cluster.node(4).monitor().heard().from(NodeId(3)).is_some()
     })
     .await;
     for id in [1, 3, 4] {
-        assert!(cluster.node(id).heard().from(NodeId(2)).is_none());
+        assert!(cluster.node(id).monitor().heard().from(NodeId(2)).is_none());
     }
 }

@@ -81,7 +81,7 @@ async fn a_genesis_that_was_not_written_is_rebuilt_over_that_of_an_order_i9() {
     fs::rename(&aside, &folder).unwrap();
     drill.cluster.start(4).await;
     until("the genesis was rebuilt", async || {
-        drill.cluster.node(4).geneses() == [(id("S2"), genesis)]
+        drill.cluster.node(4).branches().geneses() == [(id("S2"), genesis)]
     })
     .await;
 }
@@ -98,7 +98,7 @@ async fn a_leader_that_has_forgotten_the_digest_confirms_no_genesis_of_an_order_
     primary_on(&mut drill, last).await;
     let leader = drill.cluster.node(drill.cluster.wait_leader().await);
     until("the leader has heard what the secondary has", async || {
-        (4..=6).all(|node| leader.heard().from(NodeId(node)).is_some())
+        (4..=6).all(|node| leader.monitor().heard().from(NodeId(node)).is_some())
     })
     .await;
     (4..=6).for_each(|node| drill.cluster.clear(node));

@@ -173,7 +173,7 @@ async fn a_branch_that_is_given_up_before_it_is_confirmed_is_kept_until_it_is_at
 async fn a_dropped_branch_that_is_not_confirmed_is_sealed_though_one_node_alone_has_its_genesis() {
     let mut drill = not_confirmed().await;
     until("the genesis is in files", async || {
-        (4..=6).all(|node| !drill.cluster.node(node).geneses().is_empty())
+        (4..=6).all(|node| !drill.cluster.node(node).branches().geneses().is_empty())
     })
     .await;
     primary_lost(&mut drill).await;
@@ -214,7 +214,7 @@ async fn a_node_that_is_replaced_before_an_order_is_heard_of_forms_no_second_gro
     .await;
     drill.cluster.stop(4).await;
     drill.cluster.start(5).await;
-    let voters = |node| Some(drill.cluster.node(node).branch()?.membership().voters);
+    let voters = |node| Some(drill.cluster.node(node).branch()?.group().membership().voters);
     until("who was away forms the group", async || {
         voters(5).is_some_and(|voters| !voters.is_empty())
     })

@@ -19,7 +19,7 @@ async fn order_by(name: &str, drill: &Drill, node: u64) -> Result<Order, String>
         reason: "the primary is dark".to_owned(),
         at: asked.time(),
     };
-    let opened = Box::pin(asked.open_unplanned(&wanted)).await;
+    let opened = Box::pin(asked.unplanned().open_unplanned(&wanted)).await;
     opened.map_err(|error| error.to_string())
 }
 
@@ -107,7 +107,7 @@ pub(crate) async fn silent(drill: &Drill) {
     until("the primary is heard no more", async || {
         (4..=6).all(|node| {
             let running = drill.cluster.running.get(&node);
-            running.is_none_or(|running| !running.node.primary_heard().1)
+            running.is_none_or(|running| !running.node.monitor().primary_heard().1)
         })
     })
     .await;
@@ -218,11 +218,11 @@ async fn it_is_refused_while_the_primary_answers_or_approvals_are_missing_or_a_n
     let sealed = drill
         .cluster
         .node(4)
-        .collect_seals(nodes, 2, SealId([1; 16]));
+        .failover_client().collect_seals(nodes, 2, SealId([1; 16]));
     assert!(sealed.await.iter().all(|(_, said)| said.is_ok()));
     let sealed = order(&drill, 6).await.unwrap_err();
-    assert!(sealed.contains("sealed"), "{sealed}");
-    assert!((4..=6).all(|node| drill.cluster.node(node).orders().is_empty()));
+    assert!(sealed.contains("frozen"), "{sealed}");
+    assert!((4..=6).all(|node| drill.cluster.node(node).order_store().orders().is_empty()));
     assert!((4..=6).all(|node| drill.cluster.node(node).branch().is_none()));
 }
 
@@ -262,7 +262,7 @@ async fn i9_an_opening_that_was_cut_short_goes_on_with_the_order_that_was_begun(
     // Who was not told learns it from who was.
     assert_eq!(drill.branch_runs().await, opened.genesis);
     assert!(
-        (4..=6).all(|node| drill.cluster.node(node).order(&id("S2")).as_ref() == Some(&opened))
+        (4..=6).all(|node| drill.cluster.node(node).order_store().order(&id("S2")).as_ref() == Some(&opened))
     );
 }
 

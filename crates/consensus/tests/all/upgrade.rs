@@ -82,7 +82,7 @@ async fn nodes_are_upgraded_one_by_one_and_the_rules_are_raised_after_the_last_r
     cluster.versions.remove(&5);
     until("the earlier program says what to do", async || {
         let refused = Node::open(cluster.config(5)).await.unwrap_err();
-        refused.to_string().contains("start the later program")
+        refused.to_string().contains("restart with that version")
     })
     .await;
     cluster.main(1).propose(marking(last + 10)).await.unwrap();
@@ -117,7 +117,7 @@ async fn a_program_with_no_protocol_in_common_is_told_so_and_the_others_go_on() 
         assert!(refused.message().contains("peer protocols"), "{refused}");
     }
     until("the nodes know why they do not talk", async || {
-        let why = cluster.node(1).heard().refusal(domain::NodeId(5));
+        let why = cluster.node(1).monitor().heard().refusal(domain::NodeId(5));
         why.is_some_and(|why| why.contains("peer protocols"))
     })
     .await;
@@ -128,7 +128,7 @@ async fn a_program_with_no_protocol_in_common_is_told_so_and_the_others_go_on() 
     cluster.start(5).await;
     until("it has what it missed", async || has_mark(&cluster, 5, 1)).await;
     until("and nothing is in the way", async || {
-        cluster.node(1).heard().refusal(domain::NodeId(5)).is_none()
+        cluster.node(1).monitor().heard().refusal(domain::NodeId(5)).is_none()
     })
     .await;
 }

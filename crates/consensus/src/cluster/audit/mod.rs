@@ -1,7 +1,7 @@
-//! Audit rows between nodes, and what a closed branch leaves behind.
+//! Reads audit trails, copies them between nodes, and builds a closed branch's evidence.
 //!
-//! A trail is one chain a line, so that rows that came from a peer prove themselves against the
-//! head in the state.
+//! Each line's trail is one hash chain, so records from a peer are verified against the head in the
+//! replicated state.
 
 pub(crate) mod backfill;
 mod catalog;
@@ -180,7 +180,7 @@ impl AuditTrails {
             }
             if !filled {
                 return Err(Error::Branch(format!(
-                    "no peer has the audit rows {start} to {end}"
+                    "no peer has audit records {start} to {end}"
                 )));
             }
             end = start;
@@ -252,9 +252,13 @@ impl AuditTrails {
     /// `Branch` when the branch is not closed, or this node has not all of its rows.
     #[crate::boxed]
     pub async fn branch_evidence(&self, branch: &Line) -> Result<Evidence, Error> {
-        let missing = |what: &str| Error::Branch(format!("no evidence yet: {what}"));
+        let missing = |what: &str| {
+            Error::Branch(format!(
+                "the branch's evidence is not available yet: {what}"
+            ))
+        };
         let LineId::Branch { session, genesis } = branch.reference().line else {
-            return Err(missing("the main line is no branch"));
+            return Err(missing("the main line has no branch evidence"));
         };
         let state = branch.state();
         let early = planted::is(Fault::EarlyEvidence);
@@ -272,7 +276,7 @@ impl AuditTrails {
             match trail.missing().first() {
                 None => own_rows(&trail),
                 Some(gap) => Err(Error::Branch(format!(
-                    "no evidence yet: the audit rows {} to {} are missing here",
+                    "the branch's evidence is not available yet: audit records {} to {} are missing here",
                     gap.start, gap.end
                 ))),
             }
@@ -280,12 +284,12 @@ impl AuditTrails {
         .await?;
         let began = rows
             .first()
-            .ok_or_else(|| missing("the branch's first audit row is not here"))?;
+            .ok_or_else(|| missing("this node lacks the branch's first audit record"))?;
         let closes = |row: &Row| row.kind == Kind::SessionClosed && row.verdict == Verdict::Done;
         let closed = rows
             .iter()
             .rfind(|row| early || closes(row))
-            .ok_or_else(|| missing("the audit row of its close is not here"))?;
+            .ok_or_else(|| missing("this node lacks the audit record of the session's close"))?;
         let digests = match branch.digests_at(closed.log) {
             Some(digests) => digests,
             // The latest digests are in memory alone, and this node was restarted.
@@ -328,7 +332,7 @@ impl AuditTrails {
             match trail.missing().first() {
                 None => Ok(head),
                 Some(gap) => Err(Error::Branch(format!(
-                    "the audit rows {} to {} are missing here",
+                    "audit records {} to {} are missing here",
                     gap.start, gap.end
                 ))),
             }
@@ -342,18 +346,19 @@ impl AuditTrails {
     /// `Branch` when it does not have it, or cannot be reached.
     #[crate::boxed]
     pub async fn fetch_evidence(&self, branch: &LineRef, from: NodeId) -> Result<Evidence, Error> {
-        let failed = |why: &str| Error::Branch(format!("evidence from node {from}: {why}"));
+        let failed =
+            |why: &str| Error::Branch(format!("cannot fetch evidence from node {from}: {why}"));
         let mut client = self
             .local
             .peers()
             .file_client(from)
-            .ok_or_else(|| failed("it is not in the directory"))?;
+            .ok_or_else(|| failed("the node's address is unknown"))?;
         let request = peer::GetBranchEvidenceRequest {
             line: Some(wire::line_ref(branch)),
         };
         let answer = tokio::time::timeout(FETCH_MAX, client.get_branch_evidence(request))
             .await
-            .map_err(|_| failed("it took too long"))?
+            .map_err(|_| failed("the request took too long"))?
             .map_err(|status| failed(status.message()))?
             .into_inner();
         encoding::decode(&answer.evidence).map_err(|error| failed(&error.to_string()))

@@ -106,7 +106,7 @@ impl fmt::Display for TrailSource {
 
 impl TrailSource {
     fn failed(self, why: &str) -> Error {
-        Error::Branch(format!("audit rows from {self}: {why}"))
+        Error::Branch(format!("cannot read audit records from {self}: {why}"))
     }
 
     /// At most `rows_max` rows from a sequence number on, not yet checked against anything.
@@ -127,7 +127,7 @@ impl TrailSource {
             }
         };
         let client = audit.local.peers().file_client(peer);
-        let mut client = client.ok_or_else(|| self.failed("it is not in the directory"))?;
+        let mut client = client.ok_or_else(|| self.failed("the node's address is unknown"))?;
         let (line, trail_name) = match trail {
             TrailId::Line(line) => (line.clone(), String::new()),
             TrailId::Folder(name) => (audit.local.main().reference(), name.clone()),
@@ -152,7 +152,7 @@ impl TrailSource {
         };
         tokio::time::timeout(FETCH_MAX, fetch)
             .await
-            .map_err(|_| self.failed("it took too long"))?
+            .map_err(|_| self.failed("the request took too long"))?
             .map_err(|status| self.failed(status.message()))
     }
 
@@ -168,7 +168,7 @@ impl TrailSource {
             }
         };
         let client = audit.local.peers().file_client(peer);
-        let mut client = client.ok_or_else(|| self.failed("it is not in the directory"))?;
+        let mut client = client.ok_or_else(|| self.failed("the node's address is unknown"))?;
         let request = peer::ListFinishedTrailsRequest {
             cluster: audit.local.cluster().0.to_vec().into(),
         };
@@ -179,7 +179,7 @@ impl TrailSource {
             }
             Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(Vec::new()),
             Ok(Err(status)) => Err(self.failed(status.message())),
-            Err(_) => Err(self.failed("it took too long")),
+            Err(_) => Err(self.failed("the request took too long")),
         }
     }
 
@@ -210,7 +210,7 @@ impl TrailSource {
             let count = u32::try_from(wanted.end - wanted.start).map_or(PAGE, |n| n.min(PAGE));
             let rows = self.read(audit, id, wanted.start, count).await?;
             let Some(row) = rows.first().filter(|row| row.sequence == wanted.start) else {
-                return Err(self.failed(&format!("it lacks row {}", wanted.start)));
+                return Err(self.failed(&format!("record {} is missing", wanted.start)));
             };
             trail.skip_to(Head {
                 sequence: row.sequence,
@@ -231,7 +231,7 @@ impl TrailSource {
             trail.sync().map_err(foreign)?;
             match trail.holds(first, &head) {
                 true => Ok(()),
-                false => Err(self.failed("the trail here is of another chain")),
+                false => Err(self.failed("the local trail belongs to a different hash chain")),
             }
         })
         .await

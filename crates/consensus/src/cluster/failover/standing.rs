@@ -1,8 +1,4 @@
-//! What this node has promised about epochs, durably (LINES.md, "Promotion"): that it takes part in
-//! no older main line any more, and which certificate it has accepted.
-//!
-//! A promise is on the disk before anybody hears of it, and is read before the node does anything.
-//! Deliberately absent: what follows from it.
+//! This node's durable promises about epochs: its freeze and the promotion orders it has accepted.
 
 use std::path::{Path, PathBuf};
 

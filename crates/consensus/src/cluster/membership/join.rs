@@ -1,8 +1,8 @@
-//! Who a node is: its place is configured, its id is what the main line says (`centre::nodes`).
+//! Determines a node's id when it starts, and answers other nodes that join.
 //!
-//! A node with nothing on its disk asks the others before it takes part in anything. One that
-//! hears that its place has another id now gives up what is on its disk, all but the audit, and
-//! comes back as that. Deliberately absent: who decides it (two operators, in the log).
+//! A node's slot is configured; its id comes from the main line. A node with an empty disk asks its
+//! peers before it takes part. A node that learns it was replaced wipes everything except its audit
+//! trails, and rejoins under the new id.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -117,7 +117,10 @@ pub(crate) async fn settle(
         let named = told.iter().filter_map(|told| told.node).max();
         if let Some(node) = named.filter(|node| former.contains(node)) {
             // A promotion may have dropped its replacement.
-            tracing::warn!("if this stays so, {}", lost_disk(node));
+            tracing::warn!(
+                "peers still list this node's former id; if this persists, {}",
+                lost_disk(node)
+            );
         }
         // Who says that has not heard yet.
         told.retain(|told| told.node.is_none_or(|node| !former.contains(&node)));
@@ -139,10 +142,10 @@ pub(crate) async fn settle(
             // The cluster begins, or this disk was lost, which the first message shows (`service`).
             (None, _) if is_first => return Ok((place, directory)),
             (None, _) => {
-                tracing::warn!(%place, "nobody says yet who the node at this place is now");
+                tracing::warn!(slot = %place, "waiting for a peer to report this node's id");
             }
             (Some(_), None) => {
-                tracing::warn!(%place, "the centres have no node at this place: register it");
+                tracing::warn!(slot = %place, "this node is not a member of any centre: register it with tidemark node add");
             }
         }
     }
@@ -165,8 +168,8 @@ async fn wipe_if_replaced(data: &Path, found: RolledBack, peers: &Peers) -> Resu
 /// What is told of a node that has forgotten what it promised.
 pub(crate) fn lost_disk(node: NodeId) -> String {
     format!(
-        "the disk of node {node} is lost: it does not come back under this id; \
-         tidemark node replace {node}"
+        "the disk of node {node} is lost, so it cannot rejoin under this id; run \
+             tidemark node replace {node}"
     )
 }
 
@@ -204,7 +207,7 @@ async fn ask(peers: &Peers, place: NodeId) -> Vec<JoinAnswer> {
         match read(answer.into_inner()) {
             Ok(told) => Some(told),
             Err(error) => {
-                tracing::warn!(node = %peer.node, %error, "answers in another form");
+                tracing::warn!(node = %peer.node, %error, "cannot decode a peer's join response");
                 None
             }
         }
@@ -246,13 +249,13 @@ impl Membership {
             None => (epoch == FIRST_EPOCH).then(|| Centres::founded(self.local.founding())),
         };
         let (Some(centres), false) = (centres, self.failover.stands_still()) else {
-            return Err(Status::unavailable("this node is in no main line now"));
+            return Err(Status::unavailable("this node has no running main line"));
         };
         let certificate = self.failover.standing().accepted;
         let certificate = certificate.filter(|one| one.terms.epoch == epoch);
         if certificate.is_none() && epoch > FIRST_EPOCH {
             return Err(Status::unavailable(
-                "this node has no certificate of its epoch",
+                "this node has no promotion order for its epoch",
             ));
         }
         let nodes = peers_of(&centres).into_iter().map(|node| peer::JoinPeer {
@@ -350,6 +353,6 @@ fn finish_wipe(data: &Path) -> Result<(), Error> {
     layout::sync_folder(data)?;
     layout::remove_file(&marker)?;
     layout::sync_folder(data)?;
-    tracing::warn!(%former, "what this node had is gone, all but its audit: it asks who it is");
+    tracing::warn!(%former, "wiped this node's data except its audit trails; requesting a new id");
     Ok(())
 }

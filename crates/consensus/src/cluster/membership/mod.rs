@@ -116,6 +116,7 @@ pub(crate) async fn settle(node: &Node, main: &Line) -> Result<(), Error> {
     if main.state().centres() != Some(centres) {
         return Ok(());
     }
-    tracing::info!(nodes = ?strangers, "these belong to no centre any more");
+    let nodes: Vec<String> = strangers.iter().map(ToString::to_string).collect();
+    tracing::info!(nodes = %nodes.join(","), "removing learners that no longer belong to a centre");
     main.group().remove(&strangers).await
 }

@@ -1,6 +1,7 @@
-//! Which nodes were seen with entries of a line: what they promised with their disks is lost once
-//! these are, so they do not come back under their ids (`join`). Kept on disk, since the nodes
-//! that saw one may have been started anew when it asks.
+//! Records which nodes have held log entries.
+//!
+//! Such a node must not rejoin under its id with an empty disk, because its votes are lost. The list
+//! is stored on disk so that it survives a restart of this node.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

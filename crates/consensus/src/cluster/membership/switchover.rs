@@ -1,9 +1,7 @@
-//! The voters of the main line follow its state: in a switchover they become the other centre's,
-//! and then the role moves (LINES.md, "Switchover"); when a centre's nodes change, its own.
+//! Changes the main line's voters to match its state, in a switchover or a change of nodes.
 //!
-//! Whoever leads drives this on, from wherever it stands, and every step may be repeated. What can
-//! fail is looked at before the voters are touched; after that, only a lost link can hold it up.
-//! Deliberately absent: what an operator is shown before (the server).
+//! The current leader drives it, and every step is idempotent. Checks run before the voters change;
+//! after that, only a lost link can delay completion.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +11,7 @@ use domain::{Actor, NodeId};
 use tokio::time::Instant;
 
 use crate::cluster::node::Node;
-use crate::replication::line::propose::{Attempt, Proposal};
+use crate::replication::line::propose::{self, Attempt, Proposal};
 use crate::replication::line::{Error, Line, PATIENCE};
 
 /// How long the other centre may take to have all that is in the log, before the switchover is
@@ -87,7 +85,7 @@ async fn caught_up(main: &Line, centres: &Centres, wanted: &BTreeSet<NodeId>) ->
             return true;
         }
         if Instant::now() >= deadline || !main.is_leader() {
-            tracing::warn!(to = %centres.voting().name, ?replication, last, "does not keep pace");
+            tracing::warn!(to = %centres.voting().name, last, "the target centre has not caught up; cancelling the switchover");
             return false;
         }
         tokio::time::sleep(LOOK_EVERY).await;
@@ -111,7 +109,7 @@ pub(crate) async fn propose(node: &Node, main: &Line, command: Command) -> Resul
     };
     match main.write(proposal, Instant::now() + PATIENCE).await {
         Attempt::Done(at, outcome) => {
-            tracing::info!(%at, ?command, result = ?outcome.result, "proposed");
+            tracing::debug!(%at, command = command.method(), result = %propose::outcome_name(&outcome), "proposed a membership step");
             Ok(())
         }
         Attempt::Again => Err(Error::NoLeader),

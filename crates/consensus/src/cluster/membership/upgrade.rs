@@ -28,7 +28,11 @@ pub(crate) async fn raise(node: &Node, main: &Line) -> Result<(), Error> {
     if to <= now {
         return Ok(());
     }
-    tracing::warn!(from = now, to, "every node knows these rules: raising them");
+    tracing::warn!(
+        from = now,
+        to,
+        "all nodes support a newer rules version; raising it"
+    );
     main.propose(Proposal {
         actor: Actor::Node(node.id()),
         request: None,

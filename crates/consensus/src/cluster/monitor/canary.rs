@@ -1,12 +1,8 @@
-//! The canary of each node: how old is what it has of the main line.
+//! Measures each node's replication lag in time.
 //!
-//! By how many entries a node trails says nothing on a quiet line: one that is sent nothing any
-//! more trails by none, until somebody writes. So the node that leads the line notes, time and
-//! again, how far the line is: that is a canary. It has arrived at a node that has answered a
-//! message which was sent later, and has persisted the line that far: whatever was answered before
-//! the canary left is there. One at a time is on its way to each node, however long it takes.
-//!
-//! Deliberately absent: entries of its own. A leader sends messages all the time anyway.
+//! Lag in entries means nothing on an idle line. So the leader periodically notes the time and its
+//! applied index: a canary. It has arrived once a node acknowledges a later message and has persisted
+//! that index. One canary per node is in flight, and no log entries are written for it.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -71,7 +71,7 @@ impl PeerStatuses {
         let said = refused.message();
         let former = refusals.insert(node, said.to_owned());
         if former.as_deref() != Some(said) {
-            tracing::error!(%node, %said, "the node does not talk to this one");
+            tracing::error!(%node, reason = %said, "a peer rejects this node's requests");
         }
     }
 
@@ -131,7 +131,7 @@ pub(crate) async fn watch(
         }
         let before = verdict.send_replace(found);
         if before.is_good() != found.is_good() {
-            tracing::info!(?before, ?found, "the verdict on this node's clock changed");
+            tracing::info!(good = found.is_good(), "clock check result changed");
         }
     }
 }

@@ -1,8 +1,5 @@
-//! What a node knows of its machine and of the files that it was started with, and tells its peers:
-//! room on its disk, the end of its certificates, the state of its key file and of its fence hook.
-//!
-//! Whoever runs the node notes them. Deliberately absent: what is too little room, or too near an
-//! end. Those who read the status judge that.
+//! Facts about a node's host that it reports to its peers: disk space, certificate expiry, and the
+//! state of its key file and fence hook. Readers of the status apply the thresholds.
 
 use domain::UnixMs;
 use proto::peer::v1 as peer;

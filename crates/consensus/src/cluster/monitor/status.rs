@@ -1,4 +1,4 @@
-//! What a node says of itself to its peers.
+//! Builds the status report that a node sends to its peers.
 
 use domain::LogId;
 use domain::primitives::encoding;

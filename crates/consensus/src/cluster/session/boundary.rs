@@ -73,7 +73,7 @@ pub(crate) fn hook(boundaries: Sender, line: Arc<OnceLock<Arc<Shared>>>) -> Hook
 pub(crate) async fn keep(node: Node, mut passed: mpsc::UnboundedReceiver<AppliedBoundary>) {
     node.branches().find_geneses().await;
     if let Err(error) = make_up(&node).await {
-        tracing::error!(%error, "a genesis cannot be rebuilt here; it will be fetched");
+        tracing::error!(%error, "cannot rebuild a genesis locally; it will be fetched from a peer");
     }
     while let Some(boundary) = passed.recv().await {
         if is_wanted(&node, &boundary.session) {

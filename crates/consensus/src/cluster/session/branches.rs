@@ -1,7 +1,6 @@
-//! Branches on this node: their genesis, their start, their end.
+//! Starts, stops and drops the branches on this node, and keeps their genesis.
 //!
-//! These are primitives, each of which may be repeated after a crash at any point. When to use
-//! them is the plan in the main line's state (LINES.md, "The plan of a session").
+//! Every operation can be repeated after a crash. `reconcile` decides when to call them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -214,7 +213,7 @@ impl Branches {
             .collect();
         for session in sessions {
             if let Err(error) = self.genesis(&session).await {
-                tracing::warn!(%session, %error, "a genesis here cannot be used");
+                tracing::warn!(%session, %error, "a local genesis file is unusable");
             }
         }
     }
@@ -252,7 +251,9 @@ impl Branches {
                 Ok(running)
             } else {
                 let runs = running.reference().line;
-                Err(Error::Branch(format!("{runs} runs here: drop it first")))
+                Err(Error::Branch(format!(
+                    "{runs} is still running on this node: drop it first"
+                )))
             };
         }
         if self.has_refused(session) {
@@ -278,7 +279,7 @@ impl Branches {
             line.group().initialize(voters).await?;
         }
         *self.local.branch_slot() = Some(line.clone());
-        tracing::info!(line = %line.reference().line, "the branch runs here");
+        tracing::info!(line = %line.reference().line, "started the branch on this node");
         Ok(line)
     }
 
@@ -361,7 +362,7 @@ impl Branches {
         let lines = blocking(move || Ok(disk.lines()?)).await?;
         if lines.iter().any(|line| is_of(line, session)) {
             return Err(Error::Branch(format!(
-                "the branch of {session} was started here"
+                "the branch of {session} has already started on this node"
             )));
         }
         let path = self.refusal(session);

@@ -1,7 +1,6 @@
-//! Genesis files on their way from node to node.
+//! Transfers genesis files between nodes.
 //!
-//! What comes is believed only if it is the genesis that was asked for; how long it may take hangs
-//! on its length, so that no peer holds another up.
+//! A received file is verified against the requested digest. The timeout depends on its size.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -111,7 +110,7 @@ async fn within<T>(
 ) -> Result<T, String> {
     match tokio::time::timeout(limit, answer).await {
         Ok(answer) => answer.map_err(|status| status.message().to_owned()),
-        Err(_) => Err("it took too long".to_owned()),
+        Err(_) => Err("the request took too long".to_owned()),
     }
 }
 
@@ -146,7 +145,7 @@ pub(crate) async fn receive_beginning(
         if image.digests.full != genesis || image.header.last != Some(boundary) {
             layout::remove_file(&fetched)?;
             return Err(Error::Promotion(
-                "what came is not what the certificate names".to_owned(),
+                "the received state does not match the promotion order".to_owned(),
             ));
         }
         files::File::open(&fetched)?.sync_all()?;
@@ -163,11 +162,12 @@ async fn receive_file(
     from: NodeId,
     into: &Path,
 ) -> Result<(), Error> {
-    let unreachable = |why: String| Error::Branch(format!("genesis from node {from}: {why}"));
+    let unreachable =
+        |why: String| Error::Branch(format!("cannot fetch the genesis from node {from}: {why}"));
     let mut client = local
         .peers()
         .file_client(from)
-        .ok_or_else(|| unreachable("it is not in the directory".to_owned()))?;
+        .ok_or_else(|| unreachable("the node's address is unknown".to_owned()))?;
     let request = peer::FetchGenesisRequest {
         line: Some(wire::line_ref(reference)),
     };
@@ -175,14 +175,16 @@ async fn receive_file(
     let begin = async {
         let mut parts = client.fetch_genesis(request).await?.into_inner();
         let first = parts.message().await?;
-        let first = first.ok_or_else(|| Status::data_loss("nothing came"))?;
+        let first = first.ok_or_else(|| Status::data_loss("the response was empty"))?;
         Ok::<_, Status>((parts, first))
     };
     // The first part says how long the whole is, and so how long it may take.
     let (mut parts, first) = within(PATIENCE, begin).await.map_err(unreachable)?;
     let length = first.length;
     if length > GENESIS_BYTES_MAX {
-        return Err(unreachable(format!("it would have {length} bytes")));
+        return Err(unreachable(format!(
+            "its size of {length} bytes exceeds the limit"
+        )));
     }
     let receive = async {
         let mut count = Count::new(length);

@@ -1,9 +1,7 @@
-//! Which branches have no notice left to mail. A branch is dropped once its notices have left, so
-//! that neither a close nor a mail server that is down swallows them (LOGIN.md, "Mail"); but never
-//! later than `KEPT_FOR_MS_MAX`.
+//! Delays dropping a branch until its notices have been mailed, for at most `KEPT_FOR_MS_MAX`.
 //!
-//! What its leader mailed after the close is in no log: nodes tell each other. Deliberately absent:
-//! the mailing itself, which is the edge's.
+//! Mail sent after the close is in no log, so nodes report it to each other. The server crate does
+//! the sending.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -123,12 +121,12 @@ impl BranchMail {
         }
         let is_alone = self.is_alone(session, voters);
         if self.mailed.was_alone(session, is_alone, Instant::now()) {
-            tracing::info!(%session, "most nodes have dropped the branch: it mails nothing any more");
+            tracing::info!(%session, "most nodes have dropped the branch, so it can mail no more notices");
             return true;
         }
         let was_kept = was_kept(plan, self.local.time());
         if was_kept {
-            tracing::error!(%session, "the branch goes though not all of its notices have left");
+            tracing::error!(%session, "dropping the branch although some of its notices were not mailed");
         }
         was_kept
     }

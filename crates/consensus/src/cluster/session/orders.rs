@@ -1,4 +1,4 @@
-//! Durable Paxos acceptor records of sessions that are opened without the primary.
+//! Stores the Paxos acceptor records of sessions that are opened without the primary.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,4 @@
-//! Proposals on their way from a node to the leader of a line, and their attempts there: those that
-//! come at one moment go in one message. Each is answered by itself, as soon as its outcome is known.
+//! Forwards proposals to the leader in batches. Each is answered as soon as its outcome is known.
 
 use std::mem;
 

@@ -1,4 +1,4 @@
-//! The members of a line's group: forming it, adding to it, and who of them leads next.
+//! Forms a line's Raft group, changes its members and transfers its leadership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -165,7 +165,7 @@ impl Group {
         self.hand_over().await;
         let handed_over = async { while self.is_leader() && changes.changed().await.is_ok() {} };
         if tokio::time::timeout(LEAVE_MAX, handed_over).await.is_err() {
-            tracing::warn!(line = %self.line, "nobody took leadership over");
+            tracing::warn!(line = %self.line, "no node took over leadership");
         }
     }
 
@@ -179,9 +179,9 @@ impl Group {
             .filter(|(node, _)| voters.contains(node) && *node != self.peers.me())
             .max_by_key(|(_, log_id)| *log_id);
         if let Some((node, _)) = best {
-            tracing::info!(line = %self.line, to = %node, "handing leadership over");
+            tracing::info!(line = %self.line, to = %node, "transferring leadership");
             if let Err(error) = self.raft.trigger().transfer_leader(node.0).await {
-                tracing::warn!(%error, "cannot hand leadership over");
+                tracing::warn!(%error, "cannot transfer leadership");
             }
         }
     }

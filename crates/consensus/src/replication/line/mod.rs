@@ -1,9 +1,7 @@
-//! A line on this node: a member of its Raft group, the state it has applied, and the clock that
-//! stamps what is proposed here.
+//! One line on this node: its Raft member, its applied state and the clock that stamps proposals.
 //!
-//! Proposing is in `propose`, reading in `read`, the group in `members`; this file starts and stops the member and says
-//! what it knows. Deliberately absent: which lines a node has (`node`), and what a state means
-//! (`domain`).
+//! This file starts and stops the member. See `propose` for writes, `read` for reads and `group` for
+//! membership.
 
 pub(crate) mod forward;
 pub mod group;
@@ -65,24 +63,27 @@ const PURGE_BATCH: u64 = 256;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// No leader was found in time; nothing was executed.
-    #[error("no leader answers; nothing was executed, try again")]
+    #[error("no leader is reachable; nothing was executed, try again")]
     NoLeader,
     /// The secondary centre does not confirm what the answer rests on, and nothing is answered
     /// without it: of a read alone. Nothing was executed.
-    #[error("the secondary centre does not confirm; nothing was executed, try again")]
+    #[error("the secondary centre is not acknowledging writes; nothing was executed, try again")]
     SecondaryUnreachable,
     /// The command may have been executed, or may still be: only a repeat under the same request
     /// id tells.
     #[error("the outcome is unknown; repeat with the same request id")]
     OutcomeUnknown,
     /// The message or the caller meant another line than the one that runs here.
-    #[error("another line: {detail}")]
+    #[error("wrong line: {detail}")]
     WrongLine {
         /// Which was meant and which is here.
         detail: String,
     },
     /// This node's clock is not near its peers', so that it must not lead or propose.
-    #[error("this node's clock is off, or not compared yet; see the node's status")]
+    #[error(
+        "this node's clock differs from its peers' or has not been checked yet; run \
+             tidemark status"
+    )]
     ClockOff,
     /// The line was stopped on this node; nothing was executed.
     #[error("the line is stopped on this node")]
@@ -91,7 +92,7 @@ pub enum Error {
     #[error("storage failed: {0}")]
     Storage(String),
     /// The envelope exceeds `ENVELOPE_BYTES_MAX`; nothing was executed.
-    #[error("the command has {bytes} bytes, the most is {ENVELOPE_BYTES_MAX}; split it")]
+    #[error("the command has {bytes} bytes, but the limit is {ENVELOPE_BYTES_MAX}; split it")]
     TooLarge {
         /// Its encoded size.
         bytes: usize,
@@ -102,7 +103,9 @@ impl From<Fatal<TypeConfig>> for Error {
     fn from(fatal: Fatal<TypeConfig>) -> Self {
         match fatal {
             Fatal::StorageError(error) => Self::Storage(error.to_string()),
-            Fatal::Panicked => Self::Storage("the engine stopped on a fault".to_owned()),
+            Fatal::Panicked => {
+                Self::Storage("the Raft engine stopped after an internal error".to_owned())
+            }
             Fatal::Stopped => Self::Stopped,
         }
     }
@@ -478,7 +481,7 @@ impl Line {
         self.inner.stopped.send_replace(true);
         self.tasks().abort();
         if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::warn!(line = %self.inner.reference.line, %error, "the engine stopped on a fault");
+            tracing::warn!(line = %self.inner.reference.line, %error, "the Raft engine stopped after an internal error");
         }
     }
 

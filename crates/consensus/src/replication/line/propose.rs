@@ -81,7 +81,7 @@ impl Line {
                 Attempt::Done(log_id, outcome) => {
                     // The outcome stands even if this node is slow to apply it.
                     if !self.wait_applied(log_id.index, deadline).await {
-                        tracing::warn!(%log_id, "this node is late to apply an outcome");
+                        tracing::warn!(%log_id, "this node has not applied a committed entry in time");
                     }
                     return Ok(outcome);
                 }
@@ -337,5 +337,14 @@ pub(crate) fn answer(
     peer::ProposeResponse {
         place,
         result: Some(result),
+    }
+}
+
+/// Names an outcome for a log line: `done`, `failed`, or the rejection's code.
+pub(crate) fn outcome_name(outcome: &Outcome) -> String {
+    match &outcome.result {
+        outcome::Result::Done(_) => "done".to_owned(),
+        outcome::Result::FailedAttempt(_) => "failed".to_owned(),
+        outcome::Result::Rejected(rejection) => rejection.code(),
     }
 }

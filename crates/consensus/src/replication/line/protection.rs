@@ -1,8 +1,8 @@
-//! Protection: an answer of the main line waits until the secondary centre has persisted what it
-//! depends on, or until the log says that the secondary was given up (LINES.md, "Protection").
+//! Synchronous replication to the secondary centre.
 //!
-//! Only the leader knows who has persisted what, so all of it happens there: proposals and reads
-//! that other nodes forward wait at the leader too. What must be waited for is `domain`'s.
+//! A main line response waits until the secondary has persisted the entries it depends on, or until
+//! the log records a degrade to asynchronous replication. Only the leader knows the replication
+//! progress, so forwarded proposals and reads wait there too.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::replication::line::propose::Proposal;
+use crate::replication::line::propose::{Attempt, Proposal};
 use crate::replication::line::{Error, Line, PATIENCE};
 use crate::storage::raft;
 
@@ -201,16 +201,16 @@ pub(crate) async fn guard(line: Line) {
             request: None,
             command: Command::Protection(command),
         };
-        let attempt = line.write(proposal, deadline).await;
+        let committed = matches!(line.write(proposal, deadline).await, Attempt::Done(..));
         match command {
             protection::Command::Degrade => tracing::warn!(
-                ?attempt,
-                "the secondary confirms nothing: answers go out without it"
+                committed,
+                "the secondary is not acknowledging writes; degrading to asynchronous replication"
             ),
             protection::Command::Recover => {
                 tracing::info!(
-                    ?attempt,
-                    "the secondary has caught up: answers wait for it again"
+                    committed,
+                    "the secondary has caught up; resuming synchronous replication"
                 );
             }
         }

@@ -1,6 +1,4 @@
-//! When snapshots are built: after some thousands of entries, more where there are many accounts to
-//! write, a different number on each node, and one at a time in a process, so that no two nodes of a
-//! group pause together.
+//! Decides when to build snapshots: less often for large states, and staggered across nodes and lines.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +36,7 @@ pub(crate) async fn snapshots(line: Line, builders: Arc<Semaphore>) {
             return;
         };
         if let Err(error) = line.trigger_snapshot().await {
-            tracing::debug!(%error, "no more snapshots");
+            tracing::debug!(%error, "stopped building snapshots");
             return;
         }
         built(&line, applied).await;
@@ -51,7 +49,7 @@ async fn built(line: &Line, at_least: u64) {
         while line.snapshot_index() < Some(at_least) && metrics.changed().await.is_ok() {}
     };
     if tokio::time::timeout(BUILD_MAX, built).await.is_err() {
-        tracing::warn!(line = %line.reference().line, "a snapshot takes long");
+        tracing::warn!(line = %line.reference().line, "building a snapshot is taking unusually long");
     }
 }
 

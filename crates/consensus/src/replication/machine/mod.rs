@@ -41,7 +41,7 @@ pub enum Error {
     #[error(transparent)]
     Audit(#[from] crate::storage::audit::Error),
     /// The log cannot be read.
-    #[error("the log: {0}")]
+    #[error("log error: {0}")]
     Log(#[from] io::Error),
     /// The log on the disk does not reach from the snapshot to the boundary any more.
     #[error("the state at {boundary} cannot be rebuilt: log entry {index} is not on the disk")]
@@ -56,8 +56,8 @@ pub enum Error {
 /// The line's rules were raised beyond those that this program knows.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "entry {at} raises the rules to {rules}, and this program knows them up to {known}: start the \
-     later program that ran here, or on the other nodes"
+    "entry {at} raises the rules version to {rules}, but this binary supports up \
+             to {known}: it needs the newer tidemark version; restart with that version"
 )]
 pub struct TooNew {
     at: LogId,

@@ -131,7 +131,7 @@ impl Link {
     fn client(&self) -> Answer<Client> {
         self.peers
             .client(self.target)
-            .ok_or_else(|| self.unreachable("the node is not in the directory"))
+            .ok_or_else(|| self.unreachable("the node's address is unknown"))
     }
 
     fn unreachable(&self, why: &str) -> RPCError<TypeConfig> {
@@ -188,7 +188,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Answer<AppendEntriesResponse<TypeConfig>> {
-        let unanswered = self.unreachable("the stream ended without an answer");
+        let unanswered = self.unreachable("the stream ended without a response");
         let mut answers = self
             .stream_append(Box::pin(stream::once(async { request })), option)
             .await?;
@@ -291,7 +291,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let mut client = self
             .peers
             .file_client(self.target)
-            .ok_or_else(|| self.unreachable("the node is not in the directory"))?;
+            .ok_or_else(|| self.unreachable("the node's address is unknown"))?;
         let header = peer::SnapshotHeader {
             line: Some(self.line.clone()),
             vote: encoding::encode(&vote).into(),
@@ -478,7 +478,7 @@ mod tests {
         log.save_vote(&Vote::new_committed(2, 4)).await.unwrap();
         assert_eq!(sent.next().await, None);
         drop(sent);
-        assert_eq!(all.next().await, Some(2), "it was not even made");
+        assert_eq!(all.next().await, Some(2), "the request was not sent");
     }
 
     #[test]

@@ -1,8 +1,4 @@
-//! Where the other nodes are, and the channels to them.
-//!
-//! Each peer has two connections: one for messages, which must stay quick, and one for
-//! snapshots and files, which may be long. Connections are made when first used and made anew
-//! after a failure. Deliberately absent: who leads, and what is sent.
+//! The directory of nodes, and the gRPC channels to them.
 
 use std::collections::BTreeMap;
 use std::fmt;

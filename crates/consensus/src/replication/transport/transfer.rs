@@ -1,4 +1,4 @@
-//! Files on their way from node to node: cut into parts, and counted when they arrive.
+//! Streams files and snapshots between nodes in chunks, and checks their length.
 
 use std::io;
 
@@ -59,14 +59,14 @@ impl Count {
         self.left = self
             .left
             .checked_sub(chunk.len() as u64)
-            .ok_or_else(|| refused("more bytes came than were announced"))?;
+            .ok_or_else(|| refused("received more bytes than announced"))?;
         Ok(())
     }
 
     /// No more come.
     pub(crate) fn finish(self) -> io::Result<()> {
         if self.left > 0 {
-            return Err(refused("fewer bytes came than were announced"));
+            return Err(refused("received fewer bytes than announced"));
         }
         Ok(())
     }
@@ -100,7 +100,7 @@ pub(crate) async fn receive_snapshot(
         .map_err(|error: image::Error| Status::invalid_argument(error.to_string()))?;
     if meta != announced {
         return Err(Status::invalid_argument(format!(
-            "the snapshot is {meta}, announced was {announced}"
+            "received snapshot {meta}, but {announced} was announced"
         )));
     }
     Ok(Snapshot {

@@ -1,10 +1,7 @@
-//! What a program understands, so that nodes of neighbouring versions run together while a cluster
-//! is upgraded (DESIGN.md): the protocols that it speaks with its peers, and the rules
-//! by which it can apply entries.
+//! Protocol and rules versions, which let adjacent releases run together during an upgrade.
 //!
-//! Every message to a peer names the protocols of its sender, and is refused in words where the two
-//! have none in common. The rules are in the state: the leader raises them once every node of both
-//! centres knows them, and a program that does not know them stops at that entry.
+//! Every peer message names its sender's protocols, and is rejected if none is shared. The rules
+//! version is replicated state: a binary that does not support it stops at the entry that raises it.
 
 use std::ops::RangeInclusive;
 
@@ -45,7 +42,7 @@ impl Versions {
         let theirs = match message.get(PROTOCOLS) {
             None => 1..=1,
             Some(named) => read(named).ok_or_else(|| {
-                Status::invalid_argument(format!("{PROTOCOLS} is two numbers, as 1-2"))
+                Status::invalid_argument(format!("{PROTOCOLS} must be a range, such as 1-2"))
             })?,
         };
         if theirs.start() <= self.protocols.end() && self.protocols.start() <= theirs.end() {

@@ -1,4 +1,4 @@
-//! Between our types and those of the peer protocol.
+//! Converts between domain types and peer protocol messages.
 
 use std::time::Duration;
 

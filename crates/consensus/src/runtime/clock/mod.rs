@@ -1,6 +1,4 @@
-//! Where the leader's stamps come from: the clock is injected, so that tests and simulated
-//! clusters move it. Raft's own timers do not use it: they run on the monotonic clock, always
-//! (LINES.md, "Time").
+//! The injectable clock that stamps proposals. Raft's timers always use the monotonic clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

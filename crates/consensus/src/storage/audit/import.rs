@@ -30,27 +30,27 @@ impl Trail {
         let gap = gaps
             .iter()
             .find(|gap| gap.contains(&last.sequence))
-            .ok_or_else(|| foreign("it is not missing"))?;
+            .ok_or_else(|| foreign("the record is already stored"))?;
         let end = last.sequence + 1;
         let after = match inner.segments.get(&end) {
             Some(segment) => segment.previous,
             None if inner.next.sequence == end => inner.next.hash,
-            None => return Err(foreign("a gap is filled from its end")),
+            None => return Err(foreign("a gap must be filled from its end")),
         };
         let start = Head {
             sequence: first.sequence,
             hash: first.previous,
         };
         if chained(rows, start)?.hash != after {
-            return Err(foreign("the chain goes another way"));
+            return Err(foreign("the hash chain diverges after it"));
         }
         if first.sequence < gap.start {
-            return Err(foreign("the row is here already"));
+            return Err(foreign("the record is already stored"));
         }
         let before = inner.segments.range(..end).next_back();
         let joined = before.map_or(inner.origin, |(_, segment)| segment.head);
         if first.sequence == gap.start && !first.follows(&joined) {
-            return Err(foreign("the chain comes another way"));
+            return Err(foreign("the hash chain diverges before it"));
         }
         let path = self.path(first.sequence);
         let bytes = (|| {
@@ -95,7 +95,7 @@ impl Trail {
             if end.sequence > head.sequence || (end.sequence == head.sequence && end != *head) {
                 return Err(Error::Foreign {
                     sequence: last.sequence,
-                    why: "it does not lead to the sealed head",
+                    why: "it does not lead to the finalised head",
                 });
             }
         }
@@ -117,7 +117,7 @@ impl Trail {
             if rows.is_empty() {
                 return Err(Error::Foreign {
                     sequence: at.sequence,
-                    why: "the row is missing",
+                    why: "the record is missing",
                 });
             }
             at = chained(&rows, at)?;
@@ -127,7 +127,7 @@ impl Trail {
         } else {
             Err(Error::Foreign {
                 sequence: at.sequence.saturating_sub(1),
-                why: "the chain does not end in the head",
+                why: "the hash chain does not end at the expected head",
             })
         }
     }

@@ -227,7 +227,7 @@ impl Trail {
             if *first < origin.sequence || breaks {
                 return Err(Error::Foreign {
                     sequence: *first,
-                    why: "the trail begins elsewhere",
+                    why: "the trail starts at a different record",
                 });
             }
         } else {
@@ -291,7 +291,7 @@ impl Trail {
         {
             return Err(Error::Foreign {
                 sequence: row.sequence,
-                why: "another row has its place",
+                why: "a different record has the same sequence number",
             });
         }
         Ok(new)
@@ -507,7 +507,7 @@ fn chained(rows: &[Row], mut head: Head) -> Result<Head, Error> {
         if !row.follows(&head) {
             return Err(Error::Foreign {
                 sequence: row.sequence,
-                why: "it does not follow on the row before it",
+                why: "it does not chain to the previous record",
             });
         }
         head = row.head();
@@ -523,7 +523,7 @@ fn joins(before: &Head, segment: &Segment) -> Result<(), Error> {
         return Err(Error::Damaged {
             file: segment.path.clone(),
             sequence: segment.first,
-            why: "the row does not follow on the file before it".to_owned(),
+            why: "the record does not chain to the previous file".to_owned(),
         });
     }
     Ok(())

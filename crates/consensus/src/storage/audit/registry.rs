@@ -1,5 +1,5 @@
-//! Each trail of a data folder, opened once: opening cuts off what looks unfinished, and to a
-//! second reader a row that is just being written does.
+//! Opens each audit trail once. Opening truncates a partly written record, so a second open could
+//! damage a trail that is being written.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -127,7 +127,9 @@ impl<'a> Rows<'a> {
             Next::Payload(payload) => {
                 let row: Row = frame::decode(&payload).map_err(|why| self.unreadable(why))?;
                 if row.sequence != self.sequence {
-                    return Err(self.damaged(format!("the row says {}", row.sequence)));
+                    return Err(
+                        self.damaged(format!("the record has sequence number {}", row.sequence))
+                    );
                 }
                 self.sequence += 1;
                 let length = payload.len() + frame::HEAD_BYTES + 4;
@@ -209,7 +211,7 @@ pub(super) fn check(
                     return Err(Error::Later {
                         file: path.to_owned(),
                         sequence: row.sequence,
-                        source: Later("it has more than is known here".to_owned()),
+                        source: Later("it has fields that this version does not know".to_owned()),
                     });
                 }
                 let known = segment.get_or_insert_with(|| Segment {
@@ -228,7 +230,7 @@ pub(super) fn check(
                     return Err(Error::Damaged {
                         file: path.to_owned(),
                         sequence: row.sequence,
-                        why: "the row does not follow on the one before it".to_owned(),
+                        why: "the record does not chain to the previous one".to_owned(),
                     });
                 }
                 known.head = row.head();
@@ -246,7 +248,7 @@ pub(super) fn check(
                     tracing::warn!(
                         path = %path.display(),
                         sequence = rows.sequence,
-                        "an unfinished audit row was cut off"
+                        "truncated a partly written audit record"
                     );
                     return Ok(segment);
                 }

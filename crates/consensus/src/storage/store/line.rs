@@ -167,7 +167,7 @@ impl LineStore {
                 is_needed = true;
                 let expected = last.map_or(0, |last| last.index + 1);
                 if id.index != expected {
-                    let why = format!("the log goes on at {} instead of {expected}", id.index);
+                    let why = format!("the log continues at {} instead of {expected}", id.index);
                     return Err(fault((Some(expected), Unreadable::Damaged(why))));
                 }
                 last = Some(id);

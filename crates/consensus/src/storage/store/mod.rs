@@ -111,8 +111,8 @@ pub enum Error {
     },
     /// sled could not open its files.
     #[error(
-        "the store in {folder} cannot be opened: {source}; if its disk is well, restore this node \
-         from its peers"
+        "the store in {folder} cannot be opened: {source}; if the disk is healthy, \
+             restore this node from its peers"
     )]
     Open {
         /// The folder.

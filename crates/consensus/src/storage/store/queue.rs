@@ -125,7 +125,7 @@ impl Future for Durable {
 }
 
 pub(super) fn gone() -> io::Error {
-    io::Error::other("the store's writer has ended")
+    io::Error::other("the store's writer thread has stopped")
 }
 
 #[cfg(not(feature = "simulation"))]

@@ -202,13 +202,13 @@ pub(super) fn shortened(line: &str, key: &[u8], value: &[u8], end: u64) -> io::R
     let damaged = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_owned());
     let payload =
         frame::open(&context("log", line, key), value).map_err(|why| damaged(&why.to_string()))?;
-    let (index, _) = index_of(key).ok_or_else(|| damaged("an odd key"))?;
+    let (index, _) = index_of(key).ok_or_else(|| damaged("invalid key"))?;
     let entries = whole(payload).ok_or_else(|| damaged(UNEVEN))?;
     let left = usize::try_from(end.saturating_sub(index)).unwrap_or(usize::MAX);
     together_row(line, index, entries.get(..left).unwrap_or(&entries))
 }
 
-const UNEVEN: &str = "its entries have not the lengths that it says";
+const UNEVEN: &str = "its entries do not have the recorded lengths";
 
 /// The encoded entries of a row that holds whole ones.
 fn whole(payload: &[u8]) -> Option<Vec<&[u8]>> {
@@ -254,7 +254,7 @@ impl<'a> Assembly<'a> {
     /// Takes the next row; gives the entries, and their sizes, that are complete with it.
     pub(super) fn take(&mut self, key: &[u8], value: &[u8]) -> Result<Vec<(Entry, usize)>, Fault> {
         let Some((index, part)) = index_of(key) else {
-            let why = format!("odd key {key:02x?}");
+            let why = format!("invalid key {key:02x?}");
             return Err((None, Unreadable::Damaged(why)));
         };
         let fault = |why: Unreadable| (Some(index), why);
@@ -286,7 +286,11 @@ impl<'a> Assembly<'a> {
                 open
             }
             Some(open) => return Err(open.unfinished()),
-            None => return Err(damaged(format!("part {part} without those before it"))),
+            None => {
+                return Err(damaged(format!(
+                    "part {part} is present without the earlier parts"
+                )));
+            }
         };
         if open.next < open.parts {
             self.open = Some(open);

@@ -84,7 +84,7 @@ impl Failed {
     /// Tells everybody who waits, in order.
     fn tell(&mut self, result: io::Result<()>, dones: Vec<Done>) {
         if let (Err(error), None) = (&result, &self.0) {
-            tracing::error!(%error, "the store failed, nothing is acknowledged any more");
+            tracing::error!(%error, "the log store failed; no more writes will be acknowledged");
             self.0 = Some(format!("the store failed before: {error}"));
         }
         for done in dones {

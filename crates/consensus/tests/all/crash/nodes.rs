@@ -50,7 +50,7 @@ fn wipe_begun(data: &Path, id: u64, steps: usize) {
 
 /// Waits until a node has noted that it gives its disk up, and stops it there.
 async fn marked_to_wipe(cluster: &mut Cluster, id: u64) {
-    let life = cluster.node(id).another_life();
+    let life = cluster.node(id).membership().another_life();
     tokio::time::timeout(Duration::from_secs(30), life)
         .await
         .expect("the node hears of its other life");
@@ -88,10 +88,10 @@ async fn an_old_primary_whose_nodes_are_lost_in_the_middle_of_the_wipe_comes_bac
     .await;
     let tail = found_tail(&cluster, 6).await;
     let west = ids(&[4, 5, 6]).into_iter().collect();
-    assert_eq!(cluster.node(6).have_tail_kept(&tail, west).await.len(), 3);
+    assert_eq!(cluster.node(6).dropped_tails().have_tail_kept(&tail, west).await.len(), 3);
     // A keeper that is lost right after has it still.
     super::crash(&mut cluster, 5).await;
-    let rows = cluster.node(5).kept_tail(&tail, 0, 1_000).await.unwrap();
+    let rows = cluster.node(5).dropped_tails().kept_tail(&tail, 0, 1_000).await.unwrap();
     assert_eq!(u64::try_from(rows.len()).unwrap(), tail.records());
 
     let back = [1_001, 1_002, 1_003].map(|id| (id, address_of(&cluster, 4, id - 1_000)));
@@ -143,7 +143,7 @@ async fn a_keeper_lost_in_the_middle_of_a_tail_goes_on_where_it_was() {
     assert!((PAGE + 1..2 * PAGE).contains(&tail.records()));
 
     let kept = async |cluster: &Cluster| {
-        let rows = cluster.node(5).kept_tail(&tail, 0, 10_000).await.unwrap();
+        let rows = cluster.node(5).dropped_tails().kept_tail(&tail, 0, 10_000).await.unwrap();
         u64::try_from(rows.len()).unwrap()
     };
     // One page comes, and the next one does not.
@@ -151,7 +151,7 @@ async fn a_keeper_lost_in_the_middle_of_a_tail_goes_on_where_it_was() {
     cluster.hinder(giver, "FetchAudit", Hindrance::StallsAfter(1));
     let keeper = cluster.node(5).clone();
     let asked = tail.clone();
-    let keeping = tokio::spawn(async move { keeper.keep_tail(&asked).await });
+    let keeping = tokio::spawn(async move { keeper.dropped_tails().keep_tail(&asked).await });
     until("a page is kept", async || kept(&cluster).await > 0).await;
     assert_eq!(kept(&cluster).await, PAGE);
     assert!(!keeping.is_finished(), "it waits for the rest");
@@ -162,7 +162,7 @@ async fn a_keeper_lost_in_the_middle_of_a_tail_goes_on_where_it_was() {
     assert_eq!(kept(&cluster).await, PAGE, "it is on its disk");
     // The one page that comes now is all that it needs.
     cluster.hinder(giver, "FetchAudit", Hindrance::StallsAfter(1));
-    let again = cluster.node(5).keep_tail(&tail);
+    let again = cluster.node(5).dropped_tails().keep_tail(&tail);
     let again = tokio::time::timeout(Duration::from_secs(30), again).await;
     again.expect("it began anew").unwrap();
     assert_eq!(kept(&cluster).await, tail.records());

@@ -59,7 +59,7 @@ async fn nodes_lost_between_the_order_and_its_decision_open_by_that_order() {
     assert!(cut.contains("repeat it"), "{cut}");
     let last = drill.cluster.node(4).time();
     secondary_lost(&mut drill).await;
-    assert!((4..=6).all(|node| drill.cluster.node(node).orders().is_empty()));
+    assert!((4..=6).all(|node| drill.cluster.node(node).order_store().orders().is_empty()));
     let opened = opens(&drill, 6).await;
     assert!(
         (first..=last).contains(&opened.at),
@@ -77,7 +77,7 @@ async fn nodes_lost_after_the_decision_at_one_of_them_follow_it() {
     secondary_lost(&mut drill).await;
     assert_eq!(drill.branch_runs().await, opened.genesis, "I1");
     until("all know the order", async || {
-        (4..=6).all(|node| drill.cluster.node(node).orders() == [opened.clone()])
+        (4..=6).all(|node| drill.cluster.node(node).order_store().orders() == [opened.clone()])
     })
     .await;
 }

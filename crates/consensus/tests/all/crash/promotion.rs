@@ -41,7 +41,7 @@ async fn a_node_lost_between_its_seal_and_its_word_of_it_keeps_the_seal() {
     let first = seal(&cluster, 4).await;
     assert!(!first.contains_key(&NodeId(5)), "it was not heard");
     crash(&mut cluster, 5).await;
-    let promised = cluster.node(5).standing().sealed.expect("it is sealed");
+    let promised = cluster.node(5).failover().standing().sealed.expect("it is sealed");
     // The primary runs, and nothing of it is acknowledged by who is sealed.
     let alone = cluster.main(1).propose(marking(4)).await;
     assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
@@ -100,7 +100,7 @@ async fn a_node_lost_between_the_certificate_and_its_word_of_it_goes_on_with_it(
     cluster.hinder(6, "ShowCertificate", Hindrance::Unheard);
     let shown = cluster
         .node(4)
-        .show_certificate(NodeId(6), &certificate)
+        .failover_client().show_certificate(NodeId(6), &certificate)
         .await;
     assert!(shown.is_err(), "it was not heard");
     cluster.stop(6).await;
@@ -108,7 +108,7 @@ async fn a_node_lost_between_the_certificate_and_its_word_of_it_goes_on_with_it(
     // It is alone with it: nothing can have begun.
     refuses_certificates(&cluster, &[4, 5]);
     cluster.start(6).await;
-    let accepted = cluster.node(6).standing().accepted;
+    let accepted = cluster.node(6).failover().standing().accepted;
     assert_eq!(accepted.as_ref(), Some(&certificate));
     for id in 4..=5 {
         cluster.clear(id);
@@ -127,7 +127,7 @@ async fn a_node_lost_as_the_new_epoch_begins_at_it_alone_is_still_in_it() {
     refuses_certificates(&cluster, &[5, 6]);
     let shown = cluster
         .node(5)
-        .show_certificate(NodeId(4), &certificate)
+        .failover_client().show_certificate(NodeId(4), &certificate)
         .await;
     assert!(shown.is_ok(), "{shown:?}");
     until("the new main line runs there", async || {
@@ -139,10 +139,10 @@ async fn a_node_lost_as_the_new_epoch_begins_at_it_alone_is_still_in_it() {
     assert_eq!(cluster.main(4).state().header().epoch, 1, "nobody began it");
     // It has nothing yet to go on from to a third, and does not stand still for one.
     let line = cluster.node(4).main_named();
-    let sealed = cluster.node(4).seal(3, SealId([9; 16]), line).await;
+    let sealed = cluster.node(4).failover().seal(3, SealId([9; 16]), line).await;
     let why = sealed.map(drop).unwrap_err().to_string();
     assert!(why.contains("has not begun here"), "{why}");
-    assert!(!cluster.node(4).standing().stops(2));
+    assert!(!cluster.node(4).failover().standing().stops(2));
     for id in 5..=6 {
         assert_eq!(cluster.main(id).reference().epoch, 1);
         cluster.clear(id);
@@ -178,7 +178,7 @@ async fn who_has_the_certificate_tells_the_others_when_who_decided_is_lost() {
     refuses_certificates(&cluster, &[6]);
     let shown = cluster
         .node(4)
-        .show_certificate(NodeId(5), &certificate)
+        .failover_client().show_certificate(NodeId(5), &certificate)
         .await;
     assert!(shown.is_ok(), "{shown:?}");
     // Who decided has not accepted it, and what was signed there is lost with it.
@@ -217,13 +217,13 @@ async fn a_seal_is_not_released_once_a_certificate_was_accepted() {
     let found = seal(&cluster, 4).await;
     let certificate = certified(&cluster, 4, &found);
     refuses_certificates(&cluster, &[4, 5]);
-    let shown = cluster.node(6).accept(certificate.clone()).await;
+    let shown = cluster.node(6).failover().accept(certificate.clone()).await;
     assert!(shown.is_ok(), "{shown:?}");
     let released = cluster
         .node(6)
-        .release(certificate.terms.voters[&NodeId(6)]);
+        .failover().release(certificate.terms.voters[&NodeId(6)]);
     let told = released.await.unwrap_err().to_string();
-    assert!(told.contains("has no seal"), "{told}");
+    assert!(told.contains("has no freeze"), "{told}");
     cluster.clear(4);
     cluster.clear(5);
     serves(&cluster, &[4, 5, 6], 2).await;
@@ -265,7 +265,7 @@ async fn who_alone_accepted_a_certificate_does_not_join_a_line_of_its_epoch_that
     assert_eq!(found.len(), 3);
     let alone = certified(&cluster, 4, &found);
     refuses_certificates(&cluster, &[5, 6]);
-    let shown = cluster.node(4).show_certificate(NodeId(4), &alone).await;
+    let shown = cluster.node(4).failover_client().show_certificate(NodeId(4), &alone).await;
     shown.unwrap();
     cluster.stop(4).await;
     // Those who are left go on without it, and without what it had.
@@ -281,13 +281,13 @@ async fn who_alone_accepted_a_certificate_does_not_join_a_line_of_its_epoch_that
 
     cluster.start(4).await;
     until("node 4 has stopped", async || {
-        cluster.node(4).standing().conflicting.is_some() && cluster.main(4).running().is_err()
+        cluster.node(4).failover().standing().conflicting.is_some() && cluster.main(4).running().is_err()
     })
     .await;
     // The other line needed one of those who began this one: it never was one, and this one goes on.
     assert!(other.terms.excludes(&alone.terms));
     cluster.main(5).propose(marking(51)).await.unwrap();
-    assert!((5..=6).all(|id| cluster.node(id).standing().conflicting.is_none()));
+    assert!((5..=6).all(|id| cluster.node(id).failover().standing().conflicting.is_none()));
     assert!(!has_mark(&cluster, 4, 51));
 }
 
@@ -305,7 +305,7 @@ async fn a_living_primary_lost_as_it_is_read_keeps_its_seal_and_says_the_same() 
     for id in 1..=3 {
         crash(&mut cluster, id).await;
     }
-    let promised = cluster.node(2).standing().sealed.expect("it is sealed");
+    let promised = cluster.node(2).failover().standing().sealed.expect("it is sealed");
     // Who decides is lost too; another one goes on.
     cluster.stop(4).await;
     let mut again = std::collections::BTreeMap::new();
@@ -323,12 +323,12 @@ async fn a_living_primary_lost_as_it_is_read_keeps_its_seal_and_says_the_same() 
     for (node, report) in &again {
         let seal = Some(report.seal.id);
         let shown = cluster.node(5);
-        let shown = shown.show_unless_released(*node, &certificate, seal).await;
+        let shown = shown.failover_client().show_unless_released(*node, &certificate, seal).await;
         assert!(shown.unwrap().fenced, "node {node}");
     }
     primary_dead(&mut cluster).await;
     cluster.start(4).await;
-    let shown = cluster.node(5).accept(certificate.clone()).await;
+    let shown = cluster.node(5).failover().accept(certificate.clone()).await;
     assert!(shown.is_ok(), "{shown:?}");
     serves(&cluster, &[4, 5, 6], 2).await;
     ends_at(&cluster, "west", &[4, 5, 6], &MARKS).await;
@@ -343,7 +343,7 @@ async fn a_living_primary_lost_as_it_is_shown_the_certificate_has_stopped_for_go
     cluster.hinder(2, "ShowCertificate", Hindrance::Unheard);
     let show_east = async |cluster: &Cluster, node: NodeId| {
         let (shown, seal) = (cluster.node(4), Some(read[&node].seal.id));
-        let shown = shown.show_unless_released(node, &certificate, seal).await;
+        let shown = shown.failover_client().show_unless_released(node, &certificate, seal).await;
         shown.map(|accepted| accepted.fenced).ok()
     };
     assert_eq!(show_east(&cluster, NodeId(1)).await, Some(true));
@@ -353,7 +353,7 @@ async fn a_living_primary_lost_as_it_is_shown_the_certificate_has_stopped_for_go
     }
     // Node 3 has only promised, and nobody forms a group with it.
     for id in 1..=2 {
-        let standing = cluster.node(id).standing();
+        let standing = cluster.node(id).failover().standing();
         assert_eq!(standing.accepted.as_ref(), Some(&certificate), "node {id}");
         assert_eq!(standing.releasable(), None, "node {id}");
     }

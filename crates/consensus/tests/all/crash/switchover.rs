@@ -115,7 +115,7 @@ async fn a_leader_lost_after_the_voters_changed_is_followed_by_one_that_moves_th
     until("the west votes, and the role has not moved", async || {
         (4..=6).all(|id| {
             let main = cluster.main(id);
-            let members = main.membership();
+            let members = main.group().membership();
             let state = main.state();
             !members.joint
                 && members.voters.iter().all(|voter| voter.0 > 3)

@@ -281,7 +281,7 @@ impl Drill {
     pub async fn rollover_of(&self, session: &str) -> Command {
         let mut gathered = None;
         until("the evidence is in both centres", async || {
-            gathered = self.cluster.node(1).gather(&id(session)).await.ok();
+            gathered = self.cluster.node(1).evidence().gather(&id(session)).await.ok();
             gathered
                 .as_ref()
                 .is_some_and(|gathered| gathered.in_both_centres)
@@ -335,7 +335,7 @@ impl Drill {
                     .flatten()
                     .flatten()
                     .filter(|file| file.path().extension().is_some_and(|e| e == "genesis"));
-                let orders = running.node.orders();
+                let orders = running.node.order_store().orders();
                 running.node.branch().is_none() && left.count() == 0 && orders.is_empty()
             })
         })

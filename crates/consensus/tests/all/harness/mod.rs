@@ -273,7 +273,7 @@ impl Cluster {
 
     /// Waits until a node has given its disk up, and starts it again.
     pub async fn comes_back(&mut self, id: u64) {
-        let life = self.node(id).another_life();
+        let life = self.node(id).membership().another_life();
         tokio::time::timeout(Duration::from_secs(30), life)
             .await
             .expect("the node hears of its other life");

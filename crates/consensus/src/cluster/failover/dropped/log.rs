@@ -1,5 +1,5 @@
-//! The log of what is dropped, kept beside its audit trail as an exported log: what was answered, with
-//! the sealed values that the trail does not have.
+//! Keeps the dropped log entries as an exported log, with the encrypted values that the audit trail
+//! omits.
 
 use std::path::Path;
 
@@ -78,11 +78,11 @@ impl DroppedTails {
         };
         let client = self.local.peers().file_client(node);
         let mut client =
-            client.ok_or_else(|| failed(format!("node {node} is not in the directory")))?;
+            client.ok_or_else(|| failed(format!("the address of node {node} is unknown")))?;
         let entries = answered(node, ANSWER_MAX, client.fetch_tail_log(request)).await?;
         let mut pages = entries.ready_chunks(PAGE);
         let mut writer = None;
-        let late = || failed(format!("node {node} took too long"));
+        let late = || failed(format!("node {node} took too long to respond"));
         while let Some(page) = timeout(ANSWER_MAX, pages.next())
             .await
             .map_err(|_| late())?
@@ -99,7 +99,7 @@ impl DroppedTails {
             writer = Some(Self::written(writer, &path, header, page).await?);
         }
         let Some(writer) = writer else {
-            tracing::warn!(%node, "has purged the log of what is dropped: its audit is kept alone");
+            tracing::warn!(%node, "the old primary has purged the dropped log entries; keeping only their audit records");
             return Ok(());
         };
         blocking(move || {

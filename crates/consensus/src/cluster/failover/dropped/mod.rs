@@ -1,10 +1,7 @@
-//! What an old primary has beyond the boundary of the main line that followed it: read from its
-//! fenced nodes, and kept apart as a trail of audit records, with the log beside it, before they are
-//! wiped (LINES.md, "Reinstate").
+//! Finds and keeps the audit records that an old primary has beyond the promotion boundary.
 //!
-//! Where the two histories part is found by the audit chain, not by log ids: an entry that was
-//! overwritten may have a smaller id than the boundary. Deliberately absent: who asks, and what
-//! operators are shown (the server).
+//! They are read from its fenced nodes before those are wiped. The point of divergence is found by
+//! the audit chain, because an overwritten entry may have a smaller log id than the boundary.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -117,7 +114,7 @@ impl DroppedTails {
             .map_or(0, |one| one.terms.epoch);
         if accepted <= main.reference().epoch {
             return Err(failed(format!(
-                "node {} was shown no certificate: its main line may go on",
+                "node {} has not received the promotion order, so its main line may still be running",
                 self.local.id()
             )));
         }
@@ -145,7 +142,7 @@ impl DroppedTails {
             let told: Vec<String> = problems.into_values().collect();
             let told = told.join("; ");
             return Err(failed(format!(
-                "no node of the old primary can be asked: {told}"
+                "no node of the old primary is reachable: {told}"
             )));
         };
         let mut from = self.parts_at(node, &best).await?;
@@ -164,7 +161,7 @@ impl DroppedTails {
         };
         if tail.records() > RECORDS_MAX {
             return Err(failed(format!(
-                "node {node} has {} records",
+                "node {node} has {} dropped records, which is too many to keep",
                 tail.records()
             )));
         }
@@ -235,7 +232,8 @@ impl DroppedTails {
             end = start;
         }
         Err(failed(format!(
-            "node {node} and this one have no audit record in common: ask at another node"
+            "node {node} and this node have no audit record in common: run the command \
+             against another node"
         )))
     }
 
@@ -259,7 +257,7 @@ impl DroppedTails {
             match self.ask_to_keep(tail, node).await {
                 Ok(()) => Some(node),
                 Err(error) => {
-                    tracing::error!(%node, %error, "cannot keep what is dropped");
+                    tracing::error!(%node, %error, "cannot store the dropped records");
                     None
                 }
             }
@@ -317,7 +315,9 @@ impl DroppedTails {
         let (head, held) = (tail.head, trail.clone());
         blocking(move || held.sync().map_err(foreign)).await?;
         if tail.records() > 0 && trail.head() != head {
-            return Err(failed("what came is not what was described: assess again"));
+            return Err(failed(
+                "the received records do not match the assessment: assess again",
+            ));
         }
         match self.kept_tail(tail, tail.from, 1).await?.first() {
             Some(first) => self.keep_log(tail, first.log.index).await,
@@ -352,7 +352,9 @@ impl DroppedTails {
     pub async fn dropped_rows(&self, name: &str, from: u64, max: usize) -> Result<Vec<Row>, Error> {
         let folder = layout::dropped(self.local.data(), name);
         if !layout::is_dropped(name) || !files::is_dir(&folder) {
-            return Err(failed(format!("{name:?} is not kept at this node")));
+            return Err(failed(format!(
+                "this node has no dropped records named {name:?}"
+            )));
         }
         let (trails, name) = (self.local.trails.clone(), name.to_owned());
         blocking(move || {
@@ -368,7 +370,7 @@ fn foreign(error: crate::storage::audit::Error) -> Error {
 }
 
 fn read(answer: peer::GetTailResponse) -> Result<TailSummary, Status> {
-    let missing = || Status::data_loss("the answer is not whole");
+    let missing = || Status::data_loss("the response is incomplete");
     let head = answer.head.ok_or_else(missing)?;
     let hash = <[u8; 32]>::try_from(head.hash.as_ref()).map_err(|_| missing())?;
     Ok(TailSummary {

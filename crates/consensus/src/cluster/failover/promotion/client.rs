@@ -1,4 +1,4 @@
-//! Asking other nodes for their promises, and showing them a certificate.
+//! Sends freeze, release and promotion order requests to other nodes.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -69,7 +69,7 @@ impl FailoverClient {
         let mut said = join_all(asked).await;
         while let Some((node, seal)) = leave_one_out(&mut said) {
             if let Err(error) = self.ask_to_release(node, seal).await {
-                tracing::warn!(%node, %error, "is left out, and stays sealed");
+                tracing::warn!(%node, %error, "cannot unfreeze a node that is excluded from the promotion");
             }
         }
         said
@@ -97,8 +97,11 @@ impl FailoverClient {
         };
         answered(node, limit, client.get_node_status(at_all)).await?;
         let answer = answered(node, ANSWER_MAX, client.seal(request)).await?;
-        encoding::decode(&answer.report)
-            .map_err(|error| refused(format!("node {node} answers in another form: {error}")))
+        encoding::decode(&answer.report).map_err(|error| {
+            refused(format!(
+                "cannot decode the response of node {node}: {error}"
+            ))
+        })
     }
 
     /// Takes a node's promise back.
@@ -196,8 +199,11 @@ impl FailoverClient {
             }));
         }
         let another = encoding::decode(&answer.another);
-        let another = another
-            .map_err(|error| refused(format!("node {node} answers in another form: {error}")))?;
+        let another = another.map_err(|error| {
+            refused(format!(
+                "cannot decode the response of node {node}: {error}"
+            ))
+        })?;
         Ok(Answer::Another(Box::new(another)))
     }
 
@@ -207,7 +213,7 @@ impl FailoverClient {
     /// `Promotion` when it is not in the directory.
     pub(crate) fn promising(&self, node: NodeId) -> Result<Client, Error> {
         let client = self.local.peers().client(node);
-        client.ok_or_else(|| refused(format!("node {node} is not in the directory")))
+        client.ok_or_else(|| refused(format!("the address of node {node} is unknown")))
     }
 
     fn accepted(&self) -> std::sync::MutexGuard<'_, BTreeSet<(NodeId, u64)>> {
@@ -231,9 +237,9 @@ fn leave_one_out(said: &mut [(NodeId, Result<Report, Error>)]) -> Option<(NodeId
         let report = answer.as_ref().ok()?;
         let (node, seal, last) = (report.node, report.seal.id, report.last);
         let why = if node != *asked {
-            format!("its machine runs as node {node}")
+            format!("its host is running as node {node}")
         } else if node == best && !report.nodes.contains(&node) {
-            "it is of no centre by its own log".to_owned()
+            "its own log does not list it in any centre".to_owned()
         } else {
             return None;
         };
@@ -253,7 +259,7 @@ pub(crate) async fn answered<T>(
     match tokio::time::timeout(limit, answer).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => Err(refused(format!("node {node}: {}", status.message()))),
-        Err(_) => Err(refused(format!("node {node} took too long"))),
+        Err(_) => Err(refused(format!("node {node} took too long to respond"))),
     }
 }
 
@@ -273,8 +279,8 @@ pub(super) async fn spread(node: &Node, certificate: &Certificate) {
             .show_certificate(*voter, certificate)
             .await
         {
-            Ok(_) => tracing::info!(node = %voter, "showed the certificate that names it"),
-            Err(error) => tracing::debug!(node = %voter, %error, "does not accept yet"),
+            Ok(_) => tracing::info!(node = %voter, "delivered the promotion order to a new voter"),
+            Err(error) => tracing::debug!(node = %voter, %error, "the node has not accepted the promotion order yet"),
         }
     });
     join_all(shown).await;
@@ -301,13 +307,13 @@ pub(crate) async fn inform(node: &Node, main: &Line) {
             .failover_client()
             .show(peer.node, &certificate, true, None)
             .await;
-        tracing::warn!(node = %peer.node, ?shown, "showed the certificate");
+        tracing::warn!(node = %peer.node, delivered = shown.is_ok(), "sent the promotion order to a node that is behind");
         let Ok(shown) = shown else { continue };
         node.failover_client().note_accepted(peer.node, epoch);
         if let Answer::Another(other) = shown
             && let Err(error) = node.failover().be_shown(*other, false, None).await
         {
-            tracing::error!(%error, "another certificate for this epoch does not hold");
+            tracing::error!(%error, "a conflicting promotion order for this epoch is invalid");
         }
     }
 }

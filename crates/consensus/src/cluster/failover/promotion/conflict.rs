@@ -1,9 +1,7 @@
-//! Two certificates for one epoch: both lines stop, and say so until a person has looked (LINES.md,
-//! "Promotion", 6).
+//! Detects two promotion orders for one epoch, and spreads the news so that both lines stop.
 //!
-//! A line that has begun goes on only where the other one can never begin, which the two
-//! certificates say by themselves (`Terms::excludes`). Deliberately absent: which of two lines goes
-//! on. Two operators decide that with the certificate of the next epoch.
+//! A line that has begun continues only if the other can never begin (`Terms::excludes`). Otherwise
+//! two operators choose one, with an order for the next epoch.
 
 use domain::state::State;
 use domain::topology::promotion::Certificate;
@@ -64,7 +62,7 @@ pub(super) async fn tell(node: &Node, accepted: &Certificate, other: &Certificat
                 .failover_client()
                 .show(peer.node, certificate, has_begun, None)
                 .await;
-            tracing::warn!(node = %peer.node, ?shown, "told of two certificates");
+            tracing::warn!(node = %peer.node, delivered = shown.is_ok(), "notified a node of conflicting promotion orders");
             if shown.is_ok() {
                 node.failover_client().note_accepted(peer.node, epoch);
             }

@@ -1,9 +1,7 @@
-//! Promotion on this node: promising to take part in no older main line, saying what is here,
-//! accepting a certificate, and going on with the new main line (LINES.md, "Promotion").
+//! Promotion on this node: freeze, report the log, accept the order, start the new main line.
 //!
-//! Each step is durable before anybody hears of it, and may be repeated after a crash at any point:
-//! what was promised says how to go on. Deliberately absent: who asks the nodes, and what operators
-//! are shown (the server).
+//! Each step is durable before it is acknowledged, and can be repeated after a crash. The server
+//! crate coordinates the nodes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,7 +20,7 @@ use crate::cluster::local::LocalNode;
 use crate::cluster::monitor::PeerMonitor;
 use crate::cluster::node::Node;
 use crate::cluster::session::genesis_transfer::receive_beginning;
-use crate::replication::line::propose::{Attempt, Proposal};
+use crate::replication::line::propose::{self, Attempt, Proposal};
 use crate::replication::line::{self, Line, PATIENCE};
 use crate::storage::image::{self, Header, Kind};
 use crate::storage::raft::Members;
@@ -114,7 +112,7 @@ impl Failover {
             false => self
                 .tail(&old)
                 .await
-                .inspect_err(|error| tracing::warn!(%error, "goes on from another node's"))
+                .inspect_err(|error| tracing::warn!(%error, "cannot replay the local log; fetching the new epoch's initial state from a peer"))
                 .ok(),
         };
         let own = tail.filter(|tail| tail.last == terms.boundary && tail.digest == terms.genesis);
@@ -137,14 +135,17 @@ impl Failover {
             .replace_main(reference.clone(), genesis, || self.standing())
             .await?;
         *self.tails() = None;
-        tracing::warn!(epoch = reference.epoch, "the new main line runs here");
+        tracing::info!(
+            epoch = reference.epoch,
+            "promotion: started the new epoch's main line"
+        );
         Ok(())
     }
 
     /// The beginning of the new main line from one of those that formed it, or that said lately to have
     /// it: an old primary behind a link that is cut would be waited for in vain.
     async fn fetch_beginning(&self, reference: &LineRef, terms: &Terms) -> Result<State, Error> {
-        let mut last = refused("no node of the new main line can be asked");
+        let mut last = refused("no node of the new main line is reachable");
         let others = self
             .local
             .peers()
@@ -237,7 +238,7 @@ pub(crate) async fn follow(node: Node) {
                 && !node.failover().is_fenced_by(&certificate.terms, &now)
                 && let Err(error) = Box::pin(node.failover().go_on(certificate)).await
             {
-                tracing::warn!(%error, "the new main line does not run here yet; will try again");
+                tracing::warn!(%error, "cannot start the new epoch's main line yet; retrying");
             }
             spread(&node, certificate).await;
         }
@@ -275,7 +276,7 @@ pub(crate) async fn begin(node: &Node, main: &Line) -> Result<(), line::Error> {
     };
     match main.write(proposal, Instant::now() + PATIENCE).await {
         Attempt::Done(at, outcome) => {
-            tracing::warn!(%at, epoch = reference.epoch, result = ?outcome.result, "began");
+            tracing::debug!(%at, epoch = reference.epoch, result = %propose::outcome_name(&outcome), "proposed the first entry of the epoch");
             Ok(())
         }
         Attempt::Again => Err(line::Error::NoLeader),

@@ -1,9 +1,7 @@
-//! What this node promises for a promotion: to stand still, to go on after all, and which certificate
-//! it accepts.
+//! Freezes and releases this node, and validates and accepts promotion orders.
 //!
-//! Each of these is done to its end, whatever becomes of who asked: given up half-way, it would leave
-//! a main line stopped that nobody starts again, or a promise being written that the next one writes
-//! over.
+//! Each operation runs to completion even if its caller is cancelled. Stopping half-way could leave
+//! the main line stopped, or let two writes of the promise file overlap.
 
 use std::sync::Arc;
 
@@ -25,7 +23,7 @@ use crate::storage::FIRST_EPOCH;
     reason = "it is what an error is turned into"
 )]
 fn does_not_hold(rejection: Rejection) -> Error {
-    refused(format!("the certificate does not hold: {rejection:?}"))
+    refused(format!("the promotion order is invalid: {rejection:?}"))
 }
 
 impl Failover {
@@ -64,7 +62,7 @@ impl Failover {
         }
         if epoch != mine.saturating_add(1) {
             return Err(refused(format!(
-                "node {} is in epoch {mine}, and cannot be sealed for epoch {epoch}",
+                "node {} is in epoch {mine}, and cannot be frozen for epoch {epoch}",
                 self.local.id()
             )));
         }
@@ -78,7 +76,7 @@ impl Failover {
         }
         if standing.accepted_epoch() >= epoch {
             return Err(refused(format!(
-                "node {} has accepted a certificate for epoch {epoch}",
+                "node {} has already accepted a promotion order for epoch {epoch}",
                 self.local.id()
             )));
         }
@@ -94,7 +92,7 @@ impl Failover {
                 let seal = Freeze { epoch, id };
                 standing.sealed = Some(seal);
                 self.promise(standing).await?;
-                tracing::warn!(epoch, seal = %id, "sealed: the main line stops here");
+                tracing::warn!(epoch, seal = %id, "frozen for a promotion: stopping the main line on this node");
                 seal
             }
         };
@@ -115,7 +113,7 @@ impl Failover {
         }
         let node = self.local.id();
         Err(refused(format!(
-            "node {node} has no seal {id} that could be released"
+            "node {node} has no freeze {id} that can be released"
         )))
     }
 
@@ -140,11 +138,11 @@ impl Failover {
         let main = self.local.main();
         let reference = main.reference();
         if standing.stops(reference.epoch) {
-            tracing::warn!(seal = %id, "the seal is released: the main line stands still");
+            tracing::warn!(seal = %id, "freeze released; the main line remains stopped");
         } else {
             let base = main.inner.shared.base().clone();
             drop(main);
-            tracing::warn!(seal = %id, "the seal is released: the main line goes on here");
+            tracing::warn!(seal = %id, "freeze released; restarting the main line");
             self.local
                 .replace_main(reference, base, || self.standing())
                 .await?;
@@ -218,13 +216,13 @@ impl Failover {
                 if later > epoch {
                     let id = self.local.id();
                     return Err(refused(format!(
-                        "node {id} has accepted a certificate for epoch {later}"
+                        "node {id} has already accepted a promotion order for epoch {later}"
                     )));
                 }
                 let mine = main.reference().epoch;
                 if mine >= epoch {
                     let id = self.local.id();
-                    return Err(refused(format!("node {id} is in epoch {mine} already")));
+                    return Err(refused(format!("node {id} is already in epoch {mine}")));
                 }
                 if has_begun && self.comes_late_with_nothing(&main, epoch).await? {
                     standing.joined = epoch;
@@ -236,7 +234,7 @@ impl Failover {
                 let sealed = standing.sealed.map(|seal| seal.id);
                 if !is_replaced && read.is_some() && read != sealed {
                     return Err(refused(format!(
-                        "node {} has gone on since it was read: its seal was taken back",
+                        "node {} has resumed since it was assessed: its freeze was released",
                         self.local.id()
                     )));
                 }
@@ -276,7 +274,7 @@ impl Failover {
         // comes late.
         if !has_begun && named.is_some_and(|seal| Some(*seal) != sealed) {
             return Err(refused(format!(
-                "node {} is not sealed as the certificate says",
+                "node {} is not frozen as the promotion order states",
                 self.local.id()
             )));
         }
@@ -296,7 +294,7 @@ impl Failover {
         match self.tail(main).await {
             Ok(tail) => tail.state.header().protection.degraded_since.is_some(),
             Err(error) => {
-                tracing::error!(%error, "cannot say whether the secondary was given up");
+                tracing::error!(%error, "cannot determine whether replication had degraded; assuming that it had");
                 true
             }
         }
@@ -359,7 +357,7 @@ impl Failover {
         let is_voter = certificate.terms.voters.contains_key(&self.local.id());
         let is_over = ends_at(certificate) <= self.local.time();
         if is_voter && is_over && !self.monitor.hears_of(certificate.terms.epoch) {
-            return Err(refused("the certificate has expired: sign anew"));
+            return Err(refused("the promotion order has expired: sign it again"));
         }
         Ok(())
     }
@@ -416,7 +414,8 @@ impl Failover {
         if !stops {
             tracing::error!(
                 epoch,
-                "there is another certificate for this epoch; no line of it"
+                "a conflicting promotion order exists for this epoch, but no main line has \
+             started from it"
             );
             return Ok(());
         }
@@ -425,7 +424,8 @@ impl Failover {
         main.stop().await;
         tracing::error!(
             epoch,
-            "two certificates for one epoch: this node has stopped; wake someone"
+            "two promotion orders exist for one epoch: this node has stopped and needs an \
+             operator"
         );
         Ok(())
     }

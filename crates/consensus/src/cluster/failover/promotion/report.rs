@@ -1,4 +1,4 @@
-//! What a sealed node says it has, and what it says to a certificate.
+//! A frozen node's report of its log, and its response to a promotion order.
 
 use std::collections::BTreeSet;
 

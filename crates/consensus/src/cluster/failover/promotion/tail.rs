@@ -1,4 +1,4 @@
-//! What is in the log of a main line that stands still, committed or not: replayed once, on a copy.
+//! Replays a stopped main line's log, including uncommitted entries, on a copy of the state.
 
 use std::sync::{Arc, PoisonError};
 
@@ -161,7 +161,7 @@ pub(crate) fn replay(shared: &Shared, epoch: u64) -> Result<Tail, Error> {
     // Only now: a node that was restarted may have all in its log and have applied none of it.
     if !has_begun(&tail.state, epoch) {
         return Err(refused(
-            "the main line has not begun here: nothing can go on from it",
+            "the main line has not begun here, so this node has no state to continue from",
         ));
     }
     Ok(tail)
@@ -190,7 +190,9 @@ fn replay_any(shared: &Shared) -> Result<Tail, Error> {
         for entry in &entries {
             let at = raft::log_id(&entry.log_id);
             if at.index != next {
-                return Err(refused(format!("log entry {next} is not on the disk")));
+                return Err(refused(format!(
+                    "log entry {next} is missing from the disk"
+                )));
             }
             if let EntryPayload::Normal(Proposed(envelope)) = &entry.payload {
                 rows.extend(domain::apply(&mut state, &line, at, envelope).audit);
@@ -199,7 +201,9 @@ fn replay_any(shared: &Shared) -> Result<Tail, Error> {
             next = next.saturating_add(1);
         }
         if next <= upto {
-            return Err(refused(format!("log entry {next} is not on the disk")));
+            return Err(refused(format!(
+                "log entry {next} is missing from the disk"
+            )));
         }
     }
     Ok(Tail {

@@ -1,5 +1,5 @@
-//! What nodes of the secondary do: start the branch from a verified genesis, begin and end its
-//! service, and drop it once the main line has sealed it.
+//! Runs the branch on a secondary node: starts it from a verified genesis, starts and closes its
+//! session, and drops it after the rollover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     }
     let branch = match node.branch() {
         Some(branch) if is_another(node, &branch, plan) => {
-            tracing::warn!(session = %plan.session.id, "the main line decided for another branch");
+            tracing::warn!(session = %plan.session.id, "the main line chose a different branch for this session; dropping the local one");
             return node.branches().drop_branch(&plan.session.id).await;
         }
         Some(branch) => branch,
@@ -142,7 +142,7 @@ pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
         if let Some(plan) = state.plan(&session)
             && let Err(error) = evidence::complete(node, plan).await
         {
-            tracing::warn!(%session, %error, "the branch stays: its audit trail is not whole here");
+            tracing::warn!(%session, %error, "keeping the branch: its audit trail is incomplete on this node");
             failed = Some(error);
             continue;
         }
@@ -179,7 +179,7 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
     for session in sessions {
         let still = || node.main().reference() == main.reference() && is_left_behind(&session);
         if node.branches().drop_branch_if(&session, still).await? {
-            tracing::warn!(%session, "dropped a branch whose opening the promotion left behind");
+            tracing::warn!(%session, "dropped a branch whose opening was lost in a promotion");
         }
     }
     Ok(())
@@ -209,7 +209,7 @@ async fn kept(node: &Node) -> Result<Vec<SessionId>, Error> {
 
 fn unsafe_yet(error: line::Error) -> Error {
     Error::Branch(format!(
-        "what has ended a branch may not be protected yet, so that it stays: {error}"
+        "keeping the branch: its end may not be replicated to the secondary yet: {error}"
     ))
 }
 
@@ -306,7 +306,7 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
         Ok(Some((state, at, digest))) if at == boundary.at => Some((state, digest)),
         Ok(Some(_) | None) => None,
         Err(error) => {
-            tracing::error!(%session, %error, "the genesis here cannot be used");
+            tracing::error!(%session, %error, "the local genesis file is unusable");
             None
         }
     };

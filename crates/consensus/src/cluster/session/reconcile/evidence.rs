@@ -1,4 +1,4 @@
-//! From the branch's close to its rollover: the evidence, and its audit rows in both centres.
+//! Collects a closed branch's evidence, and copies its audit records to both centres.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -137,7 +137,7 @@ impl EvidenceCollector {
                 match self.ask_to_refuse(session, voter).await {
                     Ok(()) => Some(voter),
                     Err(error) => {
-                        tracing::info!(%session, %voter, %error, "the branch was not refused");
+                        tracing::info!(%session, %voter, %error, "a node did not confirm that it will never start the branch");
                         None
                     }
                 }
@@ -154,14 +154,14 @@ impl EvidenceCollector {
             .local
             .peers()
             .client(voter)
-            .ok_or_else(|| failed("it is not in the directory"))?;
+            .ok_or_else(|| failed("the node's address is unknown"))?;
         let request = peer::RefuseBranchRequest {
             cluster: self.local.cluster().0.to_vec().into(),
             session: session.as_str().to_owned(),
         };
         tokio::time::timeout(REFUSAL_MAX, client.refuse_branch(request))
             .await
-            .map_err(|_| failed("it took too long"))?
+            .map_err(|_| failed("the request took too long"))?
             .map_err(|status| failed(status.message()))?;
         Ok(())
     }
@@ -304,7 +304,7 @@ async fn copy(node: &Node, branch: &LineRef, from: NodeId) -> Result<Evidence, E
     node.audit()
         .copy_audit(branch, evidence.audit_from, evidence.audit, from)
         .await?;
-    tracing::info!(session = %evidence.session, %from, "copied the branch's audit rows");
+    tracing::info!(session = %evidence.session, %from, "copied the branch's audit records");
     Ok(evidence)
 }
 
@@ -338,7 +338,7 @@ async fn fetch(collector: &EvidenceCollector, plan: &Plan) -> Result<Evidence, E
 }
 
 fn nobody(plan: &Plan) -> Error {
-    Error::Branch(format!("no node of {} can be asked", plan.session.centre))
+    Error::Branch(format!("no node of {} is reachable", plan.session.centre))
 }
 
 /// The branch that the plan's opening was confirmed with.
@@ -348,8 +348,8 @@ fn confirmed(branches: &Branches, plan: &Plan) -> Result<LineRef, Error> {
     match digest {
         Some(digest) => Ok(branches.branch_reference(session, digest)),
         None => Err(Error::Branch(format!(
-            "the branch of {session} is not confirmed: too few of its nodes are heard to have it; \
-             reach them, or abandon it"
+            "the branch of {session} is not confirmed: too few of its nodes report having \
+             it; restore contact with them, or abandon the session"
         ))),
     }
 }

@@ -1,5 +1,5 @@
-//! What the main line's leader does: sessions at the primary begin and end, secondary ones are
-//! confirmed and closed, and a rollover that nobody ordered runs in time.
+//! Session steps of the main line's leader: starts and closes sessions, confirms branches, and runs
+//! the automatic rollover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,7 +57,7 @@ async fn by_timetable(node: &Node, main: &Line, state: &State, now: UnixMs) -> R
         if state.header().fence.as_ref() != Some(&plan.session.id)
             && let Err(error) = secondary(node, main, plan, state, now).await
         {
-            tracing::debug!(session = %plan.session.id, %error, "will try again");
+            tracing::debug!(session = %plan.session.id, %error, "background step failed; retrying");
         }
     }
     if let Some(fence) = &state.header().fence {
@@ -197,8 +197,8 @@ pub(super) async fn roll_over(node: &Node, main: &Line, session: &SessionId) -> 
     let gathered = node.evidence().gather(session).await?;
     if !gathered.in_both_centres {
         return Err(Error::Branch(format!(
-            "{session} is to be sealed, but the branch's audit rows are durable in too few nodes of \
-             the primary"
+            "cannot roll over {session} yet: too few nodes of the primary have stored the \
+             branch's audit records"
         )));
     }
     let command = Command::RollOver {

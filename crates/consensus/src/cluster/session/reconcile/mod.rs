@@ -1,9 +1,7 @@
-//! Following the plans: what nodes do because the main line's state or the timetable says so.
+//! Background loops that carry out the session plans and the timetable.
 //!
-//! Opening and closing are entries; the timetable triggers and bounds them (LINES.md, "Time").
-//! Every step looks at the state and may be repeated, so a node that crashes at any point goes on
-//! where the state says. Deliberately absent: deciding. What an operator must decide stays open
-//! until an operator does, or until the rollover has to run by itself.
+//! Each step reads the replicated state and is idempotent, so a node resumes after a crash at any
+//! point. Decisions that need an operator wait for one, or for the automatic rollover.
 
 use std::time::Duration;
 
@@ -12,9 +10,10 @@ use domain::schedule::session::{self, Evidence};
 use domain::{Actor, Command};
 use futures::future::join_all;
 
+use crate::cluster::events;
 use crate::cluster::node::{self, Node};
 use crate::replication::line::Line;
-use crate::replication::line::propose::Proposal;
+use crate::replication::line::propose::{self, Proposal};
 
 mod branch;
 pub(crate) mod evidence;
@@ -49,14 +48,27 @@ impl Lane {
         loop {
             let main = node.main();
             if main.running().is_err() && self.needs_main() {
-                tracing::warn!(lane = ?self, "the main line has stopped: plans are not followed here");
+                tracing::warn!(
+                    task = self.name(),
+                    "the main line has stopped; pausing a session task on this node"
+                );
                 node.another_main(&main).await;
             }
             if let Err(error) = self.round(node).await {
-                tracing::debug!(lane = ?self, %error, "will try again");
+                tracing::debug!(task = self.name(), %error, "background step failed; retrying");
                 tokio::time::sleep(PAUSE).await;
             }
             changed(node).await;
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::MainLine => "main line",
+            Self::Branch => "branch",
+            Self::Ended => "clean-up",
+            Self::Evidence => "evidence",
+            Self::Telling => "notices",
         }
     }
 
@@ -115,7 +127,7 @@ pub(crate) async fn step(
     line: &Line,
     command: session::Command,
 ) -> Result<(), node::Error> {
-    let what = format!("{command:?}");
+    let step = events::session_event(&command).map_or("other", |(_, event)| event);
     let outcome = line
         .propose(Proposal {
             actor: Actor::Node(node.id()),
@@ -123,11 +135,11 @@ pub(crate) async fn step(
             command: Command::Session(command),
         })
         .await?;
-    tracing::info!(line = %line.reference().line, %what, result = ?outcome.result, "proposed");
+    tracing::debug!(line = %line.reference().line, step, result = %propose::outcome_name(&outcome), "proposed a session step");
     match outcome.result {
         // A refusal is in the audit; asking again at once would only fill it.
         outcome::Result::Rejected(rejection) => Err(node::Error::Branch(format!(
-            "{what} was refused: {rejection:?}"
+            "the step \"{step}\" was rejected: {rejection:?}"
         ))),
         outcome::Result::Done(_) | outcome::Result::FailedAttempt(_) => Ok(()),
     }

@@ -1,5 +1,4 @@
-//! What the main line's leader does after a rollover: it has people told which of their changes were
-//! forgotten, from the branch's audit records, a bounded number with each entry.
+//! Notifies users of the changes that a rollover discarded, in bounded batches.
 
 use domain::apply::outcome;
 use domain::directory::notice::forgotten::{Changes, Gathering, Part, TOLD_MAX};
@@ -38,7 +37,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
             Ok(gathered) => gathered,
             Err(error) if !is_sought(node, plan) => {
                 let session = &plan.session.id;
-                tracing::error!(%session, %error, "people are not told what was forgotten: nobody has the records");
+                tracing::error!(%session, %error, "cannot notify users of discarded changes: no node has the audit records");
                 (Changes::new(), true)
             }
             // Those of another session do not wait for these records.
@@ -112,7 +111,7 @@ async fn tell(
         if let outcome::Result::Rejected(rejection) = main.propose(proposal).await?.result {
             // Another leader came first, or will go on.
             return Err(Error::Branch(format!(
-                "people are not told what was forgotten: {rejection:?}"
+                "cannot notify users of discarded changes: {rejection:?}"
             )));
         }
         if is_last {

@@ -1,5 +1,4 @@
-//! What spreads once a session is open without the primary: to the centre's nodes that were away,
-//! and to the main line as soon as it can be asked.
+//! Propagates an unplanned open to the nodes that missed it, and to the main line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -109,7 +108,7 @@ pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<boo
         // What former leaders left is settled once this one has committed.
         main.read_index().await?;
         let found = look(main, &order).await?;
-        tracing::warn!(session = %order.session.id, ?found, "opened without the main line");
+        tracing::warn!(session = %order.session.id, on_main_line = matches!(found, Found::OnMainLine), "adopting a session that was opened without the primary");
         let order = Box::new(order);
         reconcile::step(node, main, Command::Adopt { order, found }).await?;
         return Ok(true);
@@ -202,7 +201,7 @@ fn entries_after(shared: &Shared, after: u64, upto: u64) -> Result<BTreeSet<LogI
             .map_err(machine::Error::from)?;
         if (rows.len() as u64) < end - from {
             return Err(Error::Branch(
-                "audit rows are missing here, and will be fetched".to_owned(),
+                "audit records are missing here, and will be fetched".to_owned(),
             ));
         }
         found.extend(rows.iter().map(|row| row.log));

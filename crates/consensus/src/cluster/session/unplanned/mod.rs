@@ -87,7 +87,7 @@ impl UnplannedOpen {
     fn stale_ballot(&self, session: &SessionId) -> Error {
         let id = self.local.id();
         refused(format!(
-            "node {id} has promised another opening of {session}: try again"
+            "node {id} is taking part in another attempt to open {session}: try again"
         ))
     }
 
@@ -95,7 +95,7 @@ impl UnplannedOpen {
     fn may_take_part(&self, session: &SessionId) -> Result<(), Error> {
         let (main, id) = (self.local.main(), self.local.id());
         if self.failover.standing().stops(main.reference().epoch) {
-            return Err(refused(format!("node {id} is sealed for a promotion")));
+            return Err(refused(format!("node {id} is frozen for a promotion")));
         }
         main.running()?;
         if self.branches.has_refused(session) {
@@ -114,7 +114,7 @@ impl UnplannedOpen {
             && !reconcile::has_ended(&main.state(), &session)
         {
             let line = LineId::Branch { session, genesis };
-            return Err(refused(format!("node {id}: {line} runs here")));
+            return Err(refused(format!("node {id} is still running {line}")));
         }
         Ok(())
     }
@@ -152,7 +152,7 @@ impl UnplannedOpen {
             let heard: Vec<String> = heard.iter().map(ToString::to_string).collect();
             self.orders.keep_record(session, record).await?;
             return Ok(Promise::PrimaryHeard(format!(
-                "node {} hears node {} of the primary",
+                "node {} can still reach node {} of the primary",
                 self.local.id(),
                 heard.join(", "),
             )));
@@ -192,7 +192,7 @@ impl UnplannedOpen {
         .await?;
         if !still || main.term() != term {
             return Err(refused(format!(
-                "node {}: the main line moved while it was read: try again",
+                "node {}: the main line changed while it was being read: try again",
                 self.local.id()
             )));
         }
@@ -210,7 +210,7 @@ impl UnplannedOpen {
         let here = centres.and_then(|centres| centres.of_node(self.local.id()));
         if here.is_none_or(|here| here.name != session.centre) {
             return Err(refused(format!(
-                "node {} is not of {}",
+                "node {} does not belong to {}",
                 self.local.id(),
                 session.centre
             )));
@@ -322,7 +322,7 @@ impl UnplannedOpen {
             )));
         }
         *self.tail.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        tracing::warn!(%session, boundary = %order.boundary, "open without the primary");
+        tracing::warn!(%session, boundary = %order.boundary, "session opened without the primary");
         Ok(())
     }
 }

@@ -96,7 +96,7 @@ impl UnplannedOpen {
             Request::Decide(Proposed(order)) => {
                 let decided = self.ask_to_decide(node, order).await;
                 if let Err(error) = &decided {
-                    tracing::info!(session = %order.session.id, %error, "it will learn it later");
+                    tracing::info!(session = %order.session.id, %error, "cannot notify a node of the decision; it will learn it from its peers");
                 }
                 decided.map(|()| Reply::Done)
             }
@@ -130,8 +130,11 @@ impl UnplannedOpen {
         };
         let mut client = self.client_of(node)?;
         let answer = within(node, ANSWER_MAX, client.promise_unplanned(request)).await?;
-        encoding::decode(&answer.promise)
-            .map_err(|error| refused(format!("node {node} answers in another form: {error}")))
+        encoding::decode(&answer.promise).map_err(|error| {
+            refused(format!(
+                "cannot decode the response of node {node}: {error}"
+            ))
+        })
     }
 
     async fn ask_to_accept(
@@ -170,7 +173,7 @@ impl UnplannedOpen {
 
     fn client_of(&self, node: NodeId) -> Result<Client, Error> {
         let client = self.local.peers().file_client(node);
-        client.ok_or_else(|| refused(format!("node {node} is not in the directory")))
+        client.ok_or_else(|| refused(format!("the address of node {node} is unknown")))
     }
 }
 
@@ -195,7 +198,7 @@ fn explain(failure: Failure<Error>, centre: &Centre, session: &SessionId) -> Err
              needed; repeat it: {}",
             list(errors)
         )),
-        Failure::NotLearnt => refused("no node could note that it is open; repeat it"),
+        Failure::NotLearnt => refused("no node could record that the session is open; repeat it"),
     }
 }
 
@@ -207,7 +210,7 @@ async fn within<T>(
     match tokio::time::timeout(limit, answer).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => Err(refused(format!("node {node}: {}", status.message()))),
-        Err(_) => Err(refused(format!("node {node} took too long"))),
+        Err(_) => Err(refused(format!("node {node} took too long to respond"))),
     }
 }
 
