@@ -1,13 +1,15 @@
 //! The error type of the cluster layer.
 
+use std::time::Duration;
+
 use domain::NodeId;
 use domain::topology::cluster::Founding;
+use tonic::Status;
 
 use crate::cluster::failover::promotion::Promotion;
 use crate::cluster::membership::rollback::RolledBack;
-use crate::replication::line::{self, Line};
-use crate::replication::machine;
 use crate::replication::transport::peers::BadAddress;
+use crate::replication::{Line, line, machine};
 use crate::storage::{identity, image, store};
 
 /// Why a node cannot start, or cannot do what was asked of it.
@@ -66,4 +68,18 @@ where
     F: FnOnce() -> Result<T, Error> + Send + 'static,
 {
     crate::runtime::blocking::run(work).await?
+}
+
+/// What a node's answer comes to within this time.
+pub(crate) async fn answered<T>(
+    node: NodeId,
+    limit: Duration,
+    answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
+    refused: fn(String) -> Error,
+) -> Result<T, Error> {
+    match tokio::time::timeout(limit, answer).await {
+        Ok(Ok(answer)) => Ok(answer.into_inner()),
+        Ok(Err(status)) => Err(refused(format!("node {node}: {}", status.message()))),
+        Err(_) => Err(refused(format!("node {node} took too long to respond"))),
+    }
 }

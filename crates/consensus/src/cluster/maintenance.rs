@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use domain::topology::cluster;
-use domain::{Actor, Command, NodeId};
+use domain::{Command, NodeId};
 use tokio::sync::watch;
 
+use crate::cluster::Node;
 use crate::cluster::failover::promotion;
 use crate::cluster::membership::{self, join, rollback, switchover, upgrade};
-use crate::cluster::node::Node;
-use crate::replication::line::propose::{self, Proposal};
-use crate::replication::line::{Error, Line};
+use crate::replication::line::{Error, propose};
+use crate::replication::{Line, Proposal};
 use crate::runtime::clock::ClockVerdict;
 use crate::storage::FIRST_EPOCH;
 
@@ -154,11 +154,10 @@ async fn found(node: &Node, main: &Line) -> Result<(), Error> {
         return Ok(());
     }
     let outcome = main
-        .propose(Proposal {
-            actor: Actor::Node(node.id()),
-            request: None,
-            command: Command::Cluster(cluster::Command::Found(Box::new(node.founding().clone()))),
-        })
+        .propose(Proposal::by_node(
+            node.id(),
+            Command::Cluster(cluster::Command::Found(Box::new(node.founding().clone()))),
+        ))
         .await?;
     tracing::info!(result = %propose::outcome_name(&outcome), "proposed the cluster's bootstrap record");
     Ok(())

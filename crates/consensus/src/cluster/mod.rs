@@ -15,3 +15,12 @@ pub mod node;
 pub mod service;
 pub mod session;
 mod startup;
+
+use self::audit::AuditTrails;
+use self::error::{Error, answered, blocking};
+use self::failover::promotion::Failover;
+use self::local::LocalNode;
+use self::monitor::PeerMonitor;
+use self::node::Node;
+use self::session::branches::Branches;
+use self::session::orders::OrderStore;

@@ -11,26 +11,25 @@ use domain::topology::cluster::Founding;
 use tokio::sync::{Semaphore, watch};
 
 use super::startup::{open_disk, open_main};
-use crate::cluster::audit::{AuditTrails, backfill};
+use crate::cluster::audit::backfill;
 use crate::cluster::failover::dropped::DroppedTails;
-use crate::cluster::failover::promotion::{self, Failover, FailoverClient, OrderVerifier};
+use crate::cluster::failover::promotion::{self, FailoverClient, OrderVerifier};
 use crate::cluster::failover::standing;
-use crate::cluster::local::{LocalNode, NodeClock};
-use crate::cluster::maintenance;
+use crate::cluster::local::NodeClock;
 use crate::cluster::membership::rollback::{self, RollbackGuard, RolledBack};
 use crate::cluster::membership::seen::SeenNodes;
 use crate::cluster::membership::{Membership, join};
-use crate::cluster::monitor::{PeerMonitor, clock_check};
-use crate::cluster::session::boundary;
-use crate::cluster::session::branches::Branches;
+use crate::cluster::monitor::clock_check;
 use crate::cluster::session::mail::BranchMail;
-use crate::cluster::session::orders::{self, OrderStore};
 use crate::cluster::session::reconcile::{self, EvidenceCollector};
 use crate::cluster::session::unplanned::{self, UnplannedOpen};
-use crate::replication::line::{self, Line};
-use crate::replication::machine;
-use crate::replication::transport::peers::{Dialer, Peer, Peers};
+use crate::cluster::session::{boundary, orders};
+use crate::cluster::{
+    AuditTrails, Branches, Failover, LocalNode, OrderStore, PeerMonitor, maintenance,
+};
+use crate::replication::transport::peers::{Dialer, Peer};
 use crate::replication::transport::versions::Versions;
+use crate::replication::{Line, Peers, line, machine};
 use crate::runtime::clock::{Clock, ClockVerdict, LastGood};
 use crate::runtime::tasks::TaskSet;
 use crate::storage::audit::Trails;

@@ -7,9 +7,9 @@ use domain::state::State;
 use domain::{ClusterId, LineId, LineRef, NodeId};
 
 use super::events;
-use crate::cluster::error::{Error, blocking};
 use crate::cluster::session::boundary;
-use crate::replication::machine::{self, Machine};
+use crate::cluster::{Error, blocking};
+use crate::replication::{Machine, machine};
 use crate::storage::audit::Trails;
 use crate::storage::store::{Disk, Log};
 use crate::storage::{FIRST_EPOCH, identity, layout};

@@ -6,6 +6,7 @@
 
 pub mod dice;
 pub mod files;
+pub(crate) mod rows;
 
 mod runtime;
 

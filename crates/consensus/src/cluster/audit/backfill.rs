@@ -14,8 +14,7 @@ use tokio::time::Instant;
 use super::TrailCatalog;
 use super::transfer::{PAGE, TrailId, TrailSource};
 use crate::cluster::audit::foreign;
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::node::Node;
+use crate::cluster::{Error, Node, blocking};
 use crate::storage::audit::{MainHistory, history};
 use crate::storage::layout;
 

@@ -8,8 +8,8 @@ use domain::audit::{Head, Row};
 use domain::schedule::session::Plan;
 use domain::{LineRef, SessionId};
 
-use crate::cluster::audit::{AuditTrails, foreign};
-use crate::cluster::error::{Error, blocking};
+use crate::cluster::audit::foreign;
+use crate::cluster::{AuditTrails, Error, blocking};
 use crate::storage::audit::{MainHistory, Trail, Trails};
 use crate::storage::{files, layout};
 

@@ -23,13 +23,8 @@ use domain::{LineId, LineRef, NodeId};
 use proto::peer::v1 as peer;
 
 use crate::cluster::audit::transfer::{FETCH_MAX, PAGE, TrailId, TrailSource};
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::local::LocalNode;
-use crate::cluster::monitor::PeerMonitor;
-use crate::cluster::session::branches::Branches;
-use crate::cluster::session::orders::OrderStore;
-use crate::replication::line::{Line, PATIENCE};
-use crate::replication::transport::wire;
+use crate::cluster::{Branches, Error, LocalNode, OrderStore, PeerMonitor, blocking};
+use crate::replication::{Line, PATIENCE, wire};
 use crate::storage::audit::{Backups, Trail};
 use crate::storage::export;
 

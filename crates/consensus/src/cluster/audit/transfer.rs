@@ -10,9 +10,9 @@ use proto::peer::v1 as peer;
 use tonic::{Code, Status};
 
 use super::{StoredTrail, TrailCatalog};
-use crate::cluster::audit::{AuditTrails, foreign};
-use crate::cluster::error::{Error, blocking};
-use crate::replication::transport::wire;
+use crate::cluster::audit::foreign;
+use crate::cluster::{AuditTrails, Error, blocking};
+use crate::replication::wire;
 use crate::storage::layout;
 
 /// Rows that are read or fetched at once.
@@ -78,10 +78,7 @@ impl FinishedTrail {
         peer::FinishedTrail {
             name: self.name,
             first_sequence: self.first,
-            head: Some(peer::AuditHead {
-                sequence: self.head.sequence,
-                hash: self.head.hash.0.to_vec().into(),
-            }),
+            head: Some(wire::audit_head(self.head)),
         }
     }
 }

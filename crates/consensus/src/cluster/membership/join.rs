@@ -17,11 +17,12 @@ use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tonic::{Code, Status};
 
-use crate::cluster::error::{Error, blocking};
 use crate::cluster::failover::standing::{self, Standing};
 use crate::cluster::membership::Membership;
 use crate::cluster::membership::rollback::{self, RolledBack};
-use crate::replication::transport::peers::{Dialer, Peer, Peers};
+use crate::cluster::{Error, blocking};
+use crate::replication::Peers;
+use crate::replication::transport::peers::{Dialer, Peer};
 use crate::replication::transport::versions::Versions;
 use crate::storage::{FIRST_EPOCH, files, identity, layout, store};
 

@@ -16,11 +16,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::seen::SeenNodes;
-use crate::cluster::failover::promotion::Failover;
-use crate::cluster::local::LocalNode;
-use crate::cluster::monitor::PeerMonitor;
-use crate::cluster::node::Node;
-use crate::replication::line::{Error, Line, PATIENCE};
+use crate::cluster::{Failover, LocalNode, Node, PeerMonitor};
+use crate::replication::line::Error;
+use crate::replication::{Line, PATIENCE};
 
 /// Tracks which nodes belong to the cluster, and answers nodes that join.
 pub struct Membership {

@@ -24,11 +24,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::node::Node;
-use crate::replication::line::Line;
-use crate::replication::transport::peers::Peers;
-use crate::replication::transport::wire;
+use crate::cluster::{Error, Node, blocking};
+use crate::replication::{Line, Peers, wire};
 use crate::storage::identity;
 use crate::storage::raft::Vote;
 use crate::storage::store::Disk;

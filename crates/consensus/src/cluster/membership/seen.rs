@@ -9,8 +9,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use domain::NodeId;
 
-use crate::cluster::error::{Error, blocking};
 use crate::cluster::membership::Membership;
+use crate::cluster::{Error, blocking};
 use crate::storage::identity;
 
 const FILE: &str = "seen";

@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use domain::NodeId;
 use domain::topology::centre::{Centres, Command};
-use domain::{Actor, NodeId};
 use tokio::time::Instant;
 
-use crate::cluster::node::Node;
-use crate::replication::line::propose::{self, Attempt, Proposal};
-use crate::replication::line::{Error, Line, PATIENCE};
+use crate::cluster::Node;
+use crate::replication::line::Error;
+use crate::replication::{Line, PATIENCE, Proposal};
 
 /// How long the other centre may take to have all that is in the log, before the switchover is
 /// given up. Nobody serves in that time.
@@ -102,18 +102,9 @@ fn near<'a>(main: &Line, nodes: impl Iterator<Item = &'a NodeId>) -> bool {
 
 /// Proposes here alone: what a former leader still has to say must not reach the next one.
 pub(crate) async fn propose(node: &Node, main: &Line, command: Command) -> Result<(), Error> {
-    let proposal = Proposal {
-        actor: Actor::Node(node.id()),
-        request: None,
-        command: domain::Command::Centre(command.clone()),
-    };
-    match main.write(proposal, Instant::now() + PATIENCE).await {
-        Attempt::Done(at, outcome) => {
-            tracing::debug!(%at, command = command.method(), result = %propose::outcome_name(&outcome), "proposed a membership step");
-            Ok(())
-        }
-        Attempt::Again => Err(Error::NoLeader),
-        Attempt::Unclear => Err(Error::OutcomeUnknown),
-        Attempt::Refused(error) => Err(error),
-    }
+    let proposal = Proposal::by_node(node.id(), domain::Command::Centre(command.clone()));
+    let attempt = main.write(proposal, Instant::now() + PATIENCE).await;
+    let (at, outcome) = attempt.into_result()?;
+    tracing::debug!(%at, command = command.method(), result = %propose::outcome_name(&outcome), "proposed a membership step");
+    Ok(())
 }

@@ -1,12 +1,12 @@
 //! Raises the rules version once every node supports it.
 
 use domain::topology::cluster;
-use domain::{Actor, Command, NodeId};
+use domain::{Command, NodeId};
 
+use crate::cluster::Node;
 use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
-use crate::cluster::node::Node;
-use crate::replication::line::propose::Proposal;
-use crate::replication::line::{Error, Line};
+use crate::replication::line::Error;
+use crate::replication::{Line, Proposal};
 
 /// Raises the rules to the latest that every node of both centres knows, as the leader.
 pub(crate) async fn raise(node: &Node, main: &Line) -> Result<(), Error> {
@@ -33,11 +33,10 @@ pub(crate) async fn raise(node: &Node, main: &Line) -> Result<(), Error> {
         to,
         "all nodes support a newer rules version; raising it"
     );
-    main.propose(Proposal {
-        actor: Actor::Node(node.id()),
-        request: None,
-        command: Command::Cluster(cluster::Command::RaiseRules { to }),
-    })
+    main.propose(Proposal::by_node(
+        node.id(),
+        Command::Cluster(cluster::Command::RaiseRules { to }),
+    ))
     .await?;
     Ok(())
 }

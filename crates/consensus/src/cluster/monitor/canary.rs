@@ -13,8 +13,8 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
 
-use crate::cluster::monitor::PeerMonitor;
-use crate::replication::line::Line;
+use crate::cluster::PeerMonitor;
+use crate::replication::Line;
 use crate::storage::raft;
 
 /// How far the line was when it left.

@@ -18,7 +18,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tonic::{Code, Status};
 
 use crate::cluster::failover::standing::Standing;
-use crate::replication::transport::peers::Peers;
+use crate::replication::Peers;
 use crate::runtime::clock::{Clock, ClockVerdict, LastGood, Reading, signed};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);

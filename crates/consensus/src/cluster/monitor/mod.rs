@@ -15,8 +15,8 @@ use proto::peer::v1 as peer;
 use self::canary::Canaries;
 use self::clock_check::{PeerStatuses, WORD_AGE_MAX};
 use self::facts::Facts;
-use crate::cluster::local::LocalNode;
-use crate::replication::transport::wire;
+use crate::cluster::LocalNode;
+use crate::replication::wire;
 
 /// A centre answers if a majority of its nodes was heard so lately. They are asked every second.
 const HEARD_MAX: Duration = Duration::from_secs(5);

@@ -4,11 +4,11 @@ use domain::LogId;
 use domain::primitives::encoding;
 use proto::peer::v1 as peer;
 
+use crate::cluster::Node;
 use crate::cluster::membership::rollback;
 use crate::cluster::monitor::facts::VERSION;
-use crate::cluster::node::Node;
-use crate::replication::line::{Line, Role};
-use crate::replication::transport::wire;
+use crate::replication::line::Role;
+use crate::replication::{Line, wire};
 use crate::runtime::clock::ClockVerdict;
 
 /// The node's status now.
@@ -105,10 +105,7 @@ fn of_line(node: &Node, line: &Line) -> peer::LineStatus {
             account: digests.account.0.to_vec().into(),
             full: digests.full.0.to_vec().into(),
         }),
-        audit_head: Some(peer::AuditHead {
-            sequence: head.sequence,
-            hash: head.hash.0.to_vec().into(),
-        }),
+        audit_head: Some(wire::audit_head(head)),
         voters: members.voters.iter().map(|node| node.0).collect(),
         learners: members.learners.iter().map(|node| node.0).collect(),
         last_log_index: line.last_log_index().unwrap_or(0),

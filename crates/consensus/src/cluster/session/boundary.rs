@@ -11,9 +11,9 @@ use domain::state::State;
 use domain::{Command, LogId, SessionId};
 use tokio::sync::mpsc;
 
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::node::Node;
-use crate::replication::machine::{Hook, Shared};
+use crate::cluster::{Error, Node, blocking};
+use crate::replication::Shared;
+use crate::replication::machine::Hook;
 
 /// How often the plan is looked at while a genesis waits to be written.
 const LOOK_EVERY: Duration = Duration::from_millis(100);

@@ -9,12 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use domain::state::State;
 use domain::{Digest, LineId, LineRef, LogId, NodeId, SessionId};
 
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::events;
-use crate::cluster::local::LocalNode;
-use crate::cluster::session::orders::OrderStore;
-use crate::replication::line::{self, Line};
-use crate::replication::machine::{self, Machine};
+use crate::cluster::{Error, LocalNode, OrderStore, blocking, events};
+use crate::replication::{Line, Machine, line, machine};
 use crate::runtime::blocking::to_its_end;
 use crate::storage::genesis::{self, Verified};
 use crate::storage::{files, image, layout};
@@ -402,7 +398,7 @@ impl Branches {
     }
 }
 
-fn is_of(line: &LineRef, session: &SessionId) -> bool {
+pub(super) fn is_of(line: &LineRef, session: &SessionId) -> bool {
     match &line.line {
         LineId::Main => false,
         LineId::Branch { session: of, .. } => of == session,

@@ -13,13 +13,11 @@ use domain::{Digest, LineId, LineRef, LogId, NodeId, SessionId};
 use proto::peer::v1 as peer;
 use tonic::Status;
 
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::local::LocalNode;
-use crate::cluster::session::branches::Branches;
-use crate::replication::line::PATIENCE;
+use crate::cluster::{Branches, Error, LocalNode, blocking};
+use crate::replication::transport::network;
 use crate::replication::transport::peers::CHUNK_BYTES;
 use crate::replication::transport::transfer::Count;
-use crate::replication::transport::{network, wire};
+use crate::replication::{PATIENCE, wire};
 use crate::storage::{FIRST_EPOCH, files, genesis, image, layout};
 
 /// Longest genesis that is fetched: what a node can hold in memory is far below.

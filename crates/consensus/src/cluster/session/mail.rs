@@ -11,9 +11,8 @@ use domain::schedule::session::Plan;
 use domain::{NodeId, SessionId, UnixMs};
 use tokio::time::Instant;
 
-use crate::cluster::local::LocalNode;
-use crate::cluster::monitor::PeerMonitor;
 use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
+use crate::cluster::{LocalNode, PeerMonitor};
 
 /// How long a branch that is over is kept for its notices, by the main line's clock: as long as a
 /// mail server tries (RFC 5321 §4.5.4.1).

@@ -7,8 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use domain::schedule::session::unplanned::Order;
 use domain::{LineId, SessionId};
 
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::local::LocalNode;
+use crate::cluster::{Error, LocalNode, blocking};
 use crate::storage::{files, genesis, identity, layout};
 
 const CONTEXT: &[u8] = b"unplanned";

@@ -36,6 +36,17 @@ pub struct Proposal {
     pub command: Command,
 }
 
+impl Proposal {
+    /// A command that a node proposes on its own behalf.
+    pub(crate) fn by_node(node: NodeId, command: Command) -> Self {
+        Self {
+            actor: Actor::Node(node),
+            request: None,
+            command,
+        }
+    }
+}
+
 /// What came of one attempt.
 #[derive(Debug)]
 pub(crate) enum Attempt {
@@ -47,6 +58,18 @@ pub(crate) enum Attempt {
     Unclear,
     /// Not executed, and not worth another attempt.
     Refused(Error),
+}
+
+impl Attempt {
+    /// The result of a single attempt that is not retried.
+    pub(crate) fn into_result(self) -> Result<(LogId, Outcome), Error> {
+        match self {
+            Self::Done(at, outcome) => Ok((at, outcome)),
+            Self::Again => Err(Error::NoLeader),
+            Self::Unclear => Err(Error::OutcomeUnknown),
+            Self::Refused(error) => Err(error),
+        }
+    }
 }
 
 impl Line {

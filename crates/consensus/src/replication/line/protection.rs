@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
 use domain::topology::protection::{self, Mode};
-use domain::{Actor, Command, LineId, LogId, NodeId};
+use domain::{Command, LineId, LogId, NodeId};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::sync::watch;
@@ -196,11 +196,7 @@ pub(crate) async fn guard(line: Line) {
             continue;
         };
         let deadline = Instant::now() + PATIENCE;
-        let proposal = Proposal {
-            actor: Actor::Node(line.inner.peers.me()),
-            request: None,
-            command: Command::Protection(command),
-        };
+        let proposal = Proposal::by_node(line.inner.peers.me(), Command::Protection(command));
         let committed = matches!(line.write(proposal, deadline).await, Attempt::Done(..));
         match command {
             protection::Command::Degrade => tracing::warn!(

@@ -130,3 +130,10 @@ pub fn millis_until(deadline: Instant) -> u32 {
     let left = deadline.saturating_duration_since(Instant::now());
     u32::try_from(left.as_millis()).unwrap_or(u32::MAX)
 }
+
+pub(crate) fn audit_head(head: domain::audit::Head) -> peer::AuditHead {
+    peer::AuditHead {
+        sequence: head.sequence,
+        hash: head.hash.0.to_vec().into(),
+    }
+}

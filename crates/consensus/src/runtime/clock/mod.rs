@@ -49,14 +49,6 @@ pub struct OffsetClock {
 }
 
 impl OffsetClock {
-    /// A clock that is `offset_ms` ahead of the machine's.
-    #[must_use]
-    pub fn ahead_by(offset_ms: i64) -> Self {
-        Self {
-            offset_ms: Arc::new(AtomicI64::new(offset_ms)),
-        }
-    }
-
     /// A clock that shows `time` now.
     #[must_use]
     pub fn starting_at(time: UnixMs) -> Self {

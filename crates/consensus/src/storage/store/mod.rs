@@ -10,8 +10,6 @@ mod queue;
 pub(crate) mod record;
 #[cfg(not(feature = "simulation"))]
 mod rows;
-#[cfg(feature = "simulation")]
-mod simulated_rows;
 #[cfg(test)]
 mod tests;
 mod witness;
@@ -35,10 +33,10 @@ pub use self::record::ENTRY_BYTES_MAX;
 use self::line::LineStore;
 use self::queue::{Done, Queue, Task, Work};
 use self::rows::Rows;
-#[cfg(feature = "simulation")]
-use self::simulated_rows as rows;
 use self::witness::{Found, Witness};
 use self::writer::Writer;
+#[cfg(feature = "simulation")]
+use crate::simulated::rows;
 use crate::storage::files::{File, TryLockError};
 use crate::storage::frame::{Later, Unreadable};
 use crate::storage::layout;

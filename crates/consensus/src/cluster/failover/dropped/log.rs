@@ -10,9 +10,9 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::failed;
-use crate::cluster::error::{Error, blocking};
 use crate::cluster::failover::dropped::DroppedTails;
-use crate::cluster::failover::promotion::{ANSWER_MAX, answered};
+use crate::cluster::failover::promotion::ANSWER_MAX;
+use crate::cluster::{Error, answered, blocking};
 use crate::storage::export::{self, FORMAT, Header, Writer};
 use crate::storage::store::record;
 use crate::storage::{files, image, layout};
@@ -79,7 +79,13 @@ impl DroppedTails {
         let client = self.local.peers().file_client(node);
         let mut client =
             client.ok_or_else(|| failed(format!("the address of node {node} is unknown")))?;
-        let entries = answered(node, ANSWER_MAX, client.fetch_tail_log(request)).await?;
+        let entries = answered(
+            node,
+            ANSWER_MAX,
+            client.fetch_tail_log(request),
+            Error::Promotion,
+        )
+        .await?;
         let mut pages = entries.ready_chunks(PAGE);
         let mut writer = None;
         let late = || failed(format!("node {node} took too long to respond"));

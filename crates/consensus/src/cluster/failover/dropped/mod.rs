@@ -17,14 +17,11 @@ use proto::peer::v1 as peer;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::cluster::audit::AuditTrails;
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::failover::promotion::{ANSWER_MAX, Failover, FailoverClient, answered};
-use crate::cluster::local::LocalNode;
-use crate::replication::line::Line;
-use crate::replication::transport::wire;
+use crate::cluster::failover::promotion::{ANSWER_MAX, FailoverClient};
+use crate::cluster::{AuditTrails, Error, Failover, LocalNode, answered, blocking};
+use crate::replication::{Line, wire};
 use crate::storage::audit::Trail;
-use crate::storage::{files, layout};
+use crate::storage::layout;
 
 mod log;
 
@@ -96,10 +93,7 @@ impl DroppedTails {
             epoch,
             applied: Some(wire::log_id(tail.applied)),
             last: Some(wire::log_id(tail.last)),
-            head: Some(peer::AuditHead {
-                sequence: tail.head.sequence,
-                hash: tail.head.hash.0.to_vec().into(),
-            }),
+            head: Some(wire::audit_head(tail.head)),
             uncommitted_from: tail.uncommitted_from,
         })
     }
@@ -198,7 +192,7 @@ impl DroppedTails {
         let request = peer::GetTailRequest {
             cluster: self.local.cluster().0.to_vec().into(),
         };
-        let answer = answered(node, ANSWER_MAX, client.get_tail(request)).await?;
+        let answer = answered(node, ANSWER_MAX, client.get_tail(request), Error::Promotion).await?;
         read(answer).map_err(|status| failed(format!("node {node}: {}", status.message())))
     }
 
@@ -274,7 +268,7 @@ impl DroppedTails {
             cluster: self.local.cluster().0.to_vec().into(),
             tail: encoding::encode(tail).into(),
         };
-        answered(node, KEEP_MAX, client.keep_tail(request)).await?;
+        answered(node, KEEP_MAX, client.keep_tail(request), Error::Promotion).await?;
         Ok(())
     }
 
@@ -341,27 +335,6 @@ impl DroppedTails {
         let name = layout::dropped_name(tail);
         let folder = layout::dropped(self.local.data(), &name);
         blocking(move || trails.at(folder, name).map_err(foreign)).await
-    }
-
-    /// The records of what was dropped that are kept here under a trail's name, from a sequence
-    /// number on.
-    ///
-    /// # Errors
-    /// `Promotion` when no such trail is kept here, or it is damaged.
-    #[crate::boxed]
-    pub async fn dropped_rows(&self, name: &str, from: u64, max: usize) -> Result<Vec<Row>, Error> {
-        let folder = layout::dropped(self.local.data(), name);
-        if !layout::is_dropped(name) || !files::is_dir(&folder) {
-            return Err(failed(format!(
-                "this node has no dropped records named {name:?}"
-            )));
-        }
-        let (trails, name) = (self.local.trails.clone(), name.to_owned());
-        blocking(move || {
-            let trail = trails.at(folder, name).map_err(foreign)?;
-            trail.rows(from..u64::MAX, max).map_err(foreign)
-        })
-        .await
     }
 }
 

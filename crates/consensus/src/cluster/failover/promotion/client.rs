@@ -9,16 +9,11 @@ use domain::primitives::encoding;
 use domain::topology::promotion::{Certificate, SealId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
-use tonic::Status;
 
 use super::{Accepted, Answer, Report, best, refused};
-use crate::cluster::error::Error;
-use crate::cluster::failover::promotion::Failover;
-use crate::cluster::local::LocalNode;
-use crate::cluster::monitor::PeerMonitor;
 use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
-use crate::cluster::node::Node;
-use crate::replication::line::Line;
+use crate::cluster::{Error, Failover, LocalNode, Node, PeerMonitor, answered};
+use crate::replication::Line;
 use crate::replication::transport::peers::Client;
 
 /// How long a node may take to promise, or to accept. One with a long tail replays it first.
@@ -95,8 +90,14 @@ impl FailoverClient {
             true => REACHED_MAX,
             false => SILENT_MAX,
         };
-        answered(node, limit, client.get_node_status(at_all)).await?;
-        let answer = answered(node, ANSWER_MAX, client.seal(request)).await?;
+        answered(
+            node,
+            limit,
+            client.get_node_status(at_all),
+            Error::Promotion,
+        )
+        .await?;
+        let answer = answered(node, ANSWER_MAX, client.seal(request), Error::Promotion).await?;
         encoding::decode(&answer.report).map_err(|error| {
             refused(format!(
                 "cannot decode the response of node {node}: {error}"
@@ -136,7 +137,13 @@ impl FailoverClient {
             seal: seal.into(),
         };
         let mut client = self.promising(node)?;
-        let answer = answered(node, ANSWER_MAX, client.release_seal(request)).await?;
+        let answer = answered(
+            node,
+            ANSWER_MAX,
+            client.release_seal(request),
+            Error::Promotion,
+        )
+        .await?;
         Ok(answer.released)
     }
 
@@ -191,7 +198,13 @@ impl FailoverClient {
             read_seal: read.map(|seal| seal.0.to_vec().into()).unwrap_or_default(),
         };
         let mut client = self.promising(node)?;
-        let answer = answered(node, ANSWER_MAX, client.show_certificate(request)).await?;
+        let answer = answered(
+            node,
+            ANSWER_MAX,
+            client.show_certificate(request),
+            Error::Promotion,
+        )
+        .await?;
         if answer.another.is_empty() {
             return Ok(Answer::Accepted(Accepted {
                 fenced: answer.fenced,
@@ -248,19 +261,6 @@ fn leave_one_out(said: &mut [(NodeId, Result<Report, Error>)]) -> Option<(NodeId
         )));
         Some((*asked, seal))
     })
-}
-
-/// What a node's answer comes to within this time.
-pub(crate) async fn answered<T>(
-    node: NodeId,
-    limit: Duration,
-    answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
-) -> Result<T, Error> {
-    match tokio::time::timeout(limit, answer).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) => Err(refused(format!("node {node}: {}", status.message()))),
-        Err(_) => Err(refused(format!("node {node} took too long to respond"))),
-    }
 }
 
 /// Shows a certificate that this node has accepted to the others that it names, until the new main

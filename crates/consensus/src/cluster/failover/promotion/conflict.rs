@@ -9,9 +9,8 @@ use domain::{Digest, NodeId};
 use futures::future::join_all;
 
 use super::Accepted;
-use crate::cluster::error::Error;
 use crate::cluster::failover::standing::Standing;
-use crate::cluster::node::Node;
+use crate::cluster::{Error, Node};
 
 /// What a node says to a certificate that holds.
 #[derive(Debug, Clone, PartialEq, Eq)]

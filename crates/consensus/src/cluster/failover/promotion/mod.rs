@@ -10,18 +10,15 @@ use std::time::Duration;
 
 use domain::state::State;
 use domain::topology::promotion::{Begin, Certificate, Terms};
-use domain::{Actor, Command, LineRef, LogId, NodeId};
+use domain::{Command, LineRef, LogId, NodeId};
 use tokio::sync::{MutexGuard, watch};
 use tokio::time::Instant;
 
-use crate::cluster::error::{Error, blocking};
 use crate::cluster::failover::standing::{Freeze, Standing};
-use crate::cluster::local::LocalNode;
-use crate::cluster::monitor::PeerMonitor;
-use crate::cluster::node::Node;
 use crate::cluster::session::genesis_transfer::receive_beginning;
-use crate::replication::line::propose::{self, Attempt, Proposal};
-use crate::replication::line::{self, Line, PATIENCE};
+use crate::cluster::{Error, LocalNode, Node, PeerMonitor, blocking};
+use crate::replication::line::{self, propose};
+use crate::replication::{Line, PATIENCE, Proposal};
 use crate::storage::image::{self, Header, Kind};
 use crate::storage::raft::Members;
 use crate::storage::{FIRST_EPOCH, layout};
@@ -34,8 +31,8 @@ mod promise;
 mod report;
 mod tail;
 
+pub(crate) use client::inform;
 pub use client::{ANSWER_MAX, FailoverClient, SILENT_MAX};
-pub(crate) use client::{answered, inform};
 pub(crate) use conflict::{Answer, named};
 pub use report::{Accepted, Report, best, stopped};
 pub(crate) use tail::{Tail, replay};
@@ -269,18 +266,9 @@ pub(crate) async fn begin(node: &Node, main: &Line) -> Result<(), line::Error> {
     else {
         return Ok(());
     };
-    let proposal = Proposal {
-        actor: Actor::Node(node.id()),
-        request: None,
-        command: Command::Promote(Box::new(Begin { certificate })),
-    };
-    match main.write(proposal, Instant::now() + PATIENCE).await {
-        Attempt::Done(at, outcome) => {
-            tracing::debug!(%at, epoch = reference.epoch, result = %propose::outcome_name(&outcome), "proposed the first entry of the epoch");
-            Ok(())
-        }
-        Attempt::Again => Err(line::Error::NoLeader),
-        Attempt::Unclear => Err(line::Error::OutcomeUnknown),
-        Attempt::Refused(error) => Err(error),
-    }
+    let proposal = Proposal::by_node(node.id(), Command::Promote(Box::new(Begin { certificate })));
+    let attempt = main.write(proposal, Instant::now() + PATIENCE).await;
+    let (at, outcome) = attempt.into_result()?;
+    tracing::debug!(%at, epoch = reference.epoch, result = %propose::outcome_name(&outcome), "proposed the first entry of the epoch");
+    Ok(())
 }

@@ -11,10 +11,9 @@ use domain::topology::promotion::{Certificate, SealId, Terms, ends_at};
 use domain::{Digest, Rejection};
 
 use super::{Accepted, Answer, LOOK_EVERY, Report, refused};
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::failover::promotion::Failover;
 use crate::cluster::failover::standing::{self, Freeze, Standing};
-use crate::replication::line::Line;
+use crate::cluster::{Error, Failover, blocking};
+use crate::replication::Line;
 use crate::runtime::blocking::to_its_end;
 use crate::storage::FIRST_EPOCH;
 

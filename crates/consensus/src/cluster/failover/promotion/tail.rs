@@ -9,10 +9,8 @@ use domain::{Digest, LineId, LineRef, LogId, audit};
 use openraft::EntryPayload;
 
 use super::refused;
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::failover::promotion::Failover;
-use crate::replication::line::Line;
-use crate::replication::machine::Shared;
+use crate::cluster::{Error, Failover, blocking};
+use crate::replication::{Line, Shared};
 use crate::storage::raft::{self, Proposed};
 use crate::storage::{image, layout};
 

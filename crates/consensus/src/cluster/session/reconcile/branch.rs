@@ -8,11 +8,10 @@ use domain::schedule::session::{Command, Phase, Plan};
 use domain::{Digest, LineId, LineRef, NodeId, SessionId, State};
 
 use super::{evidence, main_line, step};
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::node::Node;
+use crate::cluster::session::branches::is_of;
 use crate::cluster::session::unplanned;
-use crate::replication::line::{self, Line};
-use crate::replication::transport::wire;
+use crate::cluster::{Error, Node, blocking};
+use crate::replication::{Line, line, wire};
 use crate::storage::FIRST_EPOCH;
 
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
@@ -202,7 +201,7 @@ async fn kept(node: &Node) -> Result<Vec<SessionId>, Error> {
     here.sort_by_key(|session| {
         !running
             .as_ref()
-            .is_some_and(|branch| is_of(branch, session))
+            .is_some_and(|branch| is_of(&branch.reference(), session))
     });
     Ok(here)
 }
@@ -216,7 +215,9 @@ fn unsafe_yet(error: line::Error) -> Error {
 /// Whether the branch's notices have left, or are not to be waited for.
 async fn mail_has_left(node: &Node, plan: &Plan) -> Result<bool, Error> {
     let session = &plan.session.id;
-    let running = node.branch().filter(|branch| is_of(branch, session));
+    let running = node
+        .branch()
+        .filter(|branch| is_of(&branch.reference(), session));
     let is_closed = plan
         .sealed
         .as_ref()
@@ -250,7 +251,7 @@ async fn run_for_mail(
     for plan in unmailed.iter().filter_map(|session| state.plan(session)) {
         let is_here = node.branches().verified().contains_key(&plan.session.id);
         match node.branch() {
-            Some(branch) if is_of(&branch, &plan.session.id) => return Ok(()),
+            Some(branch) if is_of(&branch.reference(), &plan.session.id) => return Ok(()),
             Some(branch) => match branch.reference().line {
                 // It makes no room for one whose genesis may not be had.
                 LineId::Branch { session, .. } if has_ended(state, &session) && !is_here => {
@@ -269,13 +270,6 @@ async fn run_for_mail(
         }
     }
     Ok(())
-}
-
-fn is_of(branch: &Line, session: &SessionId) -> bool {
-    match branch.reference().line {
-        LineId::Main => false,
-        LineId::Branch { session: of, .. } => of == *session,
-    }
 }
 
 /// Starts the branch, once its genesis is here and is the one of the boundary.

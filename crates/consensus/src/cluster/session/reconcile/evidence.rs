@@ -6,20 +6,15 @@ use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
 use domain::schedule::session::{Evidence, Phase, Plan};
-use domain::{LineId, LineRef, NodeId, SessionId};
+use domain::{LineRef, NodeId, SessionId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{branch, main_line};
-use crate::cluster::audit::AuditTrails;
-use crate::cluster::error::Error;
-use crate::cluster::local::LocalNode;
-use crate::cluster::monitor::PeerMonitor;
-use crate::cluster::node::Node;
-use crate::cluster::session::branches::Branches;
-use crate::replication::line::Line;
+use crate::cluster::session::branches::is_of;
+use crate::cluster::{AuditTrails, Branches, Error, LocalNode, Node, PeerMonitor};
 
 /// How long a node may take to refuse a branch.
 const REFUSAL_MAX: Duration = Duration::from_secs(3);
@@ -226,7 +221,9 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
 
 /// Says that the closed branch's audit rows are durable here, once they are.
 async fn note_own(node: &Node, plan: &Plan) -> Result<(), Error> {
-    let own = node.branch().filter(|branch| is_of(branch, plan));
+    let own = node
+        .branch()
+        .filter(|branch| is_of(&branch.reference(), &plan.session.id));
     let closed = own.filter(|branch| branch.state().header().ended);
     if let Some(branch) = closed
         && node.evidence().copied().of(&plan.session.id).is_none()
@@ -314,7 +311,7 @@ async fn fetch(collector: &EvidenceCollector, plan: &Plan) -> Result<Evidence, E
     let own = collector
         .local
         .branch()
-        .filter(|branch| is_of(branch, plan));
+        .filter(|branch| is_of(&branch.reference(), &plan.session.id));
     let branch = match own {
         Some(own) => {
             match collector.audit.branch_evidence(&own).await {
@@ -351,13 +348,6 @@ fn confirmed(branches: &Branches, plan: &Plan) -> Result<LineRef, Error> {
             "the branch of {session} is not confirmed: too few of its nodes report having \
              it; restore contact with them, or abandon the session"
         ))),
-    }
-}
-
-fn is_of(branch: &Line, plan: &Plan) -> bool {
-    match branch.reference().line {
-        LineId::Main => false,
-        LineId::Branch { session, .. } => session == plan.session.id,
     }
 }
 

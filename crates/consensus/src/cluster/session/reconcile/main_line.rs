@@ -7,11 +7,9 @@ use domain::schedule::session::{Command, Phase, Plan};
 use domain::{Digest, NodeId, SessionId, State, UnixMs};
 
 use super::step;
-use crate::cluster::error::Error;
-use crate::cluster::local::LocalNode;
-use crate::cluster::node::Node;
 use crate::cluster::session::unplanned;
-use crate::replication::line::Line;
+use crate::cluster::{Error, LocalNode, Node};
+use crate::replication::Line;
 
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let main = node.main();

@@ -5,15 +5,14 @@
 
 use std::time::Duration;
 
+use domain::Command;
 use domain::apply::outcome;
 use domain::schedule::session::{self, Evidence};
-use domain::{Actor, Command};
 use futures::future::join_all;
 
-use crate::cluster::events;
-use crate::cluster::node::{self, Node};
-use crate::replication::line::Line;
-use crate::replication::line::propose::{self, Proposal};
+use crate::cluster::{Node, events, node};
+use crate::replication::line::propose;
+use crate::replication::{Line, Proposal};
 
 mod branch;
 pub(crate) mod evidence;
@@ -129,11 +128,7 @@ pub(crate) async fn step(
 ) -> Result<(), node::Error> {
     let step = events::session_event(&command).map_or("other", |(_, event)| event);
     let outcome = line
-        .propose(Proposal {
-            actor: Actor::Node(node.id()),
-            request: None,
-            command: Command::Session(command),
-        })
+        .propose(Proposal::by_node(node.id(), Command::Session(command)))
         .await?;
     tracing::debug!(line = %line.reference().line, step, result = %propose::outcome_name(&outcome), "proposed a session step");
     match outcome.result {

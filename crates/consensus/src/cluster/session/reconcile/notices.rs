@@ -4,13 +4,11 @@ use domain::apply::outcome;
 use domain::directory::notice::forgotten::{Changes, Gathering, Part, TOLD_MAX};
 use domain::directory::notice::{self, NOTICES_MAX};
 use domain::schedule::session::{Evidence, Plan};
-use domain::{Actor, Command, State};
+use domain::{Command, State};
 
 use super::evidence;
-use crate::cluster::error::Error;
-use crate::cluster::node::Node;
-use crate::replication::line::Line;
-use crate::replication::line::propose::Proposal;
+use crate::cluster::{Error, Node};
+use crate::replication::{Line, Proposal};
 
 /// Most accounts that one pass over the records gathers.
 const GATHERED_MAX: usize = 20_000;
@@ -103,11 +101,10 @@ async fn tell(
             changes,
             last: is_last && is_whole,
         };
-        let proposal = Proposal {
-            actor: Actor::Node(node.id()),
-            request: None,
-            command: Command::Notice(notice::Command::TellForgotten(part)),
-        };
+        let proposal = Proposal::by_node(
+            node.id(),
+            Command::Notice(notice::Command::TellForgotten(part)),
+        );
         if let outcome::Result::Rejected(rejection) = main.propose(proposal).await?.result {
             // Another leader came first, or will go on.
             return Err(Error::Branch(format!(

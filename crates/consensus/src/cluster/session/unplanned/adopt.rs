@@ -8,12 +8,10 @@ use domain::schedule::session::Command;
 use domain::schedule::session::unplanned::{Found, Order};
 use domain::{LogId, NodeId, SessionId, State};
 
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::node::Node;
 use crate::cluster::session::reconcile;
 use crate::cluster::session::unplanned::UnplannedOpen;
-use crate::replication::line::Line;
-use crate::replication::machine::{self, Shared};
+use crate::cluster::{Error, Node, blocking};
+use crate::replication::{Line, Shared, machine};
 use crate::storage::raft;
 
 /// Entries that are read at once.

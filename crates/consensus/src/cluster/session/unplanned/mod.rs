@@ -17,13 +17,10 @@ use domain::{Actor, LineId, LogId, NodeId, SessionId, UnixMs};
 use paxos::Refusal;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::error::{Error, blocking};
-use crate::cluster::failover::promotion::{self, Failover, Tail};
-use crate::cluster::local::LocalNode;
-use crate::cluster::monitor::PeerMonitor;
-use crate::cluster::session::branches::{Branches, Fork};
-use crate::cluster::session::orders::OrderStore;
+use crate::cluster::failover::promotion::{self, Tail};
+use crate::cluster::session::branches::Fork;
 use crate::cluster::session::reconcile;
+use crate::cluster::{Branches, Error, Failover, LocalNode, OrderStore, PeerMonitor, blocking};
 use crate::runtime::blocking::to_its_end;
 use crate::storage::{genesis, raft};
 

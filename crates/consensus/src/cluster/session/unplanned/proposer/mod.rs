@@ -9,11 +9,10 @@ use domain::{LogId, NodeId, SessionId};
 use futures::future::join_all;
 use paxos::{Failure, Proposer, Reply, Request, Step};
 use proto::peer::v1 as peer;
-use tonic::Status;
 
 use super::{Ballot, OpenRequest, Promise, refused};
-use crate::cluster::error::Error;
 use crate::cluster::session::unplanned::UnplannedOpen;
+use crate::cluster::{Error, answered};
 use crate::replication::transport::peers::Client;
 
 /// How long a node may take to read the main line's tail, or to note a decision.
@@ -129,7 +128,13 @@ impl UnplannedOpen {
             ballot: encoding::encode(&ballot).into(),
         };
         let mut client = self.client_of(node)?;
-        let answer = within(node, ANSWER_MAX, client.promise_unplanned(request)).await?;
+        let answer = answered(
+            node,
+            ANSWER_MAX,
+            client.promise_unplanned(request),
+            Error::Branch,
+        )
+        .await?;
         encoding::decode(&answer.promise).map_err(|error| {
             refused(format!(
                 "cannot decode the response of node {node}: {error}"
@@ -154,7 +159,13 @@ impl UnplannedOpen {
             source: source.0,
         };
         let mut client = self.client_of(node)?;
-        within(node, ACCEPT_MAX, client.accept_unplanned(request)).await?;
+        answered(
+            node,
+            ACCEPT_MAX,
+            client.accept_unplanned(request),
+            Error::Branch,
+        )
+        .await?;
         Ok(())
     }
 
@@ -167,7 +178,13 @@ impl UnplannedOpen {
             order: encoding::encode(order).into(),
         };
         let mut client = self.client_of(node)?;
-        within(node, ANSWER_MAX, client.decide_unplanned(request)).await?;
+        answered(
+            node,
+            ANSWER_MAX,
+            client.decide_unplanned(request),
+            Error::Branch,
+        )
+        .await?;
         Ok(())
     }
 
@@ -199,18 +216,6 @@ fn explain(failure: Failure<Error>, centre: &Centre, session: &SessionId) -> Err
             list(errors)
         )),
         Failure::NotLearnt => refused("no node could record that the session is open; repeat it"),
-    }
-}
-
-async fn within<T>(
-    node: NodeId,
-    limit: Duration,
-    answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
-) -> Result<T, Error> {
-    match tokio::time::timeout(limit, answer).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) => Err(refused(format!("node {node}: {}", status.message()))),
-        Err(_) => Err(refused(format!("node {node} took too long to respond"))),
     }
 }
 

@@ -8,9 +8,8 @@ use std::ops::{Bound, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::simulated::dice;
-use crate::simulated::files::{self, Change};
-use crate::storage::layout;
+use super::dice;
+use super::files::{self, Change};
 
 type Bytes = Vec<u8>;
 type Named = BTreeMap<Bytes, BTreeMap<Bytes, Bytes>>;
@@ -259,6 +258,6 @@ impl IntoIterator for &Tree {
 
 /// Makes the store's folder durable.
 pub(crate) fn sync_new(data: &Path, folder: &Path) -> io::Result<()> {
-    layout::sync_folder(folder)?;
-    layout::sync_folder(data)
+    files::File::open(folder)?.sync_all()?;
+    files::File::open(data)?.sync_all()
 }
