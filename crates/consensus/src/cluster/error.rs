@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use domain::NodeId;
-use domain::topology::cluster::Founding;
 use tonic::Status;
 
-use crate::cluster::failover::promotion::Promotion;
 use crate::cluster::membership::rollback::RolledBack;
 use crate::replication::transport::peers::BadAddress;
-use crate::replication::{Line, line, machine};
+use crate::replication::{line, machine};
 use crate::storage::{identity, image, store};
 
 /// Why a node cannot start, or cannot do what was asked of it.

@@ -10,18 +10,18 @@ use domain::topology::cluster::{Centre, Founding};
 use domain::{CentreName, ClusterId, Digest, LineId, LineRef, NodeId, UnixMs};
 use tokio::sync::{Semaphore, watch};
 
+use crate::cluster::Error;
 use crate::cluster::failover::promotion;
-use crate::cluster::failover::standing::{self, Standing};
+use crate::cluster::failover::standing::Standing;
 use crate::cluster::membership::join;
 use crate::cluster::session::boundary;
 use crate::cluster::startup::open_main;
-use crate::replication::line::{self, Error};
 use crate::replication::transport::versions::Versions;
-use crate::replication::{Line, Machine, Peers, Shared};
+use crate::replication::{Line, Machine, Peers, Shared, line};
 use crate::runtime::clock::{Clock, ClockVerdict, LastGood};
+use crate::storage::FIRST_EPOCH;
 use crate::storage::audit::Trails;
 use crate::storage::store::{Disk, Log};
-use crate::storage::{FIRST_EPOCH, base};
 
 /// This node's identity, storage, clock, peer directory and running lines.
 pub struct LocalNode {

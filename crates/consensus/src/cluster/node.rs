@@ -22,14 +22,14 @@ use crate::cluster::membership::{Membership, join};
 use crate::cluster::monitor::clock_check;
 use crate::cluster::session::mail::BranchMail;
 use crate::cluster::session::reconcile::{self, EvidenceCollector};
-use crate::cluster::session::unplanned::{self, UnplannedOpen};
+use crate::cluster::session::unplanned::UnplannedOpen;
 use crate::cluster::session::{boundary, orders};
 use crate::cluster::{
     AuditTrails, Branches, Failover, LocalNode, OrderStore, PeerMonitor, maintenance,
 };
 use crate::replication::transport::peers::{Dialer, Peer};
 use crate::replication::transport::versions::Versions;
-use crate::replication::{Line, Peers, line, machine};
+use crate::replication::{Line, Peers, line};
 use crate::runtime::clock::{Clock, ClockVerdict, LastGood};
 use crate::runtime::tasks::TaskSet;
 use crate::storage::audit::Trails;

@@ -21,14 +21,13 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::cluster::failover::promotion::Answer;
 use crate::cluster::membership::{join, rollback};
 use crate::cluster::monitor::status;
-use crate::cluster::{Node, node};
+use crate::cluster::{Node, audit, node};
 use crate::replication::line::{Error, forward};
 use crate::replication::transport::network::has_no_hole;
 use crate::replication::transport::peers::MESSAGE_BYTES_MAX;
 use crate::replication::transport::transfer;
 use crate::replication::transport::versions::Understands;
 use crate::replication::{Line, wire};
-use crate::storage::audit;
 use crate::storage::files::FileExt as _;
 use crate::storage::raft::TypeConfig;
 

@@ -78,11 +78,15 @@ async fn closed_branch_is_read_from_peers_before_it_is_copied() {
     let evidence = drill
         .cluster
         .node(4)
-        .evidence().gather(&id("S2"))
+        .evidence()
+        .gather(&id("S2"))
         .await
         .unwrap()
         .evidence;
     assert!(node.audit().audit_rows(&branch, 0, 1).await.is_err());
-    let rows = node.audit().closed_branch_rows(&branch, evidence.audit_from).await;
+    let rows = node
+        .audit()
+        .closed_branch_rows(&branch, evidence.audit_from)
+        .await;
     assert_eq!(rows.unwrap().last().unwrap().head(), evidence.audit);
 }

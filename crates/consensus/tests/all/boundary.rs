@@ -85,7 +85,8 @@ async fn each_node_keeps_the_state_at_the_boundary() {
     }
     let (state, at, _) = cluster
         .node(4)
-        .branches().genesis(&evening().id)
+        .branches()
+        .genesis(&evening().id)
         .await
         .unwrap()
         .unwrap();
@@ -121,18 +122,23 @@ async fn a_genesis_that_was_not_written_is_rebuilt_after_snapshot_and_purge() {
     let voters = BTreeSet::from([NodeId(4), NodeId(5), NodeId(6)]);
     let (genesis, _, _) = cluster
         .node(4)
-        .branches().genesis(&evening().id)
+        .branches()
+        .genesis(&evening().id)
         .await
         .unwrap()
         .unwrap();
     let branch = cluster
         .node(4)
-        .branches().start_branch(&evening().id, genesis, &voters)
+        .branches()
+        .start_branch(&evening().id, genesis, &voters)
         .await
         .unwrap();
     assert_eq!(
         branch.reference(),
-        cluster.node(4).branches().branch_reference(&evening().id, full)
+        cluster
+            .node(4)
+            .branches()
+            .branch_reference(&evening().id, full)
     );
 }
 

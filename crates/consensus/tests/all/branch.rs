@@ -23,7 +23,8 @@ async fn a_branch_runs_beside_the_main_line() {
     for id in 4..=6 {
         let line = cluster
             .node(id)
-            .branches().start_branch(&session, genesis.clone(), &west())
+            .branches()
+            .start_branch(&session, genesis.clone(), &west())
             .await
             .unwrap();
         assert_eq!(line.state().digests(), genesis.digests());
@@ -63,8 +64,18 @@ async fn a_branch_runs_beside_the_main_line() {
     // Dropped, it is gone but for its audit trail.
     let reference = cluster.node(4).branch().unwrap().reference();
     for id in 4..=6 {
-        cluster.node(id).branches().drop_branch(&session).await.unwrap();
-        cluster.node(id).branches().drop_branch(&session).await.unwrap();
+        cluster
+            .node(id)
+            .branches()
+            .drop_branch(&session)
+            .await
+            .unwrap();
+        cluster
+            .node(id)
+            .branches()
+            .drop_branch(&session)
+            .await
+            .unwrap();
         assert!(cluster.node(id).branch().is_none());
         assert!(layout::audit(cluster.node(id).data(), &reference).is_dir());
         assert!(!layout::snapshots(cluster.node(id).data(), &reference).exists());
@@ -81,18 +92,26 @@ async fn a_genesis_is_fetched_only_if_it_is_the_one() {
     let state = cluster.main(4).state();
     let full = cluster
         .node(4)
-        .branches().fork(&session, boundary, &state)
+        .branches()
+        .fork(&session, boundary, &state)
         .await
         .unwrap();
     assert_eq!(full, state.digests().full);
 
     let fetched = cluster
         .node(5)
-        .branches().fetch_genesis(&session, boundary, full, NodeId(4))
+        .branches()
+        .fetch_genesis(&session, boundary, full, NodeId(4))
         .await
         .unwrap();
     assert_eq!(fetched.digests(), state.digests());
-    let (kept, at, digest) = cluster.node(5).branches().genesis(&session).await.unwrap().unwrap();
+    let (kept, at, digest) = cluster
+        .node(5)
+        .branches()
+        .genesis(&session)
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!(
         (kept.digests(), at, digest),
         (state.digests(), boundary, full)
@@ -102,18 +121,33 @@ async fn a_genesis_is_fetched_only_if_it_is_the_one() {
     let other = Digest([9; 32]);
     let refused = cluster
         .node(6)
-        .branches().fetch_genesis(&session, boundary, other, NodeId(4))
+        .branches()
+        .fetch_genesis(&session, boundary, other, NodeId(4))
         .await;
     assert!(refused.is_err());
-    assert!(cluster.node(6).branches().genesis(&session).await.unwrap().is_none());
+    assert!(
+        cluster
+            .node(6)
+            .branches()
+            .genesis(&session)
+            .await
+            .unwrap()
+            .is_none()
+    );
 
     // A node that refused a branch never starts it, nor does it after a restart.
-    cluster.node(6).branches().refuse_branch(&session).await.unwrap();
+    cluster
+        .node(6)
+        .branches()
+        .refuse_branch(&session)
+        .await
+        .unwrap();
     cluster.stop(6).await;
     cluster.start(6).await;
     let refused = cluster
         .node(6)
-        .branches().start_branch(&session, State::clone(&state), &west())
+        .branches()
+        .start_branch(&session, State::clone(&state), &west())
         .await;
     let refused = refused.unwrap_err().to_string();
     assert!(refused.contains("refused to start"), "{refused}");
@@ -140,7 +174,11 @@ async fn a_late_node_gets_a_snapshot_and_the_audit_rows_before_it() {
     assert_eq!(mark_of(&late), "mark 19");
     until("the audit trail is whole", async || {
         let head = late.state().header().audit;
-        let rows = cluster.node(6).audit().audit_rows(&late.reference(), 0, 1000).await;
+        let rows = cluster
+            .node(6)
+            .audit()
+            .audit_rows(&late.reference(), 0, 1000)
+            .await;
         rows.unwrap().len() as u64 == head.sequence
     })
     .await;
@@ -153,11 +191,16 @@ async fn a_peer_that_never_sends_its_genesis_is_given_up() {
     let session = SessionId::parse("s2").unwrap();
     let state = cluster.main(4).state();
     let node = cluster.node(4);
-    let full = node.branches().fork(&session, boundary, &state).await.unwrap();
+    let full = node
+        .branches()
+        .fork(&session, boundary, &state)
+        .await
+        .unwrap();
     cluster.hinder(4, "FetchGenesis", Hindrance::Stalls);
     let fetching = cluster
         .node(5)
-        .branches().fetch_genesis(&session, boundary, full, NodeId(4));
+        .branches()
+        .fetch_genesis(&session, boundary, full, NodeId(4));
     let fetched = tokio::time::timeout(Duration::from_secs(30), fetching).await;
     let refused = fetched.expect("in time").unwrap_err().to_string();
     assert!(refused.contains("took too long"), "{refused}");

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use crate::harness::hindrance::Hindrance;
 use crate::harness::{Cluster, mark_of, marking, until};
-use consensus::runtime::clock::ClockVerdict;
+use consensus::Node;
 use consensus::replication::line::Error;
 use consensus::replication::transport::peers::{Dialer, Peer};
-use consensus::Node;
 use consensus::replication::transport::wire;
+use consensus::runtime::clock::ClockVerdict;
 use domain::apply::outcome;
 use domain::{ClusterId, Digest, LineId, LineRef, NodeId, SessionId};
 use proto::peer::v1::peer_service_client::PeerServiceClient;
@@ -168,7 +168,9 @@ async fn a_folder_of_another_cluster_is_refused() {
     until("the folder is free, and refused", async || {
         match Node::open(config.clone()).await {
             Err(consensus::cluster::node::Error::Identity(error)) => refused = error.to_string(),
-            Err(consensus::cluster::node::Error::Store(consensus::storage::store::Error::InUse { .. })) => {}
+            Err(consensus::cluster::node::Error::Store(
+                consensus::storage::store::Error::InUse { .. },
+            )) => {}
             other => panic!("{other:?}"),
         }
         !refused.is_empty()

@@ -82,7 +82,11 @@ async fn two_halves_of_a_split_secondary_that_both_began_both_stop() {
         cluster.start(id).await;
     }
     for (node, report) in seal(&cluster, 5).await {
-        let released = cluster.node(5).failover_client().ask_to_release(node, report.seal.id).await;
+        let released = cluster
+            .node(5)
+            .failover_client()
+            .ask_to_release(node, report.seal.id)
+            .await;
         released.unwrap();
     }
     all_have_stopped(&cluster).await;
@@ -144,7 +148,8 @@ async fn the_lone_half_can_be_chosen_too_and_the_two_come_back_wiped() {
     let id = domain::topology::promotion::SealId([9; 16]);
     let said = cluster
         .node(4)
-        .failover_client().collect_seals(vec![NodeId(4)], epoch, id)
+        .failover_client()
+        .collect_seals(vec![NodeId(4)], epoch, id)
         .await;
     let found = said
         .into_iter()
@@ -195,7 +200,11 @@ async fn a_second_certificate_that_needs_the_same_voters_is_refused_and_begins_n
     // Before the line has begun, and after.
     for _ in 0..2 {
         for id in 4..=6 {
-            let shown = cluster.node(4).failover_client().show_certificate(NodeId(id), &other).await;
+            let shown = cluster
+                .node(4)
+                .failover_client()
+                .show_certificate(NodeId(id), &other)
+                .await;
             let told = shown.unwrap_err().to_string();
             assert!(told.contains("has accepted another"), "{told}");
             let standing = cluster.node(id).failover().standing();

@@ -84,7 +84,9 @@ async fn branch_is_dropped(drill: &Drill, evidence: &Evidence) {
     drill.branch_is_gone().await;
     for (number, running) in &drill.cluster.running {
         let node = &running.node;
-        let branch = node.branches().branch_reference(&evidence.session, evidence.genesis);
+        let branch = node
+            .branches()
+            .branch_reference(&evidence.session, evidence.genesis);
         assert_eq!(branch.epoch, 1);
         let (from, head) = (evidence.audit_from, evidence.audit);
         until(
@@ -167,7 +169,8 @@ async fn i9_a_promotion_between_close_and_rollover_seals_it_though_every_node_wa
     let expected = drill
         .cluster
         .node(4)
-        .audit().branch_evidence(&closed)
+        .audit()
+        .branch_evidence(&closed)
         .await
         .unwrap();
     drop(closed);
@@ -259,7 +262,9 @@ async fn a_node_that_lost_its_genesis_has_the_whole_trail_of_the_branch_before_i
     let certificate = certified(&drill.cluster, 4, &found);
     for voter in [4, 5] {
         let shown = drill.cluster.node(4);
-        let shown = shown.failover_client().show_certificate(NodeId(voter), &certificate);
+        let shown = shown
+            .failover_client()
+            .show_certificate(NodeId(voter), &certificate);
         shown.await.unwrap();
     }
     serves(&drill.cluster, &[4, 5], 2).await;

@@ -158,9 +158,11 @@ async fn replaced_and_not_wiped(cluster: &mut Cluster, knowing: &[u64]) {
 async fn is_promoted_without(cluster: &Cluster, third: u64) {
     let west = [4, 5, third].map(NodeId);
     until("its machine answers", async || {
-        let said = cluster
-            .node(4)
-            .failover_client().collect_seals(vec![NodeId(third)], 2, SealId([4; 16]));
+        let said = cluster.node(4).failover_client().collect_seals(
+            vec![NodeId(third)],
+            2,
+            SealId([4; 16]),
+        );
         let (_, report) = said.await.remove(0);
         report.unwrap_err().to_string().contains("with entries to")
     })
@@ -238,12 +240,16 @@ async fn the_genesis_of_an_order_that_is_not_decided_yet_was_left_behind_by_no_p
     let node = drill.cluster.node(accepted.unwrap()).clone();
     let ordered = node.branches().geneses();
     // One that nobody wants shows when the node has tidied up.
-    node.branches().fork(&id("S9"), end, &node.main().state())
+    node.branches()
+        .fork(&id("S9"), end, &node.main().state())
         .await
         .unwrap();
     primary_on(&mut drill, last).await;
     until("what was left behind is dropped", async || {
-        node.branches().geneses().iter().all(|(of, _)| *of != id("S9"))
+        node.branches()
+            .geneses()
+            .iter()
+            .all(|(of, _)| *of != id("S9"))
     })
     .await;
     assert_eq!(node.branches().geneses(), ordered);
@@ -265,7 +271,10 @@ async fn an_order_that_is_accepted_while_a_drop_waits_its_turn_keeps_its_genesis
     tokio::spawn(async move { slow.branches().refuse_branch(&id("S8")).await });
     for session in ["S2", "S9"] {
         let state = node.main().state();
-        node.branches().fork(&id(session), end, &state).await.unwrap();
+        node.branches()
+            .fork(&id(session), end, &state)
+            .await
+            .unwrap();
     }
     for of in 1..=6 {
         let method = if of <= 3 {
@@ -281,10 +290,16 @@ async fn an_order_that_is_accepted_while_a_drop_waits_its_turn_keeps_its_genesis
     let opened = order(&drill, 4).await;
     std::fs::read(&pipe).unwrap();
     until("what was left behind is dropped", async || {
-        node.branches().geneses().iter().all(|(of, _)| *of != id("S9"))
+        node.branches()
+            .geneses()
+            .iter()
+            .all(|(of, _)| *of != id("S9"))
     })
     .await;
-    assert_eq!(node.branches().geneses(), [(id("S2"), opened.unwrap().genesis)]);
+    assert_eq!(
+        node.branches().geneses(),
+        [(id("S2"), opened.unwrap().genesis)]
+    );
 }
 
 /// Node 6 is in the first epoch still. It belongs to the line of the second, which the third stops.
@@ -319,7 +334,10 @@ async fn a_certificate_that_comes_late_does_not_take_a_later_ones_place_i12() {
 async fn a_node_that_is_fenced_before_it_began_a_line_does_not_begin_it_i12() {
     let (cluster, second, third) = two_epochs_missed().await;
     let late = cluster.node(6);
-    let (begins, stops) = tokio::join!(late.failover().accept(second), late.failover().accept(third.clone()));
+    let (begins, stops) = tokio::join!(
+        late.failover().accept(second),
+        late.failover().accept(third.clone())
+    );
     assert!(!begins.unwrap().fenced && stops.unwrap().fenced);
     // This waits for whatever the first one set going.
     late.failover().accept(third).await.unwrap();

@@ -6,8 +6,8 @@ use std::time::Duration;
 use crate::harness::hindrance::Hindrance;
 use crate::harness::{Cluster, asked, marking, purged, until};
 use crate::promotion::{certified, certified_for, has_mark, seal, seal_of, serves, show, six};
-use consensus::storage::{export, layout};
 use consensus::replication::transport::wire;
+use consensus::storage::{export, layout};
 use domain::apply::outcome::Result as Came;
 use domain::directory::account::Command::SetParticipant;
 use domain::topology::centre::Command;
@@ -123,8 +123,16 @@ async fn while_one_voter_is_replaced_no_other_may_give_up_its_disk() {
     cluster.lose_disk(2);
     say(&cluster, 1, &second).await;
     assert!(!cluster.node(1).membership().goes_on_through(&third));
-    assert!(!cluster.node(1).membership().goes_on_through(&change("east", &[], &[3])));
-    assert!(cluster.node(1).membership().goes_on_through(&fifth), "it does not vote");
+    assert!(
+        !cluster
+            .node(1)
+            .membership()
+            .goes_on_through(&change("east", &[], &[3]))
+    );
+    assert!(
+        cluster.node(1).membership().goes_on_through(&fifth),
+        "it does not vote"
+    );
     cluster.start(2).await;
     has_members(&cluster, &[1, 3, 1_002], &[4, 5, 6]).await;
     until("the third may go", async || {
@@ -378,9 +386,18 @@ async fn an_old_primary_comes_back_with_what_it_alone_had_kept_and_told_i11() {
 
     let tail = found_tail(&cluster, 6).await;
     let west = ids(&[4, 5, 6]).into_iter().collect();
-    let kept = cluster.node(6).dropped_tails().have_tail_kept(&tail, west).await;
+    let kept = cluster
+        .node(6)
+        .dropped_tails()
+        .have_tail_kept(&tail, west)
+        .await;
     assert_eq!(kept.len(), 3);
-    let rows = cluster.node(5).dropped_tails().kept_tail(&tail, 0, 1_000).await.unwrap();
+    let rows = cluster
+        .node(5)
+        .dropped_tails()
+        .kept_tail(&tail, 0, 1_000)
+        .await
+        .unwrap();
     assert_eq!(u64::try_from(rows.len()).unwrap(), tail.records());
     let told: Vec<&str> = rows
         .iter()
@@ -395,7 +412,12 @@ async fn an_old_primary_comes_back_with_what_it_alone_had_kept_and_told_i11() {
         ..tail.clone()
     };
     assert!(
-        cluster.node(4).dropped_tails().keep_tail(&other).await.is_ok(),
+        cluster
+            .node(4)
+            .dropped_tails()
+            .keep_tail(&other)
+            .await
+            .is_ok(),
         "a part of it is kept for itself"
     );
 
@@ -448,7 +470,14 @@ async fn an_old_primary_comes_back_with_what_it_alone_had_kept_and_told_i11() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_line_that_may_go_on_tells_nothing_of_a_tail() {
     let cluster = six(Mode::Sync).await;
-    let found = cluster.node(4).dropped_tails().find_tail(vec![NodeId(1), NodeId(2)]).await;
+    let found = cluster
+        .node(4)
+        .dropped_tails()
+        .find_tail(vec![NodeId(1), NodeId(2)])
+        .await;
     let told = found.unwrap_err().to_string();
-    assert!(told.contains("has not received the promotion order"), "{told}");
+    assert!(
+        told.contains("has not received the promotion order"),
+        "{told}"
+    );
 }

@@ -54,7 +54,8 @@ pub(crate) async fn seal_of(
     let epoch = cluster.main(at).reference().epoch + 1;
     let said = cluster
         .node(at)
-        .failover_client().collect_seals(nodes, epoch, SealId([u8::try_from(at).unwrap(); 16]))
+        .failover_client()
+        .collect_seals(nodes, epoch, SealId([u8::try_from(at).unwrap(); 16]))
         .await;
     said.into_iter()
         .filter_map(|(node, report)| {
@@ -117,7 +118,8 @@ pub(crate) async fn show(cluster: &Cluster, at: u64, certificate: &Certificate) 
     for voter in certificate.terms.voters.keys() {
         cluster
             .node(at)
-            .failover_client().show_certificate(*voter, certificate)
+            .failover_client()
+            .show_certificate(*voter, certificate)
             .await
             .unwrap();
     }
@@ -215,7 +217,8 @@ async fn a_released_seal_lets_the_line_go_on_and_its_certificate_does_not_hold()
     for (node, report) in &found {
         cluster
             .node(4)
-            .failover_client().ask_to_release(*node, report.seal.id)
+            .failover_client()
+            .ask_to_release(*node, report.seal.id)
             .await
             .unwrap();
     }
@@ -228,7 +231,8 @@ async fn a_released_seal_lets_the_line_go_on_and_its_certificate_does_not_hold()
     for node in 4..=6 {
         let shown = cluster
             .node(4)
-            .failover_client().show_certificate(NodeId(node), &certificate)
+            .failover_client()
+            .show_certificate(NodeId(node), &certificate)
             .await;
         assert!(shown.is_err(), "what was answered since would be lost");
     }
@@ -288,7 +292,8 @@ async fn an_old_primary_that_holds_its_giving_up_unapplied_says_that_it_gave_up_
     for _ in 0..2 {
         let shown = cluster
             .node(4)
-            .failover_client().show_certificate(NodeId(leader), &certificate);
+            .failover_client()
+            .show_certificate(NodeId(leader), &certificate);
         let shown = shown.await.unwrap();
         assert!(shown.fenced && shown.degraded, "{shown:?}");
     }
@@ -502,7 +507,11 @@ async fn a_sealed_node_takes_no_snapshot_of_the_old_line() {
     assert_eq!(told(&cluster).await, before);
 
     cluster.clear(6);
-    let released = cluster.node(4).failover_client().ask_to_release_any(NodeId(6)).await;
+    let released = cluster
+        .node(4)
+        .failover_client()
+        .ask_to_release_any(NodeId(6))
+        .await;
     assert!(released.unwrap());
     until("it has what it lacked", async || has_mark(&cluster, 6, 3)).await;
 }
@@ -520,7 +529,11 @@ async fn a_certificate_whose_signatures_have_expired_is_to_be_signed_anew() {
         clock.set_offset_ms(i64::try_from(LIFE_MS_MAX).unwrap());
     }
     for node in 4..=6 {
-        let shown = cluster.node(4).failover_client().show_certificate(NodeId(node), &late).await;
+        let shown = cluster
+            .node(4)
+            .failover_client()
+            .show_certificate(NodeId(node), &late)
+            .await;
         let why = shown.unwrap_err().to_string();
         assert!(why.contains("sign it again"), "node {node}: {why}");
         assert_eq!(cluster.node(node).failover().standing().accepted, None);

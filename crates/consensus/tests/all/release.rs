@@ -18,14 +18,25 @@ async fn after_a_release_in_the_middle_the_next_promotion_knows_the_loss_and_rai
     let found = seal(&cluster, 4).await;
     let first = certified(&cluster, 4, &found);
     for node in &east {
-        let shown = cluster.node(4).failover_client().show_certificate(*node, &first).await;
+        let shown = cluster
+            .node(4)
+            .failover_client()
+            .show_certificate(*node, &first)
+            .await;
         assert!(shown.unwrap().fenced);
     }
     for (node, report) in &found {
-        let released = cluster.node(5).failover_client().ask_to_release(*node, report.seal.id);
+        let released = cluster
+            .node(5)
+            .failover_client()
+            .ask_to_release(*node, report.seal.id);
         released.await.unwrap();
     }
-    let shown = cluster.node(4).failover_client().show_certificate(NodeId(4), &first).await;
+    let shown = cluster
+        .node(4)
+        .failover_client()
+        .show_certificate(NodeId(4), &first)
+        .await;
     assert!(shown.is_err(), "its promises were taken back");
 
     // One of the east is away, and hears of the second certificate late.
@@ -40,7 +51,11 @@ async fn after_a_release_in_the_middle_the_next_promotion_knows_the_loss_and_rai
     assert!(lost.beyond.is_some(), "what could be lost is known");
     let second = certified(&cluster, 5, &again);
     for node in &east[..2] {
-        let shown = cluster.node(5).failover_client().show_certificate(*node, &second).await;
+        let shown = cluster
+            .node(5)
+            .failover_client()
+            .show_certificate(*node, &second)
+            .await;
         assert!(shown.unwrap().fenced, "node {node} has stopped for it too");
     }
     show(&cluster, 5, &second).await;
@@ -70,7 +85,14 @@ async fn an_old_primary_that_was_let_go_since_it_was_read_does_not_accept_the_ce
     let read = seal_of(&cluster, 4, east.clone()).await;
     assert_eq!(read.len(), 3);
     for node in &east {
-        assert!(cluster.node(1).failover_client().ask_to_release_any(*node).await.unwrap());
+        assert!(
+            cluster
+                .node(1)
+                .failover_client()
+                .ask_to_release_any(*node)
+                .await
+                .unwrap()
+        );
     }
     until("it answers again, alone", async || {
         cluster.main(1).propose(marking(2)).await.is_ok()
@@ -79,7 +101,9 @@ async fn an_old_primary_that_was_let_go_since_it_was_read_does_not_accept_the_ce
     let decider = cluster.node(4);
     for (node, report) in &read {
         let seal = Some(report.seal.id);
-        let shown = decider.failover_client().show_unless_released(*node, &certificate, seal);
+        let shown = decider
+            .failover_client()
+            .show_unless_released(*node, &certificate, seal);
         let why = shown.await.unwrap_err().to_string();
         assert!(why.contains("resumed since it was assessed"), "{why}");
     }
@@ -94,7 +118,9 @@ async fn an_old_primary_that_was_let_go_since_it_was_read_does_not_accept_the_ce
     for (node, report) in &again {
         assert_ne!(report.seal, read[node].seal, "it is another promise");
         let seal = Some(report.seal.id);
-        let shown = decider.failover_client().show_unless_released(*node, &certificate, seal);
+        let shown = decider
+            .failover_client()
+            .show_unless_released(*node, &certificate, seal);
         assert!(shown.await.unwrap().fenced, "node {node}");
     }
 }

@@ -35,7 +35,8 @@ async fn a_saturday_and_its_monday_by_the_timetable() {
     for (number, running) in &drill.cluster.running {
         let branch = running
             .node
-            .branches().branch_reference(&evidence.session, evidence.genesis);
+            .branches()
+            .branch_reference(&evidence.session, evidence.genesis);
         let (from, head) = (evidence.audit_from, evidence.audit);
         let has = running.node.audit().has_audit(&branch, from, &head).await;
         whole.insert(*number, has.unwrap_or(false));
@@ -66,7 +67,10 @@ async fn evidence_is_given_only_over_audit_rows_that_are_durable() {
     .await;
     let evidence = node.audit().branch_evidence(&branch).await.unwrap();
     let (from, head) = (evidence.audit_from, evidence.audit);
-    let durable = node.audit().has_audit(&branch.reference(), from, &head).await;
+    let durable = node
+        .audit()
+        .has_audit(&branch.reference(), from, &head)
+        .await;
     assert!(durable.unwrap());
 }
 
@@ -99,7 +103,9 @@ async fn a_node_that_was_away_completes_its_trail_of_the_branch() {
         let Some(evidence) = sealed.and_then(|sealed| sealed.evidence) else {
             return false;
         };
-        let branch = node.branches().branch_reference(&evidence.session, evidence.genesis);
+        let branch = node
+            .branches()
+            .branch_reference(&evidence.session, evidence.genesis);
         let (from, head) = (evidence.audit_from, evidence.audit);
         node.audit().has_audit(&branch, from, &head).await.unwrap()
     })
@@ -133,7 +139,12 @@ async fn a_late_node_gives_evidence_once_it_has_the_audit_rows_before_its_snapsh
     })
     .await;
     let (node, branch) = (drill.cluster.node(6), late(&drill).unwrap());
-    let refused = node.audit().branch_evidence(&branch).await.unwrap_err().to_string();
+    let refused = node
+        .audit()
+        .branch_evidence(&branch)
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("are missing here"), "{refused}");
     drill.cluster.clear(4);
     drill.cluster.clear(5);
@@ -156,7 +167,13 @@ async fn a_node_whose_branch_has_failed_still_follows_the_plan() {
     let failed = drill.cluster.node(4).branch().unwrap();
     failed.stop().await;
     until("node 4 says so to its peers", async || {
-        let (_, status) = drill.cluster.node(1).monitor().heard().from(NodeId(4)).unwrap();
+        let (_, status) = drill
+            .cluster
+            .node(1)
+            .monitor()
+            .heard()
+            .from(NodeId(4))
+            .unwrap();
         status.lines.iter().filter(|line| !line.running).count() == 1
     })
     .await;
@@ -366,7 +383,13 @@ async fn what_a_session_that_was_given_up_did_is_kept_until_it_is_attached() {
     drill.phase("S2", Phase::Abandoned).await;
     let mut gathered = None;
     until("the evidence is in both centres", async || {
-        gathered = drill.cluster.node(1).evidence().gather(&id("S2")).await.ok();
+        gathered = drill
+            .cluster
+            .node(1)
+            .evidence()
+            .gather(&id("S2"))
+            .await
+            .ok();
         gathered
             .as_ref()
             .is_some_and(|gathered| gathered.in_both_centres)

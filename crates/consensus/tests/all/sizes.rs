@@ -94,7 +94,11 @@ async fn with_one_node_a_centre_the_other_goes_on_without_the_primary_and_takes_
     })
     .await;
     let tail = found_tail(&cluster, 2).await;
-    let kept = cluster.node(2).dropped_tails().have_tail_kept(&tail, vec![NodeId(2)]).await;
+    let kept = cluster
+        .node(2)
+        .dropped_tails()
+        .have_tail_kept(&tail, vec![NodeId(2)])
+        .await;
     assert_eq!(kept.len(), 1);
     let back = Change {
         tail: Some(Box::new(tail)),

@@ -214,7 +214,17 @@ async fn a_node_that_is_replaced_before_an_order_is_heard_of_forms_no_second_gro
     .await;
     drill.cluster.stop(4).await;
     drill.cluster.start(5).await;
-    let voters = |node| Some(drill.cluster.node(node).branch()?.group().membership().voters);
+    let voters = |node| {
+        Some(
+            drill
+                .cluster
+                .node(node)
+                .branch()?
+                .group()
+                .membership()
+                .voters,
+        )
+    };
     until("who was away forms the group", async || {
         voters(5).is_some_and(|voters| !voters.is_empty())
     })

@@ -218,7 +218,8 @@ async fn it_is_refused_while_the_primary_answers_or_approvals_are_missing_or_a_n
     let sealed = drill
         .cluster
         .node(4)
-        .failover_client().collect_seals(nodes, 2, SealId([1; 16]));
+        .failover_client()
+        .collect_seals(nodes, 2, SealId([1; 16]));
     assert!(sealed.await.iter().all(|(_, said)| said.is_ok()));
     let sealed = order(&drill, 6).await.unwrap_err();
     assert!(sealed.contains("frozen"), "{sealed}");
@@ -261,9 +262,15 @@ async fn i9_an_opening_that_was_cut_short_goes_on_with_the_order_that_was_begun(
     assert!(opened.at <= first, "it is the order that was begun");
     // Who was not told learns it from who was.
     assert_eq!(drill.branch_runs().await, opened.genesis);
-    assert!(
-        (4..=6).all(|node| drill.cluster.node(node).order_store().order(&id("S2")).as_ref() == Some(&opened))
-    );
+    assert!((4..=6).all(|node| {
+        drill
+            .cluster
+            .node(node)
+            .order_store()
+            .order(&id("S2"))
+            .as_ref()
+            == Some(&opened)
+    }));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -128,7 +128,12 @@ async fn a_program_with_no_protocol_in_common_is_told_so_and_the_others_go_on() 
     cluster.start(5).await;
     until("it has what it missed", async || has_mark(&cluster, 5, 1)).await;
     until("and nothing is in the way", async || {
-        cluster.node(1).monitor().heard().refusal(domain::NodeId(5)).is_none()
+        cluster
+            .node(1)
+            .monitor()
+            .heard()
+            .refusal(domain::NodeId(5))
+            .is_none()
     })
     .await;
 }

@@ -21,6 +21,7 @@ use std::time::Duration;
 use domain::NodeId;
 use proto::peer::v1 as peer;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 

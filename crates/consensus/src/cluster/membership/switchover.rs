@@ -11,7 +11,7 @@ use domain::topology::centre::{Centres, Command};
 use tokio::time::Instant;
 
 use crate::cluster::Node;
-use crate::replication::line::Error;
+use crate::replication::line::{Error, propose};
 use crate::replication::{Line, PATIENCE, Proposal};
 
 /// How long the other centre may take to have all that is in the log, before the switchover is

@@ -14,6 +14,7 @@ use std::time::Duration;
 use domain::NodeId;
 use futures::future::join_all;
 use proto::peer::v1::{self as peer, GetNodeStatusRequest, GetNodeStatusResponse};
+use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tonic::{Code, Status};
 

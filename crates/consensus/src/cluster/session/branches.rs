@@ -9,11 +9,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use domain::state::State;
 use domain::{Digest, LineId, LineRef, LogId, NodeId, SessionId};
 
+use crate::cluster::audit::foreign;
 use crate::cluster::{Error, LocalNode, OrderStore, blocking, events};
-use crate::replication::{Line, Machine, line, machine};
+use crate::replication::{Line, Machine, machine};
 use crate::runtime::blocking::to_its_end;
 use crate::storage::genesis::{self, Verified};
-use crate::storage::{files, image, layout};
+use crate::storage::{files, layout};
 
 const REFUSED: &str = "refused";
 

@@ -42,7 +42,7 @@ pub struct MainHistory {
 
 impl MainHistory {
     /// Follows the chain back from the current epoch as far as the stored rows reach. Blocks.
-    pub(super) fn trace(
+    pub(crate) fn trace(
         trails: &Trails,
         origin: Head,
         current: LineRef,
@@ -95,7 +95,7 @@ impl MainHistory {
     }
 
     /// The main lines that can hold the row before `start`, newest first.
-    pub(super) fn candidates_for_prefix(&self) -> Vec<LineRef> {
+    pub(crate) fn candidates_for_prefix(&self) -> Vec<LineRef> {
         let oldest = self.earlier.first();
         self.lines_before(oldest.map_or(self.current.epoch, |span| span.line.epoch + 1))
     }
@@ -136,7 +136,7 @@ impl MainHistory {
     }
 
     /// At most `rows_max` stored rows from a sequence number on, in order. Blocks.
-    pub(super) fn rows(&self, from: u64, rows_max: usize) -> Result<Vec<Row>, Error> {
+    pub(crate) fn rows(&self, from: u64, rows_max: usize) -> Result<Vec<Row>, Error> {
         let mut rows = Vec::new();
         let earlier = self.earlier.iter();
         let earlier = earlier.map(|span| (&span.trail, span.start.sequence..span.end.sequence));
@@ -156,7 +156,7 @@ impl MainHistory {
 ///
 /// A node that was left out of a promotion can hold other rows under the same numbers. Its trail is
 /// then set aside, and the rows go into a new one.
-pub(super) fn store_earlier(trails: &Trails, line: &LineRef, rows: &[Row]) -> Result<(), Error> {
+pub(crate) fn store_earlier(trails: &Trails, line: &LineRef, rows: &[Row]) -> Result<(), Error> {
     let Some(last) = rows.last() else {
         return Ok(());
     };

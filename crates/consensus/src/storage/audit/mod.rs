@@ -4,7 +4,7 @@
 //! the trail misses (a snapshot was installed past it) is known by the state's head, and is filled
 //! from peers, checked against that head. The same files hold another line's rows, copied.
 
-mod history;
+pub(crate) mod history;
 mod import;
 mod registry;
 mod segment;
@@ -23,7 +23,7 @@ use domain::{LineRef, UnixMs};
 pub use self::history::{EpochSpan, MainHistory};
 pub use self::registry::Trails;
 
-use self::segment::{Rows, Segment, SegmentScan, Tail};
+use self::segment::{NextRow, Rows, Segment, Tail};
 use crate::storage::files::{self, File};
 use crate::storage::frame::Later;
 use crate::storage::layout;
@@ -475,8 +475,8 @@ impl Trail {
                     return Ok(found);
                 }
                 match rows.next()? {
-                    SegmentScan::Row(row) => found.push(*row),
-                    SegmentScan::End | SegmentScan::Torn => return Err(rows.cut_short()),
+                    NextRow::Row(row) => found.push(*row),
+                    NextRow::End | NextRow::Torn => return Err(rows.cut_short()),
                 }
             }
         }

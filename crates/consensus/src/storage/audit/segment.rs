@@ -79,7 +79,7 @@ pub(super) struct Rows<'a> {
     written: Vec<u8>,
 }
 
-pub(super) enum SegmentScan {
+pub(super) enum NextRow {
     Row(Box<Row>),
     End,
     /// The file ends within a row.
@@ -119,7 +119,7 @@ impl<'a> Rows<'a> {
         self.unreadable(Unreadable::Damaged(why))
     }
 
-    pub(super) fn next(&mut self) -> Result<SegmentScan, Error> {
+    pub(super) fn next(&mut self) -> Result<NextRow, Error> {
         let context = context(self.line, self.sequence);
         let next = frame::read(&mut self.from, &context)
             .map_err(|source| Error::file(self.path, source))?;
@@ -135,12 +135,12 @@ impl<'a> Rows<'a> {
                 let length = payload.len() + frame::HEAD_BYTES + 4;
                 self.good += u64::try_from(length).unwrap_or(u64::MAX);
                 self.written = payload;
-                Ok(SegmentScan::Row(Box::new(row)))
+                Ok(NextRow::Row(Box::new(row)))
             }
-            Next::End => Ok(SegmentScan::End),
-            Next::Torn => Ok(SegmentScan::Torn),
+            Next::End => Ok(NextRow::End),
+            Next::Torn => Ok(NextRow::Torn),
             Next::Unreadable(Unreadable::Damaged(why)) => match self.never_arrived() {
-                Ok(true) => Ok(SegmentScan::Torn),
+                Ok(true) => Ok(NextRow::Torn),
                 Ok(false) => Err(self.damaged(why)),
                 Err(source) => Err(Error::file(self.path, source)),
             },
@@ -205,7 +205,7 @@ pub(super) fn check(
     let mut segment: Option<Segment> = None;
     loop {
         match rows.next()? {
-            SegmentScan::Row(row) => {
+            NextRow::Row(row) => {
                 if encoding::encode(&row) != rows.written {
                     // Its hash covers what is left out here, so that no row would follow on it.
                     return Err(Error::Later {
@@ -237,8 +237,8 @@ pub(super) fn check(
                 known.bytes = rows.good;
                 known.backup = backed_up(std::slice::from_ref(&*row)).or(known.backup);
             }
-            SegmentScan::End => return Ok(segment),
-            SegmentScan::Torn => match tail {
+            NextRow::End => return Ok(segment),
+            NextRow::Torn => match tail {
                 Tail::MayBeTorn => {
                     let cut = File::options().write(true).open(path).and_then(|file| {
                         file.set_len(rows.good)?;

@@ -88,10 +88,23 @@ async fn an_old_primary_whose_nodes_are_lost_in_the_middle_of_the_wipe_comes_bac
     .await;
     let tail = found_tail(&cluster, 6).await;
     let west = ids(&[4, 5, 6]).into_iter().collect();
-    assert_eq!(cluster.node(6).dropped_tails().have_tail_kept(&tail, west).await.len(), 3);
+    assert_eq!(
+        cluster
+            .node(6)
+            .dropped_tails()
+            .have_tail_kept(&tail, west)
+            .await
+            .len(),
+        3
+    );
     // A keeper that is lost right after has it still.
     super::crash(&mut cluster, 5).await;
-    let rows = cluster.node(5).dropped_tails().kept_tail(&tail, 0, 1_000).await.unwrap();
+    let rows = cluster
+        .node(5)
+        .dropped_tails()
+        .kept_tail(&tail, 0, 1_000)
+        .await
+        .unwrap();
     assert_eq!(u64::try_from(rows.len()).unwrap(), tail.records());
 
     let back = [1_001, 1_002, 1_003].map(|id| (id, address_of(&cluster, 4, id - 1_000)));
@@ -143,7 +156,12 @@ async fn a_keeper_lost_in_the_middle_of_a_tail_goes_on_where_it_was() {
     assert!((PAGE + 1..2 * PAGE).contains(&tail.records()));
 
     let kept = async |cluster: &Cluster| {
-        let rows = cluster.node(5).dropped_tails().kept_tail(&tail, 0, 10_000).await.unwrap();
+        let rows = cluster
+            .node(5)
+            .dropped_tails()
+            .kept_tail(&tail, 0, 10_000)
+            .await
+            .unwrap();
         u64::try_from(rows.len()).unwrap()
     };
     // One page comes, and the next one does not.

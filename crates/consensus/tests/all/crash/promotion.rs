@@ -41,7 +41,12 @@ async fn a_node_lost_between_its_seal_and_its_word_of_it_keeps_the_seal() {
     let first = seal(&cluster, 4).await;
     assert!(!first.contains_key(&NodeId(5)), "it was not heard");
     crash(&mut cluster, 5).await;
-    let promised = cluster.node(5).failover().standing().sealed.expect("it is sealed");
+    let promised = cluster
+        .node(5)
+        .failover()
+        .standing()
+        .sealed
+        .expect("it is sealed");
     // The primary runs, and nothing of it is acknowledged by who is sealed.
     let alone = cluster.main(1).propose(marking(4)).await;
     assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
@@ -79,7 +84,10 @@ async fn nodes_lost_after_their_tails_were_read_have_the_same_to_say_and_go_on_f
     let alone = cluster.main(1).propose(marking(4)).await;
     assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
     let again = seal(&cluster, 5).await;
-    let what = |found: &std::collections::BTreeMap<NodeId, consensus::cluster::failover::promotion::Report>| {
+    let what = |found: &std::collections::BTreeMap<
+        NodeId,
+        consensus::cluster::failover::promotion::Report,
+    >| {
         let reports = found.values();
         let what = reports.map(|one| (one.node, one.seal, one.last, one.digest));
         what.collect::<Vec<_>>()
@@ -100,7 +108,8 @@ async fn a_node_lost_between_the_certificate_and_its_word_of_it_goes_on_with_it(
     cluster.hinder(6, "ShowCertificate", Hindrance::Unheard);
     let shown = cluster
         .node(4)
-        .failover_client().show_certificate(NodeId(6), &certificate)
+        .failover_client()
+        .show_certificate(NodeId(6), &certificate)
         .await;
     assert!(shown.is_err(), "it was not heard");
     cluster.stop(6).await;
@@ -127,7 +136,8 @@ async fn a_node_lost_as_the_new_epoch_begins_at_it_alone_is_still_in_it() {
     refuses_certificates(&cluster, &[5, 6]);
     let shown = cluster
         .node(5)
-        .failover_client().show_certificate(NodeId(4), &certificate)
+        .failover_client()
+        .show_certificate(NodeId(4), &certificate)
         .await;
     assert!(shown.is_ok(), "{shown:?}");
     until("the new main line runs there", async || {
@@ -139,7 +149,11 @@ async fn a_node_lost_as_the_new_epoch_begins_at_it_alone_is_still_in_it() {
     assert_eq!(cluster.main(4).state().header().epoch, 1, "nobody began it");
     // It has nothing yet to go on from to a third, and does not stand still for one.
     let line = cluster.node(4).main_named();
-    let sealed = cluster.node(4).failover().seal(3, SealId([9; 16]), line).await;
+    let sealed = cluster
+        .node(4)
+        .failover()
+        .seal(3, SealId([9; 16]), line)
+        .await;
     let why = sealed.map(drop).unwrap_err().to_string();
     assert!(why.contains("has not begun here"), "{why}");
     assert!(!cluster.node(4).failover().standing().stops(2));
@@ -178,7 +192,8 @@ async fn who_has_the_certificate_tells_the_others_when_who_decided_is_lost() {
     refuses_certificates(&cluster, &[6]);
     let shown = cluster
         .node(4)
-        .failover_client().show_certificate(NodeId(5), &certificate)
+        .failover_client()
+        .show_certificate(NodeId(5), &certificate)
         .await;
     assert!(shown.is_ok(), "{shown:?}");
     // Who decided has not accepted it, and what was signed there is lost with it.
@@ -221,7 +236,8 @@ async fn a_seal_is_not_released_once_a_certificate_was_accepted() {
     assert!(shown.is_ok(), "{shown:?}");
     let released = cluster
         .node(6)
-        .failover().release(certificate.terms.voters[&NodeId(6)]);
+        .failover()
+        .release(certificate.terms.voters[&NodeId(6)]);
     let told = released.await.unwrap_err().to_string();
     assert!(told.contains("has no freeze"), "{told}");
     cluster.clear(4);
@@ -265,7 +281,11 @@ async fn who_alone_accepted_a_certificate_does_not_join_a_line_of_its_epoch_that
     assert_eq!(found.len(), 3);
     let alone = certified(&cluster, 4, &found);
     refuses_certificates(&cluster, &[5, 6]);
-    let shown = cluster.node(4).failover_client().show_certificate(NodeId(4), &alone).await;
+    let shown = cluster
+        .node(4)
+        .failover_client()
+        .show_certificate(NodeId(4), &alone)
+        .await;
     shown.unwrap();
     cluster.stop(4).await;
     // Those who are left go on without it, and without what it had.
@@ -281,7 +301,8 @@ async fn who_alone_accepted_a_certificate_does_not_join_a_line_of_its_epoch_that
 
     cluster.start(4).await;
     until("node 4 has stopped", async || {
-        cluster.node(4).failover().standing().conflicting.is_some() && cluster.main(4).running().is_err()
+        cluster.node(4).failover().standing().conflicting.is_some()
+            && cluster.main(4).running().is_err()
     })
     .await;
     // The other line needed one of those who began this one: it never was one, and this one goes on.
@@ -305,7 +326,12 @@ async fn a_living_primary_lost_as_it_is_read_keeps_its_seal_and_says_the_same() 
     for id in 1..=3 {
         crash(&mut cluster, id).await;
     }
-    let promised = cluster.node(2).failover().standing().sealed.expect("it is sealed");
+    let promised = cluster
+        .node(2)
+        .failover()
+        .standing()
+        .sealed
+        .expect("it is sealed");
     // Who decides is lost too; another one goes on.
     cluster.stop(4).await;
     let mut again = std::collections::BTreeMap::new();
@@ -323,7 +349,10 @@ async fn a_living_primary_lost_as_it_is_read_keeps_its_seal_and_says_the_same() 
     for (node, report) in &again {
         let seal = Some(report.seal.id);
         let shown = cluster.node(5);
-        let shown = shown.failover_client().show_unless_released(*node, &certificate, seal).await;
+        let shown = shown
+            .failover_client()
+            .show_unless_released(*node, &certificate, seal)
+            .await;
         assert!(shown.unwrap().fenced, "node {node}");
     }
     primary_dead(&mut cluster).await;
@@ -343,7 +372,10 @@ async fn a_living_primary_lost_as_it_is_shown_the_certificate_has_stopped_for_go
     cluster.hinder(2, "ShowCertificate", Hindrance::Unheard);
     let show_east = async |cluster: &Cluster, node: NodeId| {
         let (shown, seal) = (cluster.node(4), Some(read[&node].seal.id));
-        let shown = shown.failover_client().show_unless_released(node, &certificate, seal).await;
+        let shown = shown
+            .failover_client()
+            .show_unless_released(node, &certificate, seal)
+            .await;
         shown.map(|accepted| accepted.fenced).ok()
     };
     assert_eq!(show_east(&cluster, NodeId(1)).await, Some(true));

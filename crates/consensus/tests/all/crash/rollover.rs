@@ -30,7 +30,13 @@ async fn closed(drill: &Drill) {
 async fn gathered(drill: &Drill) -> Evidence {
     let mut evidence = None;
     until("the evidence is in both centres", async || {
-        let gathered = drill.cluster.node(1).evidence().gather(&id("S2")).await.ok();
+        let gathered = drill
+            .cluster
+            .node(1)
+            .evidence()
+            .gather(&id("S2"))
+            .await
+            .ok();
         let whole = gathered.filter(|gathered| gathered.in_both_centres);
         evidence = whole.map(|gathered| gathered.evidence);
         evidence.is_some()
@@ -69,7 +75,9 @@ async fn is_over(drill: &Drill, evidence: &Evidence) {
         whole.clear();
         for (number, running) in &drill.cluster.running {
             let node = &running.node;
-            let branch = node.branches().branch_reference(&evidence.session, evidence.genesis);
+            let branch = node
+                .branches()
+                .branch_reference(&evidence.session, evidence.genesis);
             let (from, head) = (evidence.audit_from, evidence.audit);
             if matches!(node.audit().has_audit(&branch, from, &head).await, Ok(true)) {
                 whole.push(*number);
@@ -116,7 +124,13 @@ async fn the_only_node_of_the_primary_that_has_the_evidence_has_it_still_after_i
     }
     all(&drill, false);
     let copied = async |drill: &Drill| {
-        let gathered = drill.cluster.node(1).evidence().gather(&id("S2")).await.ok();
+        let gathered = drill
+            .cluster
+            .node(1)
+            .evidence()
+            .gather(&id("S2"))
+            .await
+            .ok();
         gathered.filter(|gathered| gathered.durable_at == [NodeId(1)])
     };
     let mut found = None;

@@ -281,7 +281,13 @@ impl Drill {
     pub async fn rollover_of(&self, session: &str) -> Command {
         let mut gathered = None;
         until("the evidence is in both centres", async || {
-            gathered = self.cluster.node(1).evidence().gather(&id(session)).await.ok();
+            gathered = self
+                .cluster
+                .node(1)
+                .evidence()
+                .gather(&id(session))
+                .await
+                .ok();
             gathered
                 .as_ref()
                 .is_some_and(|gathered| gathered.in_both_centres)

@@ -15,11 +15,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use consensus::runtime::clock::OffsetClock;
 use consensus::cluster::node::{Config, Error};
-use consensus::replication::transport::peers::Dialer;
 use consensus::cluster::service::Service;
+use consensus::replication::transport::peers::Dialer;
 use consensus::replication::transport::versions::Versions;
+use consensus::runtime::clock::OffsetClock;
 use consensus::{Line, Node, Proposal};
 use domain::access::approval::{Act, Approval, LIFE_MS_MAX, Signed};
 use domain::access::policy::Policy;

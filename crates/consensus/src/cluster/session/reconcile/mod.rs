@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use domain::Command;
 use domain::apply::outcome;
-use domain::schedule::session::{self, Evidence};
+use domain::schedule::session;
 use futures::future::join_all;
 
 use crate::cluster::{Node, events, node};
