@@ -88,7 +88,7 @@ async fn a_restart_of_all_keeps_everything() {
     assert!(at >= outcome.at);
     for id in 1..=6 {
         assert_eq!(mark_of(&cluster.main(id)), "mark 9", "node {id}");
-        assert_eq!(cluster.main(id).membership().learners.len(), 3);
+        assert_eq!(cluster.main(id).group().membership().learners.len(), 3);
     }
 }
 

@@ -27,7 +27,7 @@ async fn in_the_joint_phase() -> Cluster {
     assert!(matches!(begun.unwrap().result, Came::Done(_)));
     drop(main);
     until("both centres must agree", async || {
-        (1..=4).all(|id| cluster.main(id).membership().joint)
+        (1..=4).all(|id| cluster.main(id).group().membership().joint)
     })
     .await;
     cluster
@@ -42,7 +42,7 @@ async fn promoted_at(centre: &str, here: [u64; 3], there: [u64; 3]) {
     for id in here {
         cluster.start(id).await;
     }
-    let knows = |id: &u64| cluster.main(*id).membership().joint;
+    let knows = |id: &u64| cluster.main(*id).group().membership().joint;
     assert!(here.iter().any(knows), "a restart keeps it so");
     let done = cluster.main(here[0]).propose(marking(4)).await;
     assert!(done.is_err(), "half of the voters decide nothing");
@@ -60,7 +60,7 @@ async fn promoted_at(centre: &str, here: [u64; 3], there: [u64; 3]) {
         assert_eq!(centres.primary.name.as_str(), centre);
         assert!(centres.switch.is_none());
         assert!(MARKS.iter().all(|mark| has_mark(&cluster, id, *mark)));
-        assert!(!cluster.main(id).membership().joint);
+        assert!(!cluster.main(id).group().membership().joint);
     }
     // Whoever comes back of the other centre is shown that it is over.
     for id in there {

@@ -70,7 +70,7 @@ pub(crate) async fn has_members(cluster: &Cluster, voters: &[u64], learners: &[u
         let Some(leader) = cluster.leader() else {
             return false;
         };
-        let members = cluster.main(leader).membership();
+        let members = cluster.main(leader).group().membership();
         let settled = cluster.main(leader).state();
         let settled = settled.centres().unwrap().former.is_none();
         settled

@@ -258,7 +258,12 @@ async fn the_best_node_is_the_one_with_the_greatest_last_log_id_and_a_late_one_j
     cluster.start(6).await;
     serves(&cluster, &[6], 2).await;
     until("it votes", async || {
-        cluster.main(4).membership().voters.contains(&NodeId(6))
+        cluster
+            .main(4)
+            .group()
+            .membership()
+            .voters
+            .contains(&NodeId(6))
     })
     .await;
     assert!(has_mark(&cluster, 6, 2));

@@ -208,7 +208,7 @@ async fn a_link_that_dies_in_the_joint_phase_strands_nobody() {
     until("both centres must agree", async || {
         cluster
             .leader()
-            .is_some_and(|leader| cluster.main(leader).membership().joint)
+            .is_some_and(|leader| cluster.main(leader).group().membership().joint)
     })
     .await;
     for id in 4..=6 {

@@ -41,7 +41,7 @@ async fn a_leader_lost_before_the_voters_are_touched_leaves_it_before_or_after()
     mark(&cluster, 1..=100).await;
     begin(&cluster).await;
     let leader = cluster.wait_leader().await;
-    assert!(!cluster.main(leader).membership().joint);
+    assert!(!cluster.main(leader).group().membership().joint);
     cluster.stop(leader).await;
     cluster.start(leader).await;
     for id in 4..=6 {
@@ -88,7 +88,7 @@ async fn a_leader_lost_in_the_joint_phase_is_followed_by_one_that_ends_it() {
     begin(&cluster).await;
     until("both centres must agree", async || {
         let leader = cluster.leader();
-        leader.is_some_and(|leader| cluster.main(leader).membership().joint)
+        leader.is_some_and(|leader| cluster.main(leader).group().membership().joint)
     })
     .await;
     let leader = cluster.wait_leader().await;

@@ -378,7 +378,7 @@ impl Cluster {
             };
             let secondary = self.founding.secondary.as_ref();
             let learners = secondary.map_or(0, |centre| centre.nodes.len());
-            self.main(leader).membership().learners.len() == learners
+            self.main(leader).group().membership().learners.len() == learners
         })
         .await;
     }
