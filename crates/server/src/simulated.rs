@@ -1,9 +1,7 @@
-//! The edge of a simulated node, in builds with the feature `simulation` alone (docs/reliability.md): the
-//! same handlers behind the same gate, in one thread. A connection says which certificate its caller
-//! has, passwords cost little, and mail goes to whoever takes it.
+//! The edge of a simulated node: the real handlers and gate, in one thread (`simulation` feature only).
 //!
-//! Deliberately absent: the listeners' TLS, operators' services, and what a node does beside its
-//! callers' questions: mailing notices, watching its key file, signing checkpoints.
+//! A connection declares its caller's certificate, password hashing is cheap, and mail goes to a
+//! callback. Operators call handlers directly. There is no TLS, and no background task runs.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,6 +13,7 @@ use credential::Entropy;
 use credential::keys::keyring::Keyring;
 use credential::password::phc::Params;
 use credential::pki::card::Anchors;
+use domain::OperatorId;
 use futures::Stream;
 use http::Request;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -25,27 +24,29 @@ use tonic::transport::server::Connected;
 
 use crate::admission::hashing::Pool;
 use crate::config::reloadable::Reloadable;
+use crate::edge::operator_read::Looked;
 use crate::edge::read_log::Reads;
 use crate::edge::{Edge, Parts};
 use crate::mail::Outbox;
 use crate::node::Error;
 use crate::rpc;
-use crate::transport::gate::{Gate, Register};
-use crate::transport::identity::Listener;
+pub use crate::rpc::operator::centre::promote::coordinator;
+use crate::transport::gate::{Call, Gate, Register};
+use crate::transport::identity::{Caller, Listener};
 use crate::transport::method_table::Table;
 
-/// How long a password takes to be hashed.
+/// Simulated duration of one password hash.
 pub(crate) const HASH_TAKES: Duration = Duration::from_millis(20);
-/// Passwords that may wait for it.
+/// Length of the hashing queue.
 const QUEUE: usize = 64;
 
-/// The rpcs, which every node of the process has alike.
+/// The method table, shared by all nodes of the process.
 static TABLE: OnceLock<Table> = OnceLock::new();
 
-/// Takes a mail, as it is sent.
+/// Receives each mail that is sent.
 pub type Taken = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// The certificate that a caller has, by its connection.
+/// The caller's certificate, attached to its connection.
 #[derive(Debug, Clone)]
 pub struct Shown(Arc<Vec<Vec<u8>>>);
 
@@ -62,21 +63,21 @@ impl Shown {
     }
 }
 
-/// What a guess at a password costs here.
+/// Cheap password hashing parameters.
 #[must_use]
 pub fn params() -> Params {
     Params::new(64, 1, 1).unwrap_or(Params::STANDARD)
 }
 
-/// What a simulated edge is made of.
+/// The inputs of a simulated edge.
 pub struct Given {
     /// The node and its lines.
     pub node: Node,
     /// The keys.
     pub keyring: Keyring,
-    /// Where randomness comes from: the seed.
+    /// Randomness derived from the seed.
     pub entropy: Arc<dyn Entropy>,
-    /// Who takes its mail.
+    /// Receives the node's mail.
     pub taken: Taken,
     /// True once the node stops.
     pub stopping: watch::Receiver<bool>,
@@ -90,10 +91,10 @@ fn table() -> Result<Table, Error> {
     Ok(TABLE.get_or_init(|| table).clone())
 }
 
-/// The edge of a node that runs.
+/// Builds the edge of a running node.
 ///
 /// # Errors
-/// When the disk refuses the trail of what is read here.
+/// When the read log cannot be opened.
 pub fn edge(given: Given) -> Result<Edge, Error> {
     let params = params();
     let no_cards = Anchors::from_certificates(&[]).map_err(|source| Error::Cards {
@@ -120,10 +121,10 @@ pub fn edge(given: Given) -> Result<Edge, Error> {
     }))
 }
 
-/// Serves what this listener has to whoever connects, until there is nobody more.
+/// Serves the listener's routes until `incoming` ends.
 ///
 /// # Errors
-/// The transport's.
+/// When the transport fails.
 pub async fn serve<C>(
     edge: &Edge,
     listener: Listener,
@@ -142,4 +143,21 @@ where
         .serve_with_incoming(incoming)
         .await?;
     Ok(())
+}
+
+/// A request to `method` (`Service/Method`) of the operator API, as the gate would pass it on.
+pub fn operator_request<B>(
+    edge: &Edge,
+    operator: OperatorId,
+    method: &str,
+    body: B,
+) -> tonic::Request<B> {
+    let path = format!("/tidemark.operator.v1.{method}");
+    let mut request = tonic::Request::new(body);
+    request.extensions_mut().insert(Call {
+        caller: Caller::Operator(operator),
+        rpc: edge.parts().table.get(&path),
+        looked: Looked::default(),
+    });
+    request
 }

@@ -14,6 +14,7 @@ use domain::UnixMs;
 use domain::auth::portal::Portal;
 use domain::primitives::id::{BackEndId, ClusterId, FrontEndId};
 use domain::topology::cluster::{BackEnd, FrontEnd};
+use server::edge::Edge;
 use server::simulated::{self, Given, Shown};
 use server::transport::identity::Listener;
 use tokio::sync::watch;
@@ -78,18 +79,15 @@ pub(crate) fn keyring() -> Result<Keyring, String> {
     Keyring::parse(&file).map_err(text)
 }
 
-/// Serves both at a node, for as long as it runs.
+/// Builds a node's edge.
 ///
 /// # Errors
-/// Why it ends.
-pub(crate) async fn serve(node: Node, shared: &Arc<Shared>) -> Result<(), String> {
-    // It stops with its process alone.
-    let (_stop, stopping) = watch::channel(false);
-    let callers = if node.cluster() == FIRST.cluster {
-        FIRST
-    } else {
-        RESTORED
-    };
+/// When the disk fails.
+pub(crate) fn open(
+    node: Node,
+    shared: &Arc<Shared>,
+    stopping: watch::Receiver<bool>,
+) -> Result<Edge, String> {
     let post = Arc::clone(shared);
     let given = Given {
         node,
@@ -98,13 +96,25 @@ pub(crate) async fn serve(node: Node, shared: &Arc<Shared>) -> Result<(), String
         taken: Arc::new(move |mail: &str| post.people().take(mail)),
         stopping,
     };
-    let edge = simulated::edge(given).map_err(text)?;
+    simulated::edge(given).map_err(text)
+}
+
+/// Serves front ends and back ends for as long as the node runs.
+///
+/// # Errors
+/// Why it ends.
+pub(crate) async fn serve(edge: &Edge) -> Result<(), String> {
+    let callers = if edge.node().cluster() == FIRST.cluster {
+        FIRST
+    } else {
+        RESTORED
+    };
     let front = net::listen(FRONT, Shown::new(callers.front_end));
     let front = front.await.map_err(text)?;
     let back = net::listen(BACK, Shown::new(callers.back_end));
     let back = back.await.map_err(text)?;
     tokio::select! {
-        served = simulated::serve(&edge, Listener::Front, front) => served.map_err(text),
-        served = simulated::serve(&edge, Listener::Back, back) => served.map_err(text),
+        served = simulated::serve(edge, Listener::Front, front) => served.map_err(text),
+        served = simulated::serve(edge, Listener::Back, back) => served.map_err(text),
     }
 }

@@ -83,6 +83,9 @@ async fn whole(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
     let node = Node::open(config)
         .await
         .map_err(|error| error.to_string())?;
+    // The edge stops only with its process.
+    let (_stop, stopping) = tokio::sync::watch::channel(false);
+    let edge = edge::open(node.clone(), shared, stopping)?;
     shared.begin(id, node.clone());
     shared.note(&format!("node {id} runs"));
     for _ in 0..client::EACH {
@@ -90,14 +93,14 @@ async fn whole(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
     }
     tokio::spawn(client::on_branch(id, node.clone(), Arc::clone(shared)));
     tokio::spawn(registers::run(id, node.clone(), Arc::clone(shared)));
-    tokio::spawn(operator::run(id, node.clone(), Arc::clone(shared)));
+    tokio::spawn(operator::run(id, edge.clone(), Arc::clone(shared)));
     tokio::spawn(compact(node.clone(), Arc::clone(shared)));
     let served = tonic::transport::Server::builder()
         .add_service(Service::server(node.clone()))
         .serve_with_incoming(incoming);
     tokio::select! {
         served = served => Err(format!("{served:?}")),
-        served = edge::serve(node.clone(), shared) => Err(format!("its edge: {served:?}")),
+        served = edge::serve(&edge) => Err(format!("its edge: {served:?}")),
         failed = fails(&node) => Ok(failed),
         life = node.another_life() => {
             shared.desk().emptied.insert(node.id(), node.main().reference().epoch);

@@ -27,7 +27,7 @@ const fn planted(name: &'static str, fault: Fault, shows: &'static [&'static str
 }
 
 /// All of them.
-pub(crate) static ALL: [Planted; 18] = [
+pub(crate) static ALL: [Planted; 19] = [
     planted(
         "early-acknowledgement",
         Fault::EarlyAcknowledgement,
@@ -82,6 +82,7 @@ pub(crate) static ALL: [Planted; 18] = [
         Fault::EarlyEvidence,
         &["is not in its evidence"],
     ),
+    planted("stuck-opening", Fault::StuckOpening, &["does not open"]),
 ];
 
 impl Planted {

@@ -1,3 +1,33 @@
-//! Failover: coordinates a promotion of the secondary centre.
+//! Failover: promotes the secondary centre, and reinstates the old primary afterwards.
+//!
+//! The RPC handlers and the simulation both call this code. It knows nothing about gRPC requests:
+//! callers verify approvals and write the read log.
 
+use consensus::Node;
+use domain::{NodeId, Rejection, State};
+
+use crate::convert::status::Refusal;
+
+mod fence;
+mod freeze;
+pub mod membership;
+mod promotion;
 pub(crate) mod verify;
+
+pub use fence::Fencing;
+pub use freeze::FreezeReports;
+pub use promotion::{Assessment, Coordinator, Decision, PendingPromotion, Progress};
+
+fn rejected(node: &Node, state: &State, rejection: Rejection) -> Refusal {
+    let clock = node.time().max(state.header().clock);
+    Refusal::Rejected { rejection, clock }
+}
+
+fn not_promoted(why: impl Into<String>) -> Refusal {
+    Refusal::NotPromoted { why: why.into() }
+}
+
+fn join_ids<'a>(nodes: impl IntoIterator<Item = &'a NodeId>, separator: &str) -> String {
+    let ids: Vec<String> = nodes.into_iter().map(ToString::to_string).collect();
+    ids.join(separator)
+}

@@ -1,436 +1,394 @@
-//! Promotion as operators ask for it: seal, read, show; then two signatures, the fence, and the
-//! certificate (LINES.md, "Promotion"). Nothing of it needs the main line: that is what is lost.
+//! Coordinates a promotion: freeze and assess, collect approvals, fence, start the new main line.
+//!
+//! No step needs the main line, because that is what was lost.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use consensus::promotion::{self, Report};
-use domain::access::approval::{Act, By};
+use consensus::Node;
+use consensus::promotion::Report;
+use credential::Entropy;
+use domain::access::approval::{Act, Approval, By};
 use domain::topology::cluster::Centre;
-use domain::topology::promotion::{Certificate, Found, Loss, SealId, Stopped, Terms};
-use domain::{NodeId, State};
+use domain::topology::promotion::{Certificate, Found, Loss, Stopped, Terms};
+use domain::{CentreName, NodeId, OperatorId, Rejection, State};
 use futures::future::join_all;
-use proto::operator::v1 as operator;
 use tokio::time::{Duration, Instant};
 
-use self::message::{entries, entry, loss, message, read, shown};
-use super::fence::{Fenced, Old, contested, fence};
-use crate::convert;
-use crate::convert::status::{Field, Refusal};
-use crate::edge::Edge;
-use crate::edge::approvals;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
-use crate::rpc::admin::account::reason;
+use super::fence::{FenceOutcome, OldPrimary, check_loss, rival_order};
+use super::{Fencing, FreezeReports, not_promoted, rejected};
+use crate::convert::status::Refusal;
 
-mod message;
+/// How long a call waits for the new main line to start.
+const START_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long the new main line may take to begin.
-const BEGIN_MAX: Duration = Duration::from_secs(15);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// How often the nodes are sealed anew, since the best one knows others.
-const ROUNDS_MAX: usize = 3;
-
-/// Terms that an operator signed here, and that wait for another.
+/// Terms that were approved at this node and wait for more approvals. Lost on restart.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting(std::sync::Mutex<Option<(Terms, By)>>);
+pub struct PendingPromotion(Mutex<Option<(Terms, By)>>);
 
-impl Waiting {
+impl PendingPromotion {
     pub(crate) fn read(&self) -> Option<(Terms, By)> {
-        let held = self.0.lock();
-        held.unwrap_or_else(std::sync::PoisonError::into_inner)
-            .clone()
+        let pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        pending.clone()
     }
 
-    fn set(&self, waiting: Option<(Terms, By)>) {
-        let held = self.0.lock();
-        *held.unwrap_or_else(std::sync::PoisonError::into_inner) = waiting;
+    fn set(&self, pending: Option<(Terms, By)>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = pending;
     }
 }
 
-fn own_centre(edge: &Edge) -> Result<Centre, Refusal> {
-    let (node, centres) = (edge.node(), edge.node().centres());
-    let own = centres.of_node(node.id()).cloned();
-    own.ok_or_else(|| Refusal::NotPromoted {
-        why: format!("node {} belongs to no centre any more", node.id()),
-    })
+/// What a promotion of a frozen centre would do.
+#[derive(Debug)]
+pub struct Assessment {
+    /// The terms to sign, with the loss that can be claimed now and no reason yet.
+    pub terms: Terms,
+    /// The state of each node of the centre.
+    pub reports: FreezeReports,
+    /// The report that the new main line would continue from.
+    pub best: Report,
+    /// Explains the loss in `terms`.
+    pub loss_reason: &'static str,
+    /// The loss if the reachable old primary is fenced and never degraded.
+    pub best_loss: Loss,
+    /// The centre to fence.
+    pub old_primary: Option<CentreName>,
+    /// Its reachable nodes.
+    pub reachable: Vec<NodeId>,
+    /// Whether this node was frozen before the assessment.
+    pub was_frozen: bool,
+    /// Whether a rival main line started in this epoch.
+    pub is_contested: bool,
 }
 
-/// A name that nobody has given before.
-fn new_seal(edge: &Edge) -> SealId {
-    let mut id = [0; 16];
-    edge.entropy().fill(&mut id);
-    SealId(id)
+/// How far an approval brought a promotion.
+#[derive(Debug)]
+pub struct Progress {
+    /// Approvals so far.
+    pub approvals: u32,
+    /// Approvals that the policy requires.
+    pub needed: u32,
+    /// Set once the approvals are complete and the old primary is dealt with.
+    pub decision: Option<Decision>,
 }
 
-fn nodes_of(centre: &Centre) -> BTreeSet<NodeId> {
-    centre.nodes.iter().map(|node| node.id).collect()
+/// An approved promotion that is ready for [`Coordinator::start`].
+#[derive(Debug)]
+pub struct Decision {
+    order: Certificate,
+    deadline: Instant,
+    /// How the old primary was stopped.
+    pub fencing: Fencing,
+    /// The old primary's nodes that confirmed that they have stopped.
+    pub fenced: Vec<NodeId>,
+    /// The data loss.
+    pub loss: Loss,
+    /// Explains `loss`.
+    pub loss_reason: &'static str,
 }
 
-/// Seals a centre's nodes, or reads again those that are. Which nodes it has is what the best of
-/// them has in its log: this one may not know yet that they changed.
-pub(super) async fn seals(
-    edge: &Edge,
-    mut nodes: BTreeSet<NodeId>,
-) -> BTreeMap<NodeId, Result<Report, String>> {
-    let mut said = BTreeMap::new();
-    // Each round knows more of the log; they change one after the other.
-    for _ in 0..ROUNDS_MAX {
-        said = seal_all(edge, &nodes).await;
-        match promotion::best(sealed(&said)) {
-            Some(best) if best.nodes != nodes => nodes = best.nodes.clone(),
-            Some(_) | None => break,
+/// Promotes the centre of one node.
+#[derive(Clone, Copy)]
+pub struct Coordinator<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) entropy: &'a dyn Entropy,
+    pub(crate) fence_hook: Option<&'a Path>,
+    pub(crate) pending: &'a PendingPromotion,
+}
+
+impl Coordinator<'_> {
+    /// Returns this node's centre if it can be promoted.
+    ///
+    /// # Errors
+    /// `ALREADY_SO` at the primary; `NOT_PROMOTED` at a removed or fenced node.
+    pub async fn promotable_centre(&self) -> Result<Centre, Refusal> {
+        let centre = self.own_centre()?;
+        let standing = self.node.standing();
+        if let Some(Certificate { terms, .. }) = &standing.accepted {
+            let (main, is_own) = (self.node.main(), terms.centre == centre.name);
+            // This node's state predates that promotion, and may still name its centre as primary.
+            if !is_own && main.reference().epoch < terms.epoch {
+                return Err(not_promoted(format!(
+                    "{0} was promoted and {1} has stopped; bring it back with tidemark centre \
+                     reinstate --centre {1}",
+                    terms.centre, centre.name
+                )));
+            }
+            let is_contested = standing.conflicting.is_some() || standing.apart >= terms.epoch;
+            if is_own && !is_contested && main.state().header().epoch < terms.epoch {
+                // Already promoted, unless too many nodes were lost since.
+                drop(self.started(terms, Instant::now() + START_TIMEOUT).await);
+            }
         }
+        self.refuse_at_primary(&centre)?;
+        Ok(centre)
     }
-    said
-}
 
-async fn seal_all(
-    edge: &Edge,
-    nodes: &BTreeSet<NodeId>,
-) -> BTreeMap<NodeId, Result<Report, String>> {
-    let epoch = edge.node().main().reference().epoch.saturating_add(1);
-    let nodes = nodes.iter().copied().collect();
-    let said = edge
-        .node()
-        .collect_seals(nodes, epoch, new_seal(edge))
-        .await;
-    said.into_iter()
-        .map(|(node, report)| (node, report.map_err(|error| error.to_string())))
-        .collect()
-}
-
-pub(super) fn sealed(said: &BTreeMap<NodeId, Result<Report, String>>) -> Vec<&Report> {
-    said.values()
-        .filter_map(|report| report.as_ref().ok())
-        .collect()
-}
-
-/// The node to go on from.
-pub(super) fn best(said: &BTreeMap<NodeId, Result<Report, String>>) -> Result<&Report, Refusal> {
-    let best = promotion::best(sealed(said));
-    best.ok_or_else(|| {
-        let problems = said.values().filter_map(|report| report.as_ref().err());
-        let problems: Vec<&str> = problems.map(String::as_str).collect();
-        Refusal::NotPromoted {
-            why: format!(
-                "no node of this centre could be sealed ({})",
-                problems.join("; ")
-            ),
-        }
-    })
-}
-
-fn found(edge: &Edge, nodes: usize, sealed: &[&Report], best: &Report) -> Found {
-    Found {
-        nodes,
-        sealed: sealed.len(),
-        mode: best.mode,
-        degraded: best.degraded,
-        stopped: None,
-        contested: contested(edge).is_some(),
-    }
-}
-
-/// The certificate that made this centre the primary, while its main line has not begun here. One
-/// that another certificate contests never will.
-fn accepted_before(edge: &Edge, centre: &Centre) -> Option<Certificate> {
-    let epoch = edge.node().main().state().header().epoch;
-    let standing = edge.node().standing();
-    let accepted = standing.accepted?;
-    let terms = &accepted.terms;
-    let is_due = terms.centre == centre.name && terms.epoch > epoch;
-    let is_contested = standing.conflicting.is_some() || standing.apart >= terms.epoch;
-    (is_due && !is_contested).then_some(accepted)
-}
-
-pub(super) async fn assess(
-    edge: &Edge,
-    ask: Ask<operator::AssessPromotionRequest>,
-) -> Result<operator::AssessPromotionResponse, Refusal> {
-    let centre = own_centre(edge)?;
-    // This node's state ends before that promotion, and still names its own centre as primary.
-    if let Some(promoted) = edge.superseded().filter(|other| *other != centre.name) {
-        return Err(Refusal::NotPromoted {
-            why: format!(
-                "{promoted} was promoted, and {0} has stopped: bring it back with tidemark centre \
-                 reinstate --centre {0}",
-                centre.name
-            ),
-        });
-    }
-    if let Some(accepted) = accepted_before(edge, &centre) {
-        // Promoted already, unless too many nodes were lost since.
-        drop(begun(edge, &accepted.terms, Instant::now()).await);
-    }
-    not_at_the_primary(edge, &centre)?;
-    let what = format!("assessment of {}", centre.name);
-    let what = match &ask.reason {
-        Some(reason) => format!("{what}: {reason}"),
-        None => what,
-    };
-    edge.note_read(&ask, &edge.node().main().state(), Read::of(what, 0))?;
-    let was_sealed = edge.node().standing().sealed.is_some();
-    let said = seals(edge, nodes_of(&centre)).await;
-    let (sealed, best) = (sealed(&said), best(&said)?);
-    let found = found(edge, said.len(), &sealed, best);
-    let (claim, why) = found.claim();
-    let state = promoted_from(edge).await?;
-    let old = Old::of(edge, &state, &centre.name);
-    let answers = old.as_ref().is_some_and(|old| old.answers(edge));
-    let if_stopped = Found {
-        stopped: answers.then_some(Stopped {
+    /// Freezes the centre's nodes and works out the terms of its promotion.
+    ///
+    /// # Errors
+    /// `NOT_PROMOTED` if no node can be frozen or read.
+    pub async fn assess(&self, centre: &Centre) -> Result<Assessment, Refusal> {
+        let was_frozen = self.node.standing().sealed.is_some();
+        let reports = self.freeze(centre).await;
+        let (found, best) = self.summarise(&reports)?;
+        let (loss, loss_reason) = found.claim();
+        let state = self.final_state().await?;
+        let old = OldPrimary::find(self.node, &state, &centre.name);
+        let is_reachable = old.as_ref().is_some_and(OldPrimary::is_reachable);
+        let stopped = is_reachable.then_some(Stopped {
             gave_up: false,
             beyond: None,
-        }),
-        ..found
-    };
-    let terms = Terms {
-        centre: centre.name.clone(),
-        epoch: best.seal.epoch,
-        boundary: best.last,
-        genesis: best.digest,
-        voters: sealed
-            .iter()
-            .map(|report| (report.node, report.seal.id))
-            .collect(),
-        left_out: said
-            .iter()
-            .filter(|(_, report)| report.is_err())
-            .map(|(node, _)| *node)
-            .collect(),
-        accepted_loss: claim,
-        accepts_split_brain: false,
-        old: edge.node().main_named(),
-        reason: String::new(),
-    };
-    let waiting = edge.waiting().read();
-    Ok(operator::AssessPromotionResponse {
-        nodes: said.iter().map(|(id, report)| shown(*id, report)).collect(),
-        terms: Some(message(&terms)),
-        claim_reason: why.to_owned(),
-        primary_heard_node_ids: old.as_ref().map(|old| old.heard(edge)).unwrap_or_default(),
-        primary: old.map_or_else(String::new, |old| old.name.to_string()),
-        best_loss: loss(if_stopped.claim().0).into(),
-        was_sealed,
-        contested: contested(edge).is_some(),
-        now_time: Some(convert::time(edge.now(&edge.node().main().state()))),
-        uncommitted: best.uncommitted.iter().map(entry).collect(),
-        uncommitted_count: best.uncommitted_count,
-        waiting: waiting.as_ref().map(|(terms, _)| message(terms)),
-        approvers: waiting
-            .map(|(_, by)| by.keys().map(ToString::to_string).collect())
-            .unwrap_or_default(),
-    })
-}
-
-pub(super) async fn promote(
-    edge: &Edge,
-    ask: Ask<operator::PromoteRequest>,
-) -> Result<operator::PromoteResponse, Refusal> {
-    let began = Instant::now();
-    let asked = ask.body.terms.as_ref();
-    let terms = read(asked.ok_or_else(|| Refusal::malformed(Field::Required("terms"), "said"))?)?;
-    let centre = own_centre(edge)?;
-    let state = promoted_from(edge).await?;
-    let done = edge.node().standing().accepted;
-    if state.certificate().map(|begun| &begun.terms) == Some(&terms) {
-        return Err(Refusal::Rejected {
-            rejection: domain::Rejection::AlreadySo,
-            clock: edge.now(&state),
         });
-    }
-    let (certificate, found) = match done.filter(|done| done.terms == terms) {
-        // Repeated: it goes on where it was.
-        Some(done) => (done, None),
-        None => {
-            is_known_at_all(edge, &state, &terms)?;
-            let signed = sign(edge, &ask, &state, terms.clone())?;
-            let (have, need) = (signed.by.len(), state.policy().approvals);
-            let have = u32::try_from(have).unwrap_or(u32::MAX);
-            if have < need {
-                return Ok(operator::PromoteResponse {
-                    approval_count: have,
-                    needed_count: need,
-                    ..operator::PromoteResponse::default()
-                });
-            }
-            let found = found_again(edge, &signed.terms, &centre).await?;
-            (signed, Some(found))
-        }
-    };
-    let Fenced { fence, found } = fence(edge, &state, &certificate, found).await?;
-    let (loss_now, why) = match found {
-        Some(found) => found.claim(),
-        None => (certificate.terms.accepted_loss, "as it was accepted"),
-    };
-    let voters: Vec<NodeId> = certificate.terms.voters.keys().copied().collect();
-    let shown = voters
-        .iter()
-        .map(|voter| edge.node().show_certificate(*voter, &certificate));
-    for accepted in join_all(shown).await {
-        if let Err(error) = accepted {
-            tracing::error!(%error, "a node that is to form the new main line does not accept");
-            return Err(Refusal::NotPromoted {
-                why: format!("{error}; repeat: nodes that have accepted go on"),
-            });
-        }
-    }
-    begun(edge, &certificate.terms, began).await?;
-    edge.waiting().set(None);
-    Ok(operator::PromoteResponse {
-        approval_count: u32::try_from(certificate.by.len()).unwrap_or(u32::MAX),
-        needed_count: state.policy().approvals,
-        primary: certificate.terms.centre.to_string(),
-        fence: fence.into(),
-        loss: loss(loss_now).into(),
-        loss_entries: entries(loss_now),
-        loss_reason: why.to_owned(),
-        duration: prost_types::Duration::try_from(began.elapsed()).ok(),
-    })
-}
-
-/// A bound of the loss is known from the old primary alone: without its answer nobody signs one.
-fn is_known_at_all(edge: &Edge, state: &State, terms: &Terms) -> Result<(), Refusal> {
-    let answers = Old::of(edge, state, &terms.centre).is_none_or(|old| old.answers(edge));
-    match terms.accepted_loss {
-        Loss::AtMost(_) if !answers => Err(Refusal::NotPromoted {
-            why: "a bounded loss cannot be claimed while the old primary does not answer"
-                .to_owned(),
-        }),
-        Loss::AtMost(_) | Loss::None | Loss::Unknown => Ok(()),
-    }
-}
-
-/// The state by which terms and signatures are judged.
-async fn promoted_from(edge: &Edge) -> Result<Arc<State>, Refusal> {
-    let state = edge.node().promoted_from().await;
-    state.map_err(|error| Refusal::NotPromoted {
-        why: error.to_string(),
-    })
-}
-
-/// Adds the caller's signature to those of the same terms.
-fn sign(
-    edge: &Edge,
-    ask: &Ask<operator::PromoteRequest>,
-    state: &State,
-    terms: Terms,
-) -> Result<Certificate, Refusal> {
-    let act = Act::Promotion(Box::new(terms.clone()));
-    let given = approvals::given(edge, ask, state, ask.body.approval.as_ref(), &act)?;
-    state
-        .may_promote(&terms)
-        .map_err(|rejection| Refusal::Rejected {
-            rejection,
-            clock: edge.now(state),
-        })?;
-    let now = edge.now(state);
-    let mut by = edge
-        .waiting()
-        .read()
-        .filter(|(waiting, _)| *waiting == terms)
-        .map(|(_, by)| by)
-        .unwrap_or_default();
-    by.retain(|_, approval| now < approval.statement.expires_at);
-    by.insert(given.0, given.1);
-    edge.waiting().set(Some((terms.clone(), by.clone())));
-    Ok(Certificate { terms, by })
-}
-
-/// What the nodes have that the terms name.
-async fn found_again(
-    edge: &Edge,
-    terms: &Terms,
-    centre: &Centre,
-) -> Result<(Found, Report), Refusal> {
-    let said = seals(edge, nodes_of(centre)).await;
-    for (node, seal) in &terms.voters {
-        // One that answers otherwise may have accepted already; whether it does, it says when asked.
-        let is_another = match said.get(node) {
-            Some(Ok(report)) => report.seal.id != *seal,
-            Some(Err(_)) | None => false,
+        let left_out = reports.0.iter().filter(|(_, reply)| reply.is_err());
+        let terms = Terms {
+            centre: centre.name.clone(),
+            epoch: best.seal.epoch,
+            boundary: best.last,
+            genesis: best.digest,
+            voters: reports.ids(),
+            left_out: left_out.map(|(node, _)| *node).collect(),
+            accepted_loss: loss,
+            accepts_split_brain: false,
+            old: self.node.main_named(),
+            reason: String::new(),
         };
-        if is_another {
-            return Err(Refusal::NotPromoted {
-                why: format!("node {node} is not sealed as the terms say: assess anew"),
-            });
-        }
+        Ok(Assessment {
+            terms,
+            reports,
+            best,
+            loss_reason,
+            best_loss: Found { stopped, ..found }.claim().0,
+            reachable: old.as_ref().map(OldPrimary::reachable).unwrap_or_default(),
+            old_primary: old.map(|old| old.name),
+            was_frozen,
+            is_contested: rival_order(self.node).is_some(),
+        })
     }
-    let (sealed, best) = (sealed(&said), best(&said)?);
-    // What one that came back has may have been answered, and would be left behind.
-    if best.last > terms.boundary {
-        let (node, boundary) = (best.node, terms.boundary);
-        return Err(Refusal::NotPromoted {
-            why: format!("node {node} has more than entry {boundary}: assess anew"),
+
+    /// Adds one approval of `terms`; the last one also fences the old primary. `verify` returns the
+    /// caller's verified approval. It is skipped if this node has accepted these terms already.
+    ///
+    /// # Errors
+    /// `ALREADY_SO` once the line has started; `NOT_FENCED`; `NOT_PROMOTED` if the terms are out of
+    /// date or accept too little loss; any error of `verify`.
+    pub async fn approve(
+        &self,
+        terms: Terms,
+        verify: impl FnOnce(&State, &Act) -> Result<(OperatorId, Approval), Refusal>,
+    ) -> Result<Progress, Refusal> {
+        let deadline = Instant::now() + START_TIMEOUT;
+        let centre = self.own_centre()?;
+        let state = self.final_state().await?;
+        if state.certificate().map(|order| &order.terms) == Some(&terms) {
+            return Err(rejected(self.node, &state, Rejection::AlreadySo));
+        }
+        let accepted = self.node.standing().accepted;
+        let accepted = accepted.filter(|order| order.terms == terms);
+        let is_repeat = accepted.is_some();
+        let order = match accepted {
+            Some(order) => order,
+            None => self.add_approval(&state, terms, verify)?,
+        };
+        let mut progress = Progress {
+            approvals: u32::try_from(order.by.len()).unwrap_or(u32::MAX),
+            needed: state.policy().approvals,
+            decision: None,
+        };
+        let new = match is_repeat {
+            true => None,
+            false if progress.approvals < progress.needed => return Ok(progress),
+            false => Some(self.reassess(&order.terms, &centre).await?),
+        };
+        let outcome = self.fence(&state, &order, new).await?;
+        let as_signed = (order.terms.accepted_loss, "as accepted by the operators");
+        let (loss, loss_reason) = outcome.found.map_or(as_signed, |found| found.claim());
+        progress.decision = Some(Decision {
+            order,
+            deadline,
+            fencing: outcome.fencing,
+            fenced: outcome.fenced,
+            loss,
+            loss_reason,
         });
+        Ok(progress)
     }
-    let found = found(edge, said.len(), &sealed, best);
-    Ok((found, best.clone()))
-}
 
-/// Waits until the new main line has begun here.
-async fn begun(edge: &Edge, terms: &Terms, began: Instant) -> Result<(), Refusal> {
-    let deadline = began + BEGIN_MAX;
-    while Instant::now() < deadline {
-        let state = edge.node().main().state();
-        if state.header().epoch == terms.epoch {
-            return Ok(());
+    /// Sends the order to the new primary's nodes and waits for the new main line.
+    ///
+    /// # Errors
+    /// `NOT_PROMOTED` if a node does not accept, `OUTCOME_UNKNOWN` on timeout. Repeat after either.
+    pub async fn start(&self, decision: &Decision) -> Result<(), Refusal> {
+        let order = &decision.order;
+        let voters = order.terms.voters.keys();
+        let calls = voters.map(|voter| self.node.show_certificate(*voter, order));
+        if let Some(error) = join_all(calls).await.into_iter().find_map(Result::err) {
+            tracing::error!(%error, "new primary did not accept the promotion order");
+            return Err(not_promoted(format!(
+                "{error}; repeat the command: the nodes that accepted the order will continue"
+            )));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        self.started(&order.terms, decision.deadline).await?;
+        self.pending.set(None);
+        Ok(())
     }
-    Err(Refusal::OutcomeUnknown {
-        request_id: String::new(),
-    })
-}
 
-/// Takes back what stands of promises; a node without one is not touched. An old primary's nodes have
-/// some too where who decided a promotion was lost before it had ended or taken them back.
-pub(super) async fn release(
-    edge: &Edge,
-    ask: Ask<operator::ReleaseSealsRequest>,
-) -> Result<operator::ReleaseSealsResponse, Refusal> {
-    let centre = own_centre(edge)?;
-    if !stands_still(edge, &centre) {
-        not_at_the_primary(edge, &centre)?;
-    }
-    let reason = reason(&ask, &ask.body.reason)?;
-    let what = format!("seals of {} released: {}", centre.name, reason);
-    edge.note_read(&ask, &edge.node().main().state(), Read::of(what, 0))?;
-    let nodes: Vec<NodeId> = nodes_of(&centre).into_iter().collect();
-    let asked = nodes
-        .iter()
-        .map(|node| edge.node().ask_to_release_any(*node));
-    let mut released = Vec::new();
-    for (node, answer) in nodes.iter().zip(join_all(asked).await) {
-        match answer {
-            Ok(true) => released.push(node.0),
-            Ok(false) => {}
-            Err(error) => tracing::error!(%node, %error, "cannot release a seal"),
+    /// Returns this node's centre if it may have frozen nodes. A primary has some if a coordinator
+    /// was lost in the middle of fencing it.
+    ///
+    /// # Errors
+    /// `ALREADY_SO` at a primary that runs normally.
+    pub fn releasable_centre(&self) -> Result<Centre, Refusal> {
+        let centre = self.own_centre()?;
+        let members = centre.nodes.iter();
+        let mut peers = members.filter_map(|member| self.node.heard().from(member.id));
+        let may_be_frozen = self.node.standing().releasable().is_some()
+            || peers.any(|(_, status)| status.lines.iter().any(|line| !line.running));
+        if !may_be_frozen {
+            self.refuse_at_primary(&centre)?;
         }
+        Ok(centre)
     }
-    edge.waiting().set(None);
-    Ok(operator::ReleaseSealsResponse { node_ids: released })
-}
 
-/// Whether a node of the centre may be sealed: this one, or one that said lately that it stands still.
-fn stands_still(edge: &Edge, centre: &Centre) -> bool {
-    let node = edge.node();
-    let others = centre.nodes.iter();
-    let mut others = others.filter_map(|other| node.heard().from(other.id));
-    node.standing().releasable().is_some()
-        || others.any(|(_, said)| said.lines.iter().any(|line| !line.running))
-}
-
-/// A primary has nothing to be promoted for, unless another line of its epoch began too.
-fn not_at_the_primary(edge: &Edge, centre: &Centre) -> Result<(), Refusal> {
-    let centres = edge.node().centres();
-    let is_alone = centres.switch.is_none() && contested(edge).is_none();
-    if centres.primary.name == centre.name && is_alone {
-        return Err(Refusal::Rejected {
-            rejection: domain::Rejection::AlreadySo,
-            clock: edge.now(&edge.node().main().state()),
+    /// Releases the centre's frozen nodes, and returns those that were released.
+    pub async fn release(&self, centre: &Centre) -> Vec<NodeId> {
+        let calls = member_ids(centre).into_iter().map(|node| async move {
+            match self.node.ask_to_release_any(node).await {
+                Ok(was_frozen) => was_frozen.then_some(node),
+                Err(error) => {
+                    tracing::error!(%node, %error, "cannot release a frozen node");
+                    None
+                }
+            }
         });
+        let released = join_all(calls).await;
+        self.pending.set(None);
+        released.into_iter().flatten().collect()
     }
-    Ok(())
+
+    fn own_centre(&self) -> Result<Centre, Refusal> {
+        let id = self.node.id();
+        let centre = self.node.centres().of_node(id).cloned();
+        centre.ok_or_else(|| not_promoted(format!("node {id} is no longer a member of a centre")))
+    }
+
+    /// A primary needs no promotion, except during a switchover or against a rival line.
+    fn refuse_at_primary(&self, centre: &Centre) -> Result<(), Refusal> {
+        let centres = self.node.centres();
+        let is_settled = centres.switch.is_none() && rival_order(self.node).is_none();
+        if centres.primary.name == centre.name && is_settled {
+            let state = self.node.main().state();
+            return Err(rejected(self.node, &state, Rejection::AlreadySo));
+        }
+        Ok(())
+    }
+
+    /// The state at the end of this node's log. Terms and approvals are validated against it.
+    async fn final_state(&self) -> Result<Arc<State>, Refusal> {
+        let state = self.node.promoted_from().await;
+        state.map_err(|error| not_promoted(error.to_string()))
+    }
+
+    async fn freeze(&self, centre: &Centre) -> FreezeReports {
+        FreezeReports::collect(self.node, self.entropy, member_ids(centre)).await
+    }
+
+    /// The evidence about data loss at the new primary, and its best log.
+    fn summarise(&self, reports: &FreezeReports) -> Result<(Found, Report), Refusal> {
+        let best = reports.best()?;
+        let found = Found {
+            nodes: reports.0.len(),
+            sealed: reports.frozen().len(),
+            mode: best.mode,
+            degraded: best.degraded,
+            stopped: None,
+            contested: rival_order(self.node).is_some(),
+        };
+        Ok((found, best.clone()))
+    }
+
+    /// Adds the caller's approval to the unexpired ones of the same terms.
+    fn add_approval(
+        &self,
+        state: &State,
+        terms: Terms,
+        verify: impl FnOnce(&State, &Act) -> Result<(OperatorId, Approval), Refusal>,
+    ) -> Result<Certificate, Refusal> {
+        let old = OldPrimary::find(self.node, state, &terms.centre);
+        if matches!(terms.accepted_loss, Loss::AtMost(_))
+            && old.is_some_and(|old| !old.is_reachable())
+        {
+            return Err(not_promoted(
+                "a bounded loss cannot be claimed while the old primary is unreachable",
+            ));
+        }
+        let (operator, approval) = verify(state, &Act::Promotion(Box::new(terms.clone())))?;
+        let valid = state.may_promote(&terms);
+        valid.map_err(|rejection| rejected(self.node, state, rejection))?;
+        let now = self.node.time().max(state.header().clock);
+        let pending = self.pending.read().filter(|(other, _)| *other == terms);
+        let mut by = pending.map(|(_, by)| by).unwrap_or_default();
+        by.retain(|_, approval| now < approval.statement.expires_at);
+        by.insert(operator, approval);
+        self.pending.set(Some((terms.clone(), by.clone())));
+        Ok(Certificate { terms, by })
+    }
+
+    /// Reads the frozen nodes again, and refuses terms that no longer describe them.
+    async fn reassess(&self, terms: &Terms, centre: &Centre) -> Result<(Found, Report), Refusal> {
+        let reports = self.freeze(centre).await;
+        // A node without a report may have accepted the order already; `start` finds out.
+        for (node, id) in reports.ids() {
+            if terms.voters.get(&node).is_some_and(|signed| *signed != id) {
+                return Err(not_promoted(format!(
+                    "node {node} was released after the terms were signed: assess again"
+                )));
+            }
+        }
+        let (found, best) = self.summarise(&reports)?;
+        // A node that came back may hold acknowledged writes beyond the boundary.
+        if best.last > terms.boundary {
+            return Err(not_promoted(format!(
+                "node {} has entries after {}: assess again",
+                best.node, terms.boundary
+            )));
+        }
+        Ok((found, best))
+    }
+
+    async fn fence(
+        &self,
+        state: &State,
+        order: &Certificate,
+        new: Option<(Found, Report)>,
+    ) -> Result<FenceOutcome, Refusal> {
+        if let Some(old) = OldPrimary::find(self.node, state, &order.terms.centre) {
+            return old.fence(self.entropy, self.fence_hook, order, new).await;
+        }
+        let found = new.map(|(found, _)| found);
+        check_loss(order, found.as_ref())?;
+        Ok(FenceOutcome {
+            fencing: Fencing::Acknowledged,
+            fenced: Vec::new(),
+            found,
+        })
+    }
+
+    /// Waits until the new main line has started on this node.
+    async fn started(&self, terms: &Terms, deadline: Instant) -> Result<(), Refusal> {
+        while Instant::now() < deadline {
+            if self.node.main().state().header().epoch == terms.epoch {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Err(Refusal::OutcomeUnknown {
+            request_id: String::new(),
+        })
+    }
+}
+
+fn member_ids(centre: &Centre) -> BTreeSet<NodeId> {
+    centre.nodes.iter().map(|node| node.id).collect()
 }

@@ -1,17 +1,16 @@
-//! Checking a promotion's certificate: the signatures, which the line does not look at.
+//! Verifies the signatures on a promotion order, which the state machine does not check.
 
 use domain::State;
 use domain::topology::promotion::Certificate;
 
-/// Whether each operator's signature of the certificate holds. Who the operators are, and that the
-/// signed terms are these, the state has judged.
+/// Verifies each operator's signature. The state has already checked the signers and the terms.
 ///
 /// # Errors
-/// Whose does not, and why.
-pub(crate) fn signatures_hold(_state: &State, certificate: &Certificate) -> Result<(), String> {
-    for (operator, approval) in &certificate.by {
+/// Names the operator whose signature is invalid.
+pub(crate) fn signatures_hold(_state: &State, order: &Certificate) -> Result<(), String> {
+    for (operator, approval) in &order.by {
         credential::evidence::approval::check(approval)
-            .map_err(|error| format!("the signature of {operator}: {error}"))?;
+            .map_err(|error| format!("the signature of {operator} is invalid: {error}"))?;
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use domain::schedule::calendar::Day;
 use domain::{Digest, LineId, LogId, UnixMs};
 
 use super::boundaries::Boundaries;
+use super::openings::OpeningWatch;
 use super::own_plans;
 use super::promotions::Begun;
 use crate::client::name_of;
@@ -102,6 +103,7 @@ impl OfNode {
 pub(crate) struct Seen {
     lines: BTreeMap<String, Of>,
     pub(super) boundaries: Boundaries,
+    pub(super) openings: OpeningWatch,
     pub(crate) begun: Begun,
 }
 

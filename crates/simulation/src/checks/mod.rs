@@ -16,6 +16,7 @@ mod branches;
 mod linear;
 mod lines;
 mod marks;
+mod openings;
 mod people;
 mod promotions;
 
@@ -65,6 +66,7 @@ fn processes(world: &World) -> Result<(), String> {
 pub(crate) fn look(world: &World, seen: &mut Seen) -> Result<(), String> {
     processes(world)?;
     seen.boundaries.look(world)?;
+    seen.openings.check(world)?;
     for (id, node) in world.shared.nodes() {
         seen.look(world, id, &node.main())?;
         seen.begun.look(world, id, &node)?;

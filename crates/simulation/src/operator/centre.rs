@@ -2,6 +2,7 @@
 //! changes, above all in what answers wait for.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use consensus::Node;
 use consensus::simulated::dice;
@@ -11,22 +12,35 @@ use domain::topology::centre::{Centres, Command};
 use domain::topology::cluster;
 use domain::topology::protection::Mode;
 use domain::{NodeId, State};
+use proto::operator::v1::SwitchoverRequest;
+use proto::operator::v1::centre_service_server::CentreService as _;
+use server::edge::Edge;
+use server::failover::membership;
 
-use super::{Acted, ask, both};
+use super::{Acted, both, failed, refused, request, request_id};
 use crate::founding::request_life_ms;
 
+/// Operators stop waiting for a switchover early, so that other operations can overlap with it.
+const SWITCHOVER_WAIT: Duration = Duration::from_secs(1);
+
 /// The secondary becomes the primary.
-pub(super) async fn switch(node: &Node, state: &State) -> Acted {
+pub(super) async fn switch(edge: &Edge, state: &State) -> Acted {
     let secondary = state
         .centres()
         .and_then(|centres| centres.secondary.as_ref());
     let Some(to) = secondary.map(|secondary| secondary.name.clone()) else {
         return Ok(None);
     };
-    let reason = "chance".to_owned();
-    let start = domain::Command::Centre(Command::SwitchStart { to, reason });
-    ask(node, "op1", start).await?;
-    Ok(Some("began a switchover"))
+    let body = SwitchoverRequest {
+        request_id: request_id(edge),
+        centre: to.to_string(),
+        reason: "chance".to_owned(),
+    };
+    let call = edge.switchover(request(edge, "CentreService/Switchover", body)?);
+    match tokio::time::timeout(SWITCHOVER_WAIT, call).await {
+        Ok(response) => response.map(|_| Some("switched over")).map_err(failed),
+        Err(_) => Ok(Some("stopped waiting for a switchover")),
+    }
 }
 
 /// Another policy: what answers wait for, how soon the secondary is given up, and how long requests
@@ -87,10 +101,7 @@ pub(super) async fn replace(node: &Node, gone: NodeId) -> Acted {
         remove: BTreeSet::from([gone]),
         tail: None,
     };
-    // As the operators' service does.
-    if !node.goes_on_through(&change) {
-        return Err("another one has yet to come back".to_owned());
-    }
+    membership::check_quorum(node, &state, &change).map_err(refused)?;
     let (change, reason) = (Box::new(change), "chance".to_owned());
     let command = domain::Command::Centre(Command::ChangeNodes { change, reason });
     both(node, &command).await?;

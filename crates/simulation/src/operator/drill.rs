@@ -1,21 +1,18 @@
 //! Sessions at the secondary: opened, served, closed, rolled over, or given up.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use consensus::Node;
-use consensus::follow::{Wanted, rollover_due};
+use consensus::follow::rollover_due;
 use consensus::simulated::dice;
 use domain::schedule::calendar::Session;
-use domain::schedule::session::{Act, Command, Evidence, Phase, Plan, Reply};
+use domain::schedule::session::{Act, Command, Phase, Plan};
 use domain::{NodeId, SessionId, State};
-use tokio::time::Instant;
+use proto::operator::v1 as operator;
+use proto::operator::v1::session_service_server::SessionService as _;
+use server::edge::Edge;
 
-use super::{Acted, Mood, ask, both};
+use super::{Acted, Mood, ask, both, failed, request, request_id};
 use crate::world::Shared;
 
-/// How long what is on its way is waited for.
-const PATIENCE: Duration = Duration::from_secs(3);
 /// At how many looks the primary's session, where people log in, is left once before its end.
 const LEAVES_PEOPLE: u64 = 8;
 /// Of how many drills one is to be without the primary.
@@ -81,7 +78,7 @@ pub(super) fn pass(shared: &Shared, state: &State) -> Option<&'static str> {
 
 /// Goes on with a session that was opened.
 pub(super) async fn go_on(
-    node: &Node,
+    edge: &Edge,
     shared: &Shared,
     state: &State,
     session: &SessionId,
@@ -90,7 +87,7 @@ pub(super) async fn go_on(
     let Some(plan) = state.plan(session) else {
         return Ok(None);
     };
-    let now = shared.time();
+    let (node, now) = (edge.node(), shared.time());
     let end = plan.session.closes.plus(OVER_MS);
     match plan.phase {
         Phase::Closed if mood == Mood::Busy && dice::once_in(8) => {
@@ -104,7 +101,7 @@ pub(super) async fn go_on(
             Ok(Some("waited for the rollover that nobody orders"))
         }
         Phase::Closed => {
-            let rolled = roll_over(node, shared, session).await;
+            let rolled = roll_over(edge, shared, session).await;
             // What was refused never begins, nor does what nobody confirmed before its end: there is
             // nothing to wait for.
             let confirmed = plan.boundary.and_then(|boundary| boundary.digest);
@@ -118,6 +115,7 @@ pub(super) async fn go_on(
             rolled
         }
         Phase::Opening | Phase::Open if now >= end => Ok(None),
+        Phase::Opening if mood == Mood::Ending && must_open(shared, state, plan) => Ok(None),
         Phase::Opening | Phase::Open if mood == Mood::Ending => {
             shared.pass_until(end);
             Ok(Some("waited for the end"))
@@ -137,7 +135,7 @@ pub(super) async fn go_on(
                 });
                 ask(node, "op2", close).await?;
                 // Somebody who cannot wait: the branch has yet to hear of it.
-                if dice::once_in(2) && roll_over(node, shared, session).await.is_ok() {
+                if dice::once_in(2) && roll_over(edge, shared, session).await.is_ok() {
                     return Ok(Some("closed early and rolled over at once"));
                 }
                 Ok(Some("closed early"))
@@ -150,6 +148,23 @@ pub(super) async fn go_on(
         },
         Phase::RolledOver | Phase::Abandoned => Ok(None),
     }
+}
+
+/// Whether a session is being opened and nothing but a fault can hold it up: it has not ended, no
+/// node was asked to refuse it, no earlier session occupies the centre, and a majority there runs.
+pub(crate) fn must_open(shared: &Shared, state: &State, plan: &Plan) -> bool {
+    let (session, nodes) = (&plan.session, shared.nodes());
+    let voters: Vec<NodeId> = state.nodes_of(&session.centre).collect();
+    let running = nodes
+        .values()
+        .filter(|node| voters.contains(&node.id()) && node.main().running().is_ok());
+    plan.phase == Phase::Opening
+        && shared.time() < session.closes
+        && !shared.desk().refused.contains(&session.id)
+        && state
+            .unplanned()
+            .all(|other| other.session.id == session.id)
+        && running.count() > voters.len() / 2
 }
 
 /// Whether most of the voters of the branch that runs here have lost their disks: it never closes.
@@ -185,37 +200,47 @@ async fn abandon(node: &Node, shared: &Shared, plan: &Plan, is_over: bool) -> Ac
     Ok(Some("gave up"))
 }
 
-fn waived(evidence: &Evidence) -> BTreeMap<u64, Reply> {
-    let items = evidence.must_repeat.iter();
-    let waived = items.map(|item| {
-        let reason = "a drill".to_owned();
-        (item.sequence, Reply::Waived { reason })
-    });
-    waived.collect()
-}
-
-async fn roll_over(node: &Node, shared: &Shared, session: &SessionId) -> Acted {
-    let deadline = Instant::now() + PATIENCE;
-    let gathered = node.gather_by(session, Wanted::InBothCentres, deadline);
-    let gathered = gathered.await.map_err(|error| error.to_string())?;
-    if !gathered.in_both_centres {
-        return Err("the branch's audit is not in both centres".to_owned());
-    }
-    let command = Command::RollOver {
-        session: session.clone(),
-        replies: waived(&gathered.evidence),
-        evidence: Box::new(gathered.evidence),
-        gap_accepted: None,
+/// Previews the rollover, waives every item, and rolls over.
+async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId) -> Acted {
+    let body = operator::PreviewRolloverRequest {
+        session: session.to_string(),
+        ..Default::default()
     };
-    ask(node, "op2", of(command.clone())).await?;
-    if ask(node, "op1", of(command)).await.is_ok() {
-        shared.wrong(format!("I8: {session} was rolled over twice"));
+    let preview = edge.preview_rollover(request(edge, "SessionService/PreviewRollover", body)?);
+    let items = preview.await.map_err(failed)?.into_inner().must_repeat;
+    let answers = items.into_iter().map(|item| operator::MustRepeatAnswer {
+        item: item.item,
+        answer: operator::Answer::Waive.into(),
+        reason: "a drill".to_owned(),
+    });
+    let body = operator::RollOverRequest {
+        request_id: request_id(edge),
+        session: session.to_string(),
+        answers: answers.collect(),
+        ..Default::default()
+    };
+    let call = edge.roll_over(request(edge, "SessionService/RollOver", body)?);
+    call.await.map_err(failed)?;
+    // The handler never proposes a second rollover, so propose one directly.
+    let state = edge.node().main().state();
+    if let Some(sealed) = state.plan(session).and_then(|plan| plan.sealed.as_ref())
+        && let Some(evidence) = &sealed.evidence
+    {
+        let again = Command::RollOver {
+            session: session.clone(),
+            replies: sealed.replies.clone(),
+            evidence: Box::new(evidence.clone()),
+            gap_accepted: None,
+        };
+        if ask(edge.node(), "op1", of(again)).await.is_ok() {
+            shared.wrong(format!("I8: {session} was rolled over twice"));
+        }
     }
     Ok(Some("rolled over"))
 }
 
 /// Attaches what the last session did that was given up, if it is found.
-pub(super) async fn attach(node: &Node, shared: &Shared, state: &State) -> Acted {
+pub(super) async fn attach(edge: &Edge, shared: &Shared, state: &State) -> Acted {
     let plans = state.plans().filter(|plan| plan.boundary.is_some());
     let last = plans.max_by_key(|plan| plan.opened_at);
     let open = last.filter(|plan| {
@@ -224,7 +249,7 @@ pub(super) async fn attach(node: &Node, shared: &Shared, state: &State) -> Acted
     });
     match open {
         Some(plan) => {
-            roll_over(node, shared, &plan.session.id).await?;
+            roll_over(edge, shared, &plan.session.id).await?;
             Ok(Some("attached"))
         }
         None => Ok(None),

@@ -11,8 +11,13 @@ use domain::access::approval::{Act, Approval, LIFE_MS_MAX, Signed};
 use domain::apply::outcome;
 use domain::topology::cluster::KeyPin;
 use domain::{Actor, Command, NodeId, OperatorId, SessionId, State, UnixMs};
+use server::convert::status::Refusal;
+use server::edge::Edge;
+use tonic::{Request, Status};
+use tonic_types::StatusExt as _;
 
 use crate::founding::OPERATORS;
+use crate::requests;
 use crate::world::{Shared, Theme};
 
 mod accounts;
@@ -20,14 +25,15 @@ mod backup;
 mod centre;
 mod clock;
 mod drill;
-mod promote;
+mod promotion;
 mod reinstate;
 mod unplanned;
 
 pub(crate) use backup::Kept;
 pub(crate) use clock::ClockIncident;
-pub(crate) use promote::Claim;
-use promote::Promotions;
+pub(crate) use drill::must_open;
+pub(crate) use promotion::Claim;
+use promotion::Promotions;
 
 /// Longest time between two looks at one node; and once there is only left what was begun.
 const PAUSE_MS_MAX: u64 = 3_000;
@@ -38,6 +44,9 @@ const ALARMED_MS: u64 = 100;
 const BEGINS_ONCE_IN: u64 = 16;
 /// At how many looks a backup is taken once.
 const BACKS_UP_ONCE_IN: u64 = 25;
+
+/// The deadline of an operator's call. A rollover spends half of it waiting for the branch's records.
+const CALL_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// What operators are up to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -100,8 +109,31 @@ fn text(error: impl std::fmt::Display) -> Refused {
     error.to_string()
 }
 
+#[allow(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
+fn refused(refusal: Refusal) -> Refused {
+    format!("{refusal:?}")
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
+fn failed(status: Status) -> Refused {
+    let reason = status.get_details_error_info().map(|info| info.reason);
+    format!("{}: {}", reason.unwrap_or_default(), status.message())
+}
+
+/// An operator's request to a handler of the node; `method` is `Service/Method`.
+fn request<B>(edge: &Edge, method: &str, body: B) -> Result<Request<B>, Refused> {
+    let operator = OperatorId::parse("op2").map_err(text)?;
+    let mut request = server::simulated::operator_request(edge, operator, method, body);
+    request.set_timeout(CALL_TIMEOUT);
+    Ok(request)
+}
+
+fn request_id(edge: &Edge) -> String {
+    requests::id(edge.now(&edge.node().main().state())).to_string()
+}
+
 /// Acts at a node for as long as it runs.
-pub(crate) async fn run(id: u64, node: Node, shared: Arc<Shared>) {
+pub(crate) async fn run(id: u64, edge: Edge, shared: Arc<Shared>) {
     loop {
         pause(&shared).await;
         if !shared.desk().take(id) {
@@ -109,7 +141,7 @@ pub(crate) async fn run(id: u64, node: Node, shared: Arc<Shared>) {
         }
         let mood = shared.desk().mood;
         // On the heap: it holds states across awaits.
-        let acted = Box::pin(turn(&node, &shared, mood)).await;
+        let acted = Box::pin(turn(&edge, &shared, mood)).await;
         shared.desk().leave(id);
         match acted {
             Ok(Some(what)) => {
@@ -141,12 +173,13 @@ async fn pause(shared: &Shared) {
     }
 }
 
-async fn turn(node: &Node, shared: &Shared, mood: Mood) -> Acted {
+async fn turn(edge: &Edge, shared: &Shared, mood: Mood) -> Acted {
+    let node = edge.node();
     let incident = shared.desk().clock_incident;
     if let Some(incident) = incident {
         return clock::turn(node, shared, incident).await;
     }
-    if let Some(acted) = promote::turn(node, shared, mood).await {
+    if let Some(acted) = promotion::turn(edge, shared, mood).await {
         return acted;
     }
     let main = node.main();
@@ -169,7 +202,7 @@ async fn turn(node: &Node, shared: &Shared, mood: Mood) -> Acted {
         return acted;
     }
     if let Some(session) = state.standing_branch() {
-        return drill::go_on(node, shared, &state, session, mood).await;
+        return drill::go_on(edge, shared, &state, session, mood).await;
     }
     if is_alone {
         return reinstate::reinstate(node, shared, &state).await;
@@ -179,16 +212,16 @@ async fn turn(node: &Node, shared: &Shared, mood: Mood) -> Acted {
         return centre::replace(node, lost).await;
     }
     if mood == Mood::Ending {
-        return drill::attach(node, shared, &state).await;
+        return drill::attach(edge, shared, &state).await;
     }
     // A main line whose session is at the secondary, say, answers little that could be lost.
     if shared.theme() == Theme::Disasters && !dice::once_in(BEGINS_ONCE_IN) {
         return Ok(None);
     }
     match dice::below(12) {
-        0 => drill::attach(node, shared, &state).await,
+        0 => drill::attach(edge, shared, &state).await,
         1 | 2 => Ok(drill::pass(shared, &state)),
-        3 => centre::switch(node, &state).await,
+        3 => centre::switch(edge, &state).await,
         4 => centre::set_policy(node, &state).await,
         5 if dice::once_in(3) => centre::replace_any(node, &state).await,
         _ => drill::begin(node, shared, &state).await,

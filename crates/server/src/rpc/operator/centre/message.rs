@@ -1,4 +1,4 @@
-//! Terms and findings of a promotion as messages.
+//! Converts the terms and findings of a promotion to and from protobuf messages.
 
 use consensus::promotion::Report;
 use domain::NodeId;
@@ -6,12 +6,12 @@ use domain::schedule::session::unplanned::Used;
 use domain::topology::promotion::{Loss, SealId, Terms};
 use proto::operator::v1 as operator;
 
-use super::super::read_centre;
+use super::read_centre;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::request::check_shown;
 
-/// What an entry did; no secrets.
+/// Describes an uncommitted entry, without its secrets.
 pub(super) fn entry(of: &Used) -> operator::UncommittedEntry {
     operator::UncommittedEntry {
         log_id: Some(convert::log_id(of.at)),
@@ -31,7 +31,9 @@ pub(super) fn entry(of: &Used) -> operator::UncommittedEntry {
     }
 }
 
-pub(super) fn shown(id: NodeId, report: &Result<Report, String>) -> operator::SealedNode {
+pub(super) fn frozen_node(
+    (id, report): (&NodeId, &Result<Report, String>),
+) -> operator::SealedNode {
     match report {
         Ok(report) => operator::SealedNode {
             node_id: id.0,
@@ -50,7 +52,7 @@ pub(super) fn shown(id: NodeId, report: &Result<Report, String>) -> operator::Se
     }
 }
 
-pub(super) fn message(terms: &Terms) -> operator::PromotionTerms {
+pub(super) fn terms(terms: &Terms) -> operator::PromotionTerms {
     operator::PromotionTerms {
         centre: terms.centre.to_string(),
         epoch: terms.epoch,
@@ -63,7 +65,7 @@ pub(super) fn message(terms: &Terms) -> operator::PromotionTerms {
             .collect(),
         left_out_node_ids: terms.left_out.iter().map(|node| node.0).collect(),
         accepted_loss: loss(terms.accepted_loss).into(),
-        accepted_loss_entries: entries(terms.accepted_loss),
+        accepted_loss_entries: loss_entries(terms.accepted_loss),
         accept_split_brain: terms.accepts_split_brain,
         old_line: terms.old.map(|old| old.to_string()).unwrap_or_default(),
         reason: terms.reason.clone(),
@@ -78,15 +80,15 @@ pub(super) fn loss(of: Loss) -> operator::Loss {
     }
 }
 
-/// The most entries that are lost, where that is known.
-pub(super) fn entries(of: Loss) -> u64 {
+/// The upper bound on lost entries, if there is one.
+pub(super) fn loss_entries(of: Loss) -> u64 {
     match of {
         Loss::AtMost(entries) => entries,
         Loss::None | Loss::Unknown => 0,
     }
 }
 
-pub(super) fn read(terms: &operator::PromotionTerms) -> Result<Terms, Refusal> {
+pub(super) fn read_terms(terms: &operator::PromotionTerms) -> Result<Terms, Refusal> {
     let malformed = |field, should_be: &str| Refusal::malformed(Field::Other(field), should_be);
     let accepted_loss = match terms.accepted_loss() {
         operator::Loss::None => Loss::None,
@@ -95,14 +97,14 @@ pub(super) fn read(terms: &operator::PromotionTerms) -> Result<Terms, Refusal> {
         operator::Loss::Unspecified => {
             return Err(malformed(
                 "accepted_loss",
-                "none, at most so many, or unknown",
+                "LOSS_NONE, LOSS_AT_MOST or LOSS_UNKNOWN",
             ));
         }
     };
     let voters = terms.voters.iter().map(|(node, seal)| {
         let seal: SealId = seal
             .parse()
-            .map_err(|_| malformed("voters", "each node with its seal in 32 hexadecimal digits"))?;
+            .map_err(|_| malformed("voters", "a freeze id of 32 hexadecimal digits per node"))?;
         Ok((NodeId(*node), seal))
     });
     check_shown("reason", &terms.reason)?;
@@ -112,7 +114,7 @@ pub(super) fn read(terms: &operator::PromotionTerms) -> Result<Terms, Refusal> {
         boundary: terms
             .boundary
             .map(convert::read_log_id)
-            .ok_or_else(|| malformed("boundary", "an entry"))?,
+            .ok_or_else(|| malformed("boundary", "a log id"))?,
         genesis: convert::read_digest(&terms.genesis, "genesis")?,
         voters: voters.collect::<Result<_, Refusal>>()?,
         left_out: terms

@@ -1,4 +1,4 @@
-//! `CentreService`: which centre is the primary, and moving that role (LINES.md, "Switchover").
+//! `CentreService`: moves the primary role between centres, by switchover or by promotion.
 
 use domain::topology::centre::Command;
 use domain::{CentreName, State};
@@ -16,12 +16,10 @@ use crate::edge::request::Ask;
 use crate::rpc::admin::account::reason;
 use crate::rpc::answered;
 
-mod fence;
-mod promote;
+mod message;
+pub(crate) mod promote;
 
-pub(crate) use promote::Waiting;
-
-/// How long a switchover is waited for: catching up, the change of voters, and room for both.
+/// How long a call waits for the secondary to catch up and for the voters to change.
 const SWITCH_MAX: Duration = Duration::from_secs(20);
 
 type Answered<T> = Result<Response<T>, Status>;
@@ -66,7 +64,7 @@ impl CentreService for Edge {
 
 pub(super) fn read_centre(text: &str) -> Result<CentreName, Refusal> {
     CentreName::parse(text)
-        .map_err(|_| Refusal::malformed(Field::Other("centre"), "a centre's name"))
+        .map_err(|_| Refusal::malformed(Field::Other("centre"), "the name of a centre"))
 }
 
 fn primary(state: &State) -> String {
@@ -98,7 +96,7 @@ async fn switch(
     let to = read_centre(&body.centre)?;
     let reason = reason(&ask, &body.reason)?;
     let (line, state) = edge.fresh(&ask).await?;
-    // A repeat finds it begun or done, and is answered by the record of the first.
+    // A retry finds the switchover started or done, and gets the first call's recorded result.
     if state.may_switch(&to).is_ok() {
         let failed = checks::before_switchover(edge, &state, &to)
             .await

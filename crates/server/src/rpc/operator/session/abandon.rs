@@ -1,5 +1,5 @@
-//! Giving a session up whose branch is lost (LINES.md, Abandon): after its end, or at once if a
-//! majority of the branch's voters durably refused to start it.
+//! Abandons a session whose branch is lost: after its end, or at once if a majority of the
+//! branch's voters has durably refused to start it.
 
 use domain::primitives::id::{NodeId, SessionId};
 use domain::schedule::session::{Command, Plan};
@@ -32,15 +32,14 @@ pub(super) async fn abandon(
     let state = line.read_state().await?;
     let refused = match state.plan(&session) {
         Some(plan) if !is_over(edge, &state, plan) => {
-            // A promise not to start is never taken back: nobody gives one for an act that would
-            // be refused all the same.
+            // A refusal to start is permanent, so validate the command before requesting one.
             let voters = voters(edge, plan);
             let judged = (&line, state.clone());
             edge.judge(&ask, judged, Some(key), command(voters.clone()))?;
             check_not_running(edge, &session, &voters)?;
             match validity {
                 Validity::CarryOut => edge.node().collect_refusals(&session).await,
-                // They would be asked; what they would say nobody knows.
+                // Assume that every voter would refuse.
                 Validity::ValidateOnly => voters,
             }
         }
@@ -63,7 +62,7 @@ pub(super) async fn abandon(
     })
 }
 
-/// Whether the plan is past its end: what its nodes say counts no more.
+/// Whether the session has ended on every clock, so that no refusals are needed.
 fn is_over(edge: &Edge, state: &State, plan: &Plan) -> bool {
     plan.session.closes.plus(state.policy().clock_skew_ms) <= edge.now(state)
 }
@@ -73,7 +72,7 @@ fn voters(edge: &Edge, plan: &Plan) -> Vec<NodeId> {
     state.nodes_of(&plan.session.centre).collect()
 }
 
-/// A majority that was seen to run the branch cannot refuse it: it is closed instead.
+/// A branch that runs on a majority cannot be refused; it must be closed instead.
 fn check_not_running(edge: &Edge, session: &SessionId, voters: &[NodeId]) -> Result<(), Refusal> {
     let runs_at = |node: NodeId| {
         let runs_here = || edge.node().branch().map(|branch| branch.reference());
@@ -103,7 +102,7 @@ fn check_not_running(edge: &Edge, session: &SessionId, voters: &[NodeId]) -> Res
     })
 }
 
-/// Too few refused: who did, so that an operator knows what is left to do.
+/// Adds the nodes that did refuse to the error, when they were too few.
 fn still_open(refusal: Refusal, session: &SessionId, refused: &[NodeId]) -> Refusal {
     match refusal.rejection() {
         Some(Rejection::OutsideSession { closes, .. }) => Refusal::NotRefused {

@@ -1,5 +1,4 @@
-//! What is kept of a session: what was forgotten, what wanted an answer, and what the main line
-//! sealed.
+//! Reports a session's evidence: its discarded changes, and the items that needed an answer.
 
 use consensus::follow::Wanted;
 use consensus::node;
@@ -20,9 +19,9 @@ use crate::edge::request::Ask;
 
 /// How long a report waits for evidence that the main line does not hold yet.
 const GATHER_MAX: Duration = Duration::from_secs(3);
-/// Changes in a page when the caller does not say.
+/// Default number of changes in a page.
 const PAGE_DEFAULT: usize = 1_000;
-/// Most changes in a page: what an answer holds at most is 4 MiB.
+/// Keeps a response within its 4 MiB limit.
 const PAGE_MAX: usize = 5_000;
 
 pub(super) async fn evidence(
@@ -40,7 +39,7 @@ pub(super) async fn evidence(
     })
 }
 
-/// What is kept of a session: what the main line sealed, else what its closed branch says.
+/// The finalised evidence of a session, or else the evidence from its closed branch.
 pub(super) async fn evidence_of(
     edge: &Edge,
     session: &SessionId,
@@ -83,7 +82,7 @@ pub(super) async fn evidence_of(
             None
         }
         (None, Phase::RolledOver | Phase::Abandoned) => {
-            shown.not_available = not_sealed(edge, session).await;
+            shown.not_available = why_not_finalised(edge, session).await;
             None
         }
     };
@@ -96,7 +95,7 @@ pub(super) async fn evidence_of(
     shown.audit_head = kept.audit.hash.to_string();
     shown.audit_count = kept.audit.sequence.saturating_sub(kept.audit_from);
     shown.closed_time = Some(convert::time(kept.closed_at));
-    // No node may have the rows. The counts stand without them, and show that the list is short.
+    // The rows may be lost. The count then shows that the list is incomplete.
     let found = forgotten(edge, &kept, page).await.unwrap_or_default();
     shown.forgotten = found.changes;
     shown.next_page_token = found.next_page_token;
@@ -110,14 +109,15 @@ pub(super) async fn evidence_of(
     Ok(shown)
 }
 
-/// Why the main line has not sealed what the branch of a session did that was given up.
-async fn not_sealed(edge: &Edge, session: &SessionId) -> String {
+/// Explains why an abandoned session has no finalised evidence.
+async fn why_not_finalised(edge: &Edge, session: &SessionId) -> String {
     match tokio::time::timeout(GATHER_MAX, edge.node().gather(session)).await {
         Ok(Ok(_)) => {
-            "the branch's evidence is found and not sealed yet: roll the session over".into()
+            "the branch's evidence is available but not finalised; run tidemark session rollover"
+                .into()
         }
-        Ok(Err(error)) => format!("nobody can say what the branch did: {error}"),
-        Err(_) => "nobody can say what the branch did: its nodes do not answer".to_owned(),
+        Ok(Err(error)) => format!("the branch's evidence cannot be read: {error}"),
+        Err(_) => "the branch's evidence cannot be read: its nodes are unreachable".to_owned(),
     }
 }
 
@@ -134,7 +134,7 @@ fn answered_item(of: &MustRepeat, reply: Option<&Reply>) -> operator::AnsweredIt
     }
 }
 
-/// What an item is about, for whoever answers it.
+/// Describes an item. The text is also stored as the reason of a repeated change.
 pub(super) fn repeat_reason(of: &MustRepeat) -> String {
     if let Some(changes) = of.stands_for {
         return format!(
@@ -184,21 +184,21 @@ fn change(row: &Row) -> operator::Change {
     }
 }
 
-/// A fault of gathering is the operator's to wait for or look into, not ours.
+/// Missing evidence is a condition for the operator to resolve, not an internal error.
 pub(super) fn not_gathered(error: &node::Error) -> Refusal {
     Refusal::NoEvidence {
         why: error.to_string(),
     }
 }
 
-/// Which part of what is forgotten is asked for.
+/// A requested page of the discarded changes.
 pub(super) struct Page {
     from: u64,
     size: usize,
 }
 
 impl Page {
-    /// The first one, as long as it is by default.
+    /// The first page, at the default size.
     pub(super) const FIRST: Self = Self {
         from: 0,
         size: PAGE_DEFAULT,
@@ -208,7 +208,10 @@ impl Page {
         let from = match token {
             "" => 0,
             text => text.parse().map_err(|_| {
-                Refusal::malformed(Field::Other("page_token"), "one that was answered before")
+                Refusal::malformed(
+                    Field::Other("page_token"),
+                    "a token from an earlier response",
+                )
             })?,
         };
         let size = convert::page_size(size, PAGE_DEFAULT, PAGE_MAX)?;
@@ -216,27 +219,26 @@ impl Page {
     }
 }
 
-/// A page of the changes that a rollover forgets.
+/// A page of the changes that a rollover discards.
 #[derive(Default)]
-pub(super) struct Forgotten {
+pub(super) struct DiscardedChanges {
     pub(super) changes: Vec<operator::Change>,
     /// Where the next page begins; empty after the last.
     pub(super) next_page_token: String,
 }
 
-/// The rows of the branch that changed an account: what the rollover forgets. A page begins at a
-/// sequence number of the branch's audit.
+/// Reads the branch's audit rows that changed an account. A page token is a sequence number.
 pub(super) async fn forgotten(
     edge: &Edge,
     evidence: &Evidence,
     page: &Page,
-) -> Result<Forgotten, Refusal> {
+) -> Result<DiscardedChanges, Refusal> {
     let branch = edge
         .node()
         .branch_reference(&evidence.session, evidence.genesis);
     let end = evidence.audit.sequence;
     let mut at = page.from.max(evidence.audit_from);
-    let mut found = Forgotten::default();
+    let mut found = DiscardedChanges::default();
     while at < end {
         let rows = edge.node().closed_branch_rows(&branch, at).await;
         let rows = rows.map_err(|error| not_gathered(&error))?;
@@ -256,7 +258,7 @@ pub(super) async fn forgotten(
     Ok(found)
 }
 
-/// How many changes are forgotten.
+/// How many changes the rollover discards.
 pub(super) fn count(evidence: &Evidence) -> u64 {
     evidence.forgotten.values().sum()
 }

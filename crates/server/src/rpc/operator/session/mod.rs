@@ -1,5 +1,4 @@
-//! `SessionService`: opening and closing (LINES.md, "The plan of a session"). What comes after the
-//! close has its own files.
+//! `SessionService`: approves, opens, closes and lists sessions. Submodules hold the other calls.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +31,7 @@ pub(super) mod unplanned;
 
 const PAGE_DEFAULT: usize = 50;
 const PAGE_MAX: usize = 500;
-/// How far around today sessions are listed, in milliseconds.
+/// Sessions are listed this far before and after now.
 const LISTED_MS: u64 = 35 * 24 * 3_600_000;
 
 type Answered<T> = Result<Response<T>, Status>;
@@ -112,10 +111,10 @@ impl SessionService for Edge {
 
 fn read_session(text: &str) -> Result<SessionId, Refusal> {
     SessionId::parse(text)
-        .map_err(|_| Refusal::malformed(Field::Other("session"), "a session of the timetable"))
+        .map_err(|_| Refusal::malformed(Field::Other("session"), "a session id from the timetable"))
 }
 
-/// The session as it is now.
+/// The current state of a session, as a message.
 pub(super) fn shown(edge: &Edge, id: &SessionId) -> Option<operator::Session> {
     let main = edge.node().main();
     let state = main.state();
@@ -127,7 +126,7 @@ pub(super) fn shown(edge: &Edge, id: &SessionId) -> Option<operator::Session> {
     let branch = branch_state(edge, id);
     let now = edge.now(&state);
     let session = plan::session(&session, &main, &state, branch.as_deref(), now);
-    Some(unplanned::told(edge, &state, session))
+    Some(unplanned::with_opening(edge, &state, session))
 }
 
 /// The state of the session's branch, if it runs here.
@@ -190,7 +189,7 @@ async fn open(
     });
     let validity = Validity::of(ask.body.validate_only);
     if !is_known {
-        can_be_held(edge, &line.state(), &session).await?;
+        check_centre_quorum(edge, &line.state(), &session).await?;
     }
     edge.propose_or_judge(&ask, &line, (Some(key), validity), command)
         .await
@@ -205,12 +204,11 @@ async fn open(
     })
 }
 
-/// An opening ends every token and fences the main line: not for a centre where no branch could
-/// begin.
-async fn can_be_held(edge: &Edge, state: &State, id: &SessionId) -> Result<(), Refusal> {
+/// Refuses to open at a centre without a quorum: opening ends every token and pauses the main line.
+async fn check_centre_quorum(edge: &Edge, state: &State, id: &SessionId) -> Result<(), Refusal> {
     let primary = state.primary().map(|primary| &primary.name);
     let planned = primary.and_then(|primary| state.calendar().session(id, primary));
-    // What is wrong with any other is said by the line.
+    // The state machine rejects every other invalid session.
     let Some(session) = planned.filter(|session| {
         Some(&session.centre) != primary && state.nodes_of(&session.centre).next().is_some()
     }) else {
@@ -232,8 +230,7 @@ fn already_open(refusal: Refusal, session: &SessionId) -> Refusal {
     refusal
 }
 
-/// Closes the session on the line that it is held on. A branch's close is its last entry; the
-/// main line's plan follows it.
+/// Closes the session on its own line. On a branch this is the last entry, and the main line follows.
 async fn close(
     edge: &Edge,
     ask: Ask<operator::CloseSessionRequest>,
@@ -241,9 +238,8 @@ async fn close(
     let key = ask.key(&ask.body.request_id, edge.keyring())?;
     let session = read_session(&ask.body.session)?;
     let line = match edge.line(&ask) {
-        // Outside its times the plan can be closed on the main line: its branch follows, or has
-        // closed before.
-        Err(refusal) if is_fenced_by(&refusal, &session) => edge.node().main(),
+        // While the branch does not serve, close the plan on the main line; the branch follows.
+        Err(refusal) if is_paused_for(&refusal, &session) => edge.node().main(),
         found => found?,
     };
     let command = || {
@@ -264,8 +260,7 @@ async fn close(
     let settled = edge.propose(&ask, &line, Some(key), command()).await?;
     if line.reference().line != LineId::Main {
         let main = edge.node().main();
-        // The branch has closed, and the main line's plan follows. A script's run is not counted
-        // again for it.
+        // Close the plan on the main line too, without counting a script's run twice.
         let actor = match &ask.caller {
             Caller::Script(_) => Actor::Node(edge.node().id()),
             Caller::Operator(_) | Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) => {
@@ -278,7 +273,7 @@ async fn close(
             command: command(),
         };
         if let Err(error) = main.propose(follow).await {
-            tracing::info!(%session, %error, "the main line's plan is closed by its followers");
+            tracing::info!(%session, %error, "branch closed; the main line will close the session later");
         }
     }
     Ok(operator::CloseSessionResponse {
@@ -287,8 +282,7 @@ async fn close(
     })
 }
 
-/// Counts a script's close of a branch on the main line, where its grant stands, before the branch
-/// closes. Nothing is counted of a close that the branch would refuse.
+/// Charges a script's close to its grant on the main line, unless the branch would reject the close.
 async fn count_run(
     edge: &Edge,
     ask: &Ask<operator::CloseSessionRequest>,
@@ -313,14 +307,14 @@ async fn count_run(
         .map(|_| ())
 }
 
-fn is_fenced_by(refusal: &Refusal, named: &SessionId) -> bool {
+fn is_paused_for(refusal: &Refusal, named: &SessionId) -> bool {
     match refusal.rejection() {
         Some(Rejection::BranchOpen { session }) => session == named,
         Some(_) | None => false,
     }
 }
 
-/// The sessions around today, those that the timetable names and those that were opened.
+/// Lists the timetable's sessions around today, and every session that was opened.
 async fn list(
     edge: &Edge,
     ask: Ask<operator::ListSessionsRequest>,
@@ -329,7 +323,10 @@ async fn list(
     let after: usize = match ask.body.page_token.as_str() {
         "" => 0,
         text => text.parse().map_err(|_| {
-            Refusal::malformed(Field::Other("page_token"), "one that was answered before")
+            Refusal::malformed(
+                Field::Other("page_token"),
+                "a token from an earlier response",
+            )
         })?,
     };
     let state = edge.look(&ask).await.state;
@@ -363,7 +360,7 @@ async fn list(
                 operator::SessionEntry {
                     plan_digest: Plan::digest_of(&session).to_string(),
                     approvers: approvers.iter().map(ToString::to_string).collect(),
-                    session: Some(unplanned::told(
+                    session: Some(unplanned::with_opening(
                         edge,
                         &state,
                         plan::session(&session, &main, &state, branch.as_deref(), now),

@@ -1,4 +1,5 @@
-//! The rollover: what it would forget, the answers that it wants, and its one entry.
+//! Rollover: previews the discarded changes, repeats or waives the ones that removed access, and
+//! commits the rollover entry.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +26,7 @@ use crate::edge::request::{Ask, check_shown};
 
 /// Longest wait for the branch's records to be durable in both centres.
 const WAIT_MAX: Duration = Duration::from_secs(20);
-/// What is kept of a call's time for its entry and its answer.
+/// Time reserved before the caller's deadline to commit and respond.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 pub(super) async fn preview(
@@ -38,7 +39,7 @@ pub(super) async fn preview(
     check_closed(&state, &session)?;
     let gathered = edge
         .node()
-        .gather_by(&session, Wanted::Evidence, patience(&ask))
+        .gather_by(&session, Wanted::Evidence, gather_deadline(&ask))
         .await;
     let evidence = gathered.map_err(|error| not_gathered(&error))?.evidence;
     let day = state.plan(&session).map(|plan| plan.session.day);
@@ -56,14 +57,13 @@ pub(super) async fn preview(
     })
 }
 
-/// Whether the main line has sealed what the session's branch left behind.
-fn is_sealed(plan: &Plan) -> bool {
+/// Whether the main line has finalised the branch's evidence.
+fn is_finalised(plan: &Plan) -> bool {
     let sealed = plan.sealed.as_ref();
     sealed.is_some_and(|sealed| sealed.evidence.is_some())
 }
 
-/// Whether the session's branch has closed and waits for its rollover, or was given up and its
-/// evidence may still be attached.
+/// Requires a closed session, or an abandoned one whose evidence can still be attached.
 fn check_closed<'a>(state: &'a State, session: &SessionId) -> Result<&'a Plan, Refusal> {
     let rejected = |rejection| Refusal::Rejected {
         rejection,
@@ -74,7 +74,7 @@ fn check_closed<'a>(state: &'a State, session: &SessionId) -> Result<&'a Plan, R
         .ok_or_else(|| rejected(Rejection::NoSuchSession))?;
     match plan.phase {
         Phase::Closed => Ok(plan),
-        Phase::Abandoned if !is_sealed(plan) => Ok(plan),
+        Phase::Abandoned if !is_finalised(plan) => Ok(plan),
         Phase::Opening | Phase::Open | Phase::RolledOver | Phase::Abandoned => {
             Err(rejected(Rejection::WrongPhase { phase: plan.phase }))
         }
@@ -90,7 +90,7 @@ fn read_answers(
         let item: u64 = answer
             .item
             .parse()
-            .map_err(|_| Refusal::malformed(Field::Other("item"), "one that the preview names"))?;
+            .map_err(|_| Refusal::malformed(Field::Other("item"), "an item from the preview"))?;
         let reply = match operator::Answer::try_from(answer.answer) {
             Ok(operator::Answer::Repeat) => Reply::Repeated,
             Ok(operator::Answer::Waive) => {
@@ -102,7 +102,7 @@ fn read_answers(
                 if reason.is_empty() {
                     return Err(Refusal::malformed(
                         Field::Required("reason"),
-                        "why it is waived",
+                        "the reason for waiving the item",
                     ));
                 }
                 Reply::Waived {
@@ -121,8 +121,7 @@ fn read_answers(
     Ok(replies)
 }
 
-/// Whether the line would take the command once its items are repeated. Asked before anything is
-/// repeated, of the line as it is by then: a refused command changes nothing.
+/// Validates the command before any item is repeated, so that a rejected command changes nothing.
 async fn may_repeat<B>(
     edge: &Edge,
     ask: &Ask<B>,
@@ -141,8 +140,8 @@ async fn may_repeat<B>(
     }
 }
 
-/// What does on the main line what the item did on the branch.
-fn again(item: &MustRepeat, evidence: &Evidence, reason: String) -> Vec<domain::Command> {
+/// The main-line commands that repeat an item of the branch.
+fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Vec<domain::Command> {
     let account = match &item.of {
         Whose::Account(account) => account.clone(),
         Whose::Participant(participant) => {
@@ -158,8 +157,8 @@ fn again(item: &MustRepeat, evidence: &Evidence, reason: String) -> Vec<domain::
         }
     };
     let command = match (item.kind, item.method) {
-        // A card's password cannot be taken away alone, nor an address. To delete takes two people,
-        // as does another address: until they have, nobody logs in.
+        // A card's password or an address cannot be revoked alone, and a deletion or a new address
+        // needs two people. Suspend the account until they act.
         (
             Repeat::Suspension
             | Repeat::ParticipantSuspension
@@ -185,7 +184,7 @@ fn again(item: &MustRepeat, evidence: &Evidence, reason: String) -> Vec<domain::
             token: None,
             reason,
         },
-        // One person may take both halves away, and give back neither.
+        // One person may revoke both factors, but cannot restore either.
         (
             Repeat::OtpRevocation
             | Repeat::PasswordCompromised
@@ -198,8 +197,7 @@ fn again(item: &MustRepeat, evidence: &Evidence, reason: String) -> Vec<domain::
     vec![domain::Command::Account(command)]
 }
 
-/// Does on the main line what the branch did and the rollover forgets. What is so already stays, and
-/// what was replaced since is not taken away once more.
+/// Repeats the chosen items on the main line. Skips those that are in effect or were superseded.
 async fn repeat<B>(
     edge: &Edge,
     ask: &Ask<B>,
@@ -218,7 +216,7 @@ async fn repeat<B>(
             continue;
         }
         let reason = format!("repeated after the branch: {}", repeat_reason(item));
-        for command in again(item, evidence, reason) {
+        for command in repeat_commands(item, evidence, reason) {
             match edge.propose(ask, &main, None, command).await {
                 Ok(_)
                 | Err(Refusal::Rejected {
@@ -236,9 +234,8 @@ async fn repeat<B>(
     Ok(())
 }
 
-/// Until when a call waits for what is still on its way between the centres: some time before its
-/// own deadline, so that the caller gets an answer and not an unknown outcome.
-fn patience<B>(ask: &Ask<B>) -> Instant {
+/// When to stop waiting for the branch's records: early enough for the caller to get a response.
+fn gather_deadline<B>(ask: &Ask<B>) -> Instant {
     let now = Instant::now();
     let wait = ask.deadline.map_or(WAIT_MAX, |deadline| {
         let left = deadline.saturating_duration_since(now);
@@ -248,11 +245,11 @@ fn patience<B>(ask: &Ask<B>) -> Instant {
     now + wait.min(WAIT_MAX)
 }
 
-/// What is missing of the branch's audit records, and what to do.
+/// Explains which nodes lack the branch's audit records, and what to do.
 fn missing_at(edge: &Edge, durable_at: &[NodeId]) -> String {
     let state = edge.node().main().state();
     let Some(primary) = state.primary() else {
-        return "the cluster is not founded".to_owned();
+        return "the cluster is not initialised".to_owned();
     };
     let missing: Vec<String> = primary
         .nodes
@@ -262,8 +259,8 @@ fn missing_at(edge: &Edge, durable_at: &[NodeId]) -> String {
         .collect();
     format!(
         "the branch's audit records are durable at {} of the {} nodes of {}, and a majority is \
-         needed; missing at node {}: see that they run and reach the other centre, then try again, \
-         or accept the gap by name with a reason",
+         needed; missing at node {}. Check that these nodes run and can reach the other centre, \
+         then retry, or use --accept-gap REASON",
         durable_at.len(),
         primary.nodes.len(),
         primary.name,
@@ -281,11 +278,11 @@ pub(super) async fn roll_over(
     let replies = read_answers(&body.answers, ask.reason.as_deref())?;
     check_shown("accept_gap", &body.accept_gap)?;
     let (line, state) = edge.fresh(&ask).await?;
-    if state.plan(&session).is_some_and(is_sealed) {
-        return rolled_over(edge, &session, AlreadyDone::Yes).await;
+    if state.plan(&session).is_some_and(is_finalised) {
+        return rolled_over(edge, &session, true).await;
     }
     check_closed(&state, &session)?;
-    // Who accepts the gap does not wait for it to close.
+    // A caller who accepts the gap does not wait for replication.
     let wanted = if body.accept_gap.is_empty() {
         Wanted::InBothCentres
     } else {
@@ -293,7 +290,7 @@ pub(super) async fn roll_over(
     };
     let gathered = edge
         .node()
-        .gather_by(&session, wanted, patience(&ask))
+        .gather_by(&session, wanted, gather_deadline(&ask))
         .await;
     let gathered = gathered.map_err(|error| not_gathered(&error))?;
     let gap = (!gathered.in_both_centres).then(|| body.accept_gap.clone());
@@ -306,11 +303,11 @@ pub(super) async fn roll_over(
     });
     match may_repeat(edge, &ask, &line, key, command.clone()).await {
         Ok(()) => {}
-        // Somebody else's, or the one that runs by itself, came first.
+        // Another operator's rollover, or the automatic one, came first.
         Err(Refusal::Rejected {
             rejection: Rejection::AlreadySo,
             ..
-        }) => return rolled_over(edge, &session, AlreadyDone::Yes).await,
+        }) => return rolled_over(edge, &session, true).await,
         Err(refusal) => return Err(refusal),
     }
     if gap.is_some_and(|gap| gap.is_empty()) {
@@ -324,25 +321,19 @@ pub(super) async fn roll_over(
     }
     repeat(edge, &ask, (&evidence, &evidence.must_repeat), &replies).await?;
     match edge.propose(&ask, &line, Some(key), command).await {
-        Ok(_) => rolled_over(edge, &session, AlreadyDone::No).await,
+        Ok(_) => rolled_over(edge, &session, false).await,
         Err(Refusal::Rejected {
             rejection: Rejection::AlreadySo,
             ..
-        }) => rolled_over(edge, &session, AlreadyDone::Yes).await,
+        }) => rolled_over(edge, &session, true).await,
         Err(refusal) => Err(refusal),
     }
-}
-
-#[derive(Clone, Copy)]
-enum AlreadyDone {
-    Yes,
-    No,
 }
 
 async fn rolled_over(
     edge: &Edge,
     session: &SessionId,
-    done: AlreadyDone,
+    already_done: bool,
 ) -> Result<operator::RollOverResponse, Refusal> {
     let state = edge.node().main().state();
     Ok(operator::RollOverResponse {
@@ -352,10 +343,7 @@ async fn rolled_over(
             .business_day
             .map(|day| day.to_string())
             .unwrap_or_default(),
-        already_done: match done {
-            AlreadyDone::Yes => true,
-            AlreadyDone::No => false,
-        },
+        already_done,
     })
 }
 
@@ -384,7 +372,7 @@ pub(super) async fn answer_holds(
     Ok(operator::AnswerHoldsResponse {})
 }
 
-/// What is held of a session. What is not was answered before: it is not to be repeated again.
+/// The items that are still on hold. The others were answered, and must not be repeated again.
 fn held(plan: &Plan) -> Option<(Evidence, Vec<MustRepeat>)> {
     let sealing = plan.sealed.as_ref()?;
     let evidence = sealing.evidence.clone()?;

@@ -1,6 +1,5 @@
-//! Opening a session at this centre while the primary cannot be asked (LINES.md, "Opening,
-//! unplanned"; R41), and how such a session is shown. Nothing of the opening needs the main line:
-//! that is what is not there.
+//! Opens a session at the secondary while the primary is unreachable (R41), and reports on such
+//! sessions. Opening does not need the main line.
 
 use consensus::unplanned::Wanted;
 use domain::schedule::session::unplanned::{Found, Unplanned, Used};
@@ -19,9 +18,9 @@ use crate::edge::request::Ask;
 use crate::rpc::admin::account::reason;
 use crate::transport::identity::Caller;
 
-/// How long the branch may take to begin before the answer comes without it.
-const BEGIN_MAX: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// How long the response waits for the branch to start.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) async fn open(
     edge: &Edge,
@@ -44,7 +43,7 @@ pub(super) async fn open(
     if reason.is_empty() {
         return Err(Refusal::malformed(
             Field::Required("reason"),
-            "why it is opened without the primary",
+            "the reason for opening without the primary",
         ));
     }
     if node.order(&session).is_some() || state.plan(&session).is_some() {
@@ -55,7 +54,10 @@ pub(super) async fn open(
         .map_err(rejected)?;
     if !node.is_at(&planned.centre) {
         return Err(Refusal::NotOpened {
-            why: format!("{session} is held at {}: ask a node there", planned.centre),
+            why: format!(
+                "{session} is held at {}; repeat at a node of that centre",
+                planned.centre
+            ),
         });
     }
     let (heard, answers) = node.primary_heard();
@@ -87,18 +89,18 @@ pub(super) async fn open(
     })
 }
 
-/// Waits until the branch has begun here, or long enough.
+/// Waits until the branch has started on this node, or until the timeout.
 async fn begun(edge: &Edge, session: &SessionId) {
-    let deadline = Instant::now() + BEGIN_MAX;
+    let deadline = Instant::now() + START_TIMEOUT;
     let has_begun =
         || super::branch_state(edge, session).is_some_and(|state| state.plan(session).is_some());
     while !has_begun() && Instant::now() < deadline {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// That the session was opened without the primary, if it was.
-fn of(edge: &Edge, state: &State, id: &SessionId) -> Option<Unplanned> {
+/// The record of the session's unplanned opening, if it had one.
+fn opening(edge: &Edge, state: &State, id: &SessionId) -> Option<Unplanned> {
     let known = state.plan(id).and_then(|plan| plan.unplanned.as_deref());
     known.cloned().or_else(|| {
         let order = edge.node().order(id)?;
@@ -106,10 +108,14 @@ fn of(edge: &Edge, state: &State, id: &SessionId) -> Option<Unplanned> {
     })
 }
 
-/// The session with how it was opened.
-pub(super) fn told(edge: &Edge, state: &State, session: operator::Session) -> operator::Session {
+/// Adds the details of an unplanned opening to a session message.
+pub(super) fn with_opening(
+    edge: &Edge,
+    state: &State,
+    session: operator::Session,
+) -> operator::Session {
     let id = SessionId::parse(&session.session).ok();
-    let Some(unplanned) = id.and_then(|id| of(edge, state, &id)) else {
+    let Some(unplanned) = id.and_then(|id| opening(edge, state, &id)) else {
         return session;
     };
     let boundary = session.boundary.clone();
@@ -139,7 +145,7 @@ fn message(unplanned: &Unplanned) -> operator::UnplannedOpening {
     }
 }
 
-/// What was used and is not on the main line.
+/// The changes that the branch started from but the main line never committed.
 pub(super) fn lost(unplanned: Option<&Unplanned>) -> Vec<operator::Change> {
     let lost = unplanned.into_iter().flat_map(Unplanned::lost);
     lost.map(change).collect()
@@ -158,7 +164,7 @@ fn change(used: &Used) -> operator::Change {
     }
 }
 
-/// What the status says of sessions that were opened without the primary and are not rolled over.
+/// Status warnings for unplanned sessions that are not rolled over yet.
 pub(in crate::rpc) fn reasons(edge: &Edge, state: &State) -> Vec<(Verdict, String)> {
     let orders = edge.node().orders().into_iter();
     let unknown = orders
@@ -177,19 +183,19 @@ fn text(unplanned: &Unplanned) -> String {
     let order = &unplanned.order;
     let missing = order
         .degraded_since
-        .map(|since| format!("; what the primary answered since {since} is missing in it"));
+        .map(|since| format!("; it lacks the writes that the primary acknowledged since {since}"));
     let found = match unplanned.found {
         None => "the main line does not know of it yet".to_owned(),
         Some(Found::OnMainLine) => "boundary on the main line".to_owned(),
         Some(Found::NotOnMainLine { from }) => format!(
             "boundary not on the main line from entry {from} on: tidemark session report {} lists \
-             what is lost",
+             the lost changes",
             order.session.id
         ),
     };
     format!(
-        "{} was opened without the primary by {} at {}: from entry {}, known to be committed up to \
-         {}, {} changes used beyond{}; {found}",
+        "{} was opened without the primary by {} at {}: it starts from entry {}; entries up to {} are \
+         known to be committed, and it includes {} later changes{}; {found}",
         order.session.id,
         order.by,
         order.at,

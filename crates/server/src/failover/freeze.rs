@@ -1,0 +1,73 @@
+//! Freezes the nodes of a centre and collects what their logs contain.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use consensus::Node;
+use consensus::promotion::{self, Report};
+use credential::Entropy;
+use domain::NodeId;
+use domain::topology::promotion::SealId;
+
+use super::not_promoted;
+use crate::convert::status::Refusal;
+
+/// Limits the retries after the best log reveals a different membership.
+const ROUNDS_MAX: usize = 3;
+
+/// Each node's report, or the reason why it could not be frozen.
+#[derive(Debug, Default)]
+pub struct FreezeReports(pub BTreeMap<NodeId, Result<Report, String>>);
+
+impl FreezeReports {
+    /// Freezes `members`, or reads them again if they are frozen. The membership in the best log
+    /// wins, because this node may not have seen the latest change.
+    pub(super) async fn collect(
+        node: &Node,
+        entropy: &dyn Entropy,
+        mut members: BTreeSet<NodeId>,
+    ) -> Self {
+        let mut reports = Self::default();
+        for _ in 0..ROUNDS_MAX {
+            let epoch = node.main().reference().epoch.saturating_add(1);
+            let mut id = SealId([0; 16]);
+            entropy.fill(&mut id.0);
+            let targets = members.iter().copied().collect();
+            let replies = node.collect_seals(targets, epoch, id).await.into_iter();
+            reports.0 = replies
+                .map(|(member, reply)| (member, reply.map_err(|error| error.to_string())))
+                .collect();
+            match promotion::best(reports.frozen()) {
+                Some(best) if best.nodes != members => members = best.nodes.clone(),
+                Some(_) | None => break,
+            }
+        }
+        reports
+    }
+
+    pub(super) fn frozen(&self) -> Vec<&Report> {
+        self.0.values().flatten().collect()
+    }
+
+    /// The freeze id of each frozen node.
+    pub(super) fn ids(&self) -> BTreeMap<NodeId, SealId> {
+        let frozen = self.0.values().flatten();
+        frozen.map(|report| (report.node, report.seal.id)).collect()
+    }
+
+    /// Whether a majority of the centre is frozen.
+    #[must_use]
+    pub fn has_majority(&self) -> bool {
+        self.frozen().len() > self.0.len() / 2
+    }
+
+    /// The report with the most up-to-date log.
+    pub(super) fn best(&self) -> Result<&Report, Refusal> {
+        promotion::best(self.frozen()).ok_or_else(|| {
+            let problems = self.0.values().filter_map(|reply| reply.as_ref().err());
+            let problems = problems.cloned().collect::<Vec<_>>().join("; ");
+            not_promoted(format!(
+                "no node of this centre could be frozen ({problems})"
+            ))
+        })
+    }
+}

@@ -1,0 +1,160 @@
+//! Prepares membership changes, including the reinstatement of an old primary.
+//!
+//! A reinstated node is wiped. Its tail, the entries that the promotion dropped, is first copied to
+//! a majority of the new primary.
+
+use std::collections::BTreeSet;
+
+use consensus::Node;
+use consensus::dropped::Found;
+use domain::audit::Row;
+use domain::topology::centre::Centres;
+use domain::topology::centre::nodes::{Change, Tail};
+use domain::topology::cluster;
+use domain::{CentreName, NodeId, Rejection, State};
+
+use super::{join_ids, rejected};
+use crate::convert::status::Refusal;
+
+/// What the reinstatement of a centre would do.
+pub struct Reinstatement {
+    /// The returning nodes, under their new ids.
+    pub add: Vec<cluster::Node>,
+    /// The tail that would be dropped.
+    pub found: Found,
+    /// The nodes that hold a copy of the tail.
+    pub kept_at: Vec<NodeId>,
+    /// The first audit records of the tail.
+    pub records: Vec<Row>,
+}
+
+pub(crate) fn centres<'a>(node: &Node, state: &'a State) -> Result<&'a Centres, Refusal> {
+    let centres = state.centres();
+    centres.ok_or_else(|| rejected(node, state, Rejection::NotFounded))
+}
+
+fn not_reinstated(why: impl ToString) -> Refusal {
+    let why = why.to_string();
+    Refusal::NotReinstated { why }
+}
+
+/// Refuses a change that would leave the main line without a quorum.
+///
+/// # Errors
+/// The state's own rejection if it has one, so that nobody retries an impossible change.
+pub fn check_quorum(node: &Node, state: &State, change: &Change) -> Result<(), Refusal> {
+    if node.goes_on_through(change) {
+        return Ok(());
+    }
+    let invalid = state.may_change_nodes(change).err();
+    Err(rejected(node, state, invalid.unwrap_or(Rejection::TooMany)))
+}
+
+/// Copies the tail to the primary's nodes, and returns those that hold it.
+///
+/// # Errors
+/// `NOT_REINSTATED` unless they are a majority.
+pub async fn preserve_tail(
+    node: &Node,
+    state: &State,
+    tail: &Tail,
+) -> Result<Vec<NodeId>, Refusal> {
+    let primary = &centres(node, state)?.primary;
+    let members: Vec<NodeId> = primary.nodes.iter().map(|member| member.id).collect();
+    let needed = members.len() / 2 + 1;
+    let kept_at = node.have_tail_kept(tail, members).await;
+    if kept_at.len() < needed {
+        return Err(not_reinstated(format!(
+            "the entries to be dropped were copied to {} nodes of {}, and {needed} are needed",
+            kept_at.len(),
+            primary.name
+        )));
+    }
+    Ok(kept_at)
+}
+
+/// Reads the old primary's tail, preserves it, and plans the return of all nodes but the `dead`.
+///
+/// # Errors
+/// `NOT_REINSTATED` if the centre has no retired nodes, or the tail cannot be read or preserved.
+pub async fn assess_reinstatement(
+    node: &Node,
+    state: &State,
+    name: &CentreName,
+    dead: &BTreeSet<NodeId>,
+    records_max: usize,
+) -> Result<Reinstatement, Refusal> {
+    let centres = centres(node, state)?;
+    if centres.named(name).is_none() {
+        return Err(rejected(node, state, Rejection::NoSuchCentre));
+    }
+    // The last incarnation of each node slot.
+    let mut slots = BTreeSet::new();
+    let retired = centres.retired.iter().rev();
+    let retired = retired.filter(|(id, was)| was.centre == *name && slots.insert(id.place()));
+    let mut retired: Vec<_> = retired.collect();
+    retired.reverse();
+    let members = retired.iter().map(|(id, _)| **id).collect();
+    // A machine that has since taken over a slot does not have the old primary's log.
+    retired.retain(|(id, _)| centres.at_place(**id).is_none());
+    if retired.is_empty() {
+        return Err(not_reinstated(format!(
+            "{name} has no retired nodes to reinstate; use tidemark node replace for single nodes"
+        )));
+    }
+    let sources = retired.iter().map(|(id, _)| **id).collect();
+    let mut found = node.find_tail(sources).await.map_err(not_reinstated)?;
+    found.tail.lost = lost_nodes(name, &members, &found, dead)?;
+    let kept_at = preserve_tail(node, state, &found.tail).await?;
+    if !kept_at.contains(&node.id()) {
+        return Err(not_reinstated(format!(
+            "this node has no copy of the entries to be dropped; repeat at node {}",
+            join_ids(&kept_at, ", ")
+        )));
+    }
+    let records = node.kept_tail(&found.tail, found.tail.from, records_max);
+    let records = records.await.map_err(not_reinstated)?;
+    let returning = retired.iter().filter(|(id, _)| !dead.contains(id));
+    let add = returning.map(|(id, was)| cluster::Node {
+        id: centres.next_at(**id),
+        address: was.address.clone(),
+    });
+    Ok(Reinstatement {
+        add: add.collect(),
+        found,
+        kept_at,
+        records,
+    })
+}
+
+/// The unread members, if no majority was read. The operator must have declared each of them dead.
+fn lost_nodes(
+    name: &CentreName,
+    members: &BTreeSet<NodeId>,
+    found: &Found,
+    dead: &BTreeSet<NodeId>,
+) -> Result<BTreeSet<NodeId>, Refusal> {
+    let read = &found.tail.read;
+    if let Some(alive) = read.intersection(dead).next() {
+        return Err(not_reinstated(format!(
+            "node {alive} is reachable, so it cannot be named dead"
+        )));
+    }
+    if read.len() > members.len() / 2 {
+        return Ok(BTreeSet::new());
+    }
+    let lost: BTreeSet<NodeId> = members.difference(read).copied().collect();
+    if lost.is_subset(dead) {
+        return Ok(lost);
+    }
+    let problems: Vec<&str> = found.problems.values().map(String::as_str).collect();
+    Err(not_reinstated(format!(
+        "only {} of {} nodes of {name} are reachable, and only a majority holds every acknowledged \
+         write ({}). Start the others. If they are permanently lost, accept an incomplete list with \
+         --name-dead {}",
+        read.len(),
+        members.len(),
+        problems.join("; "),
+        join_ids(&lost, ",")
+    )))
+}

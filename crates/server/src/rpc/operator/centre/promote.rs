@@ -1,0 +1,113 @@
+//! Handlers for promotion. The work is done by [`Coordinator`].
+
+use proto::operator::v1 as operator;
+use tokio::time::Instant;
+
+use super::message;
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::Edge;
+use crate::edge::approvals;
+use crate::edge::read_log::Read;
+use crate::edge::request::Ask;
+use crate::failover::{Coordinator, Fencing};
+use crate::rpc::admin::account::reason;
+
+/// The failover coordinator of this node.
+#[must_use]
+pub fn coordinator(edge: &Edge) -> Coordinator<'_> {
+    Coordinator {
+        node: edge.node(),
+        entropy: edge.entropy(),
+        fence_hook: edge.parts().fence_hook.as_deref(),
+        pending: edge.waiting(),
+    }
+}
+
+pub(super) async fn assess(
+    edge: &Edge,
+    ask: Ask<operator::AssessPromotionRequest>,
+) -> Result<operator::AssessPromotionResponse, Refusal> {
+    let coordinator = coordinator(edge);
+    let centre = coordinator.promotable_centre().await?;
+    let what = match &ask.reason {
+        Some(reason) => format!("assessment of {}: {reason}", centre.name),
+        None => format!("assessment of {}", centre.name),
+    };
+    edge.note_read(&ask, &edge.node().main().state(), Read::of(what, 0))?;
+    let found = coordinator.assess(&centre).await?;
+    let pending = edge.waiting().read();
+    let (nodes, uncommitted) = (found.reports.0.iter(), found.best.uncommitted.iter());
+    let old_primary = found.old_primary.map(|name| name.to_string());
+    Ok(operator::AssessPromotionResponse {
+        nodes: nodes.map(message::frozen_node).collect(),
+        terms: Some(message::terms(&found.terms)),
+        claim_reason: found.loss_reason.to_owned(),
+        primary_heard_node_ids: found.reachable.iter().map(|node| node.0).collect(),
+        primary: old_primary.unwrap_or_default(),
+        best_loss: message::loss(found.best_loss).into(),
+        was_sealed: found.was_frozen,
+        contested: found.is_contested,
+        now_time: Some(convert::time(edge.now(&edge.node().main().state()))),
+        uncommitted: uncommitted.map(message::entry).collect(),
+        uncommitted_count: found.best.uncommitted_count,
+        waiting: pending.as_ref().map(|(terms, _)| message::terms(terms)),
+        approvers: pending
+            .map(|(_, by)| by.keys().map(ToString::to_string).collect())
+            .unwrap_or_default(),
+    })
+}
+
+pub(super) async fn promote(
+    edge: &Edge,
+    ask: Ask<operator::PromoteRequest>,
+) -> Result<operator::PromoteResponse, Refusal> {
+    let began = Instant::now();
+    let terms = ask.body.terms.as_ref();
+    let terms = terms.ok_or_else(|| Refusal::malformed(Field::Required("terms"), "set"))?;
+    let terms = message::read_terms(terms)?;
+    let primary = terms.centre.to_string();
+    let coordinator = coordinator(edge);
+    let progress = coordinator.approve(terms, |state, act| {
+        approvals::given(edge, &ask, state, ask.body.approval.as_ref(), act)
+    });
+    let progress = progress.await?;
+    let counts = operator::PromoteResponse {
+        approval_count: progress.approvals,
+        needed_count: progress.needed,
+        ..operator::PromoteResponse::default()
+    };
+    let Some(decision) = progress.decision else {
+        return Ok(counts);
+    };
+    coordinator.start(&decision).await?;
+    let fence = match decision.fencing {
+        Fencing::Acknowledged => operator::Fence::Acknowledged,
+        Fencing::Hook => operator::Fence::Hook,
+        Fencing::None => operator::Fence::None,
+    };
+    Ok(operator::PromoteResponse {
+        primary,
+        fence: fence.into(),
+        loss: message::loss(decision.loss).into(),
+        loss_entries: message::loss_entries(decision.loss),
+        loss_reason: decision.loss_reason.to_owned(),
+        duration: prost_types::Duration::try_from(began.elapsed()).ok(),
+        ..counts
+    })
+}
+
+pub(super) async fn release(
+    edge: &Edge,
+    ask: Ask<operator::ReleaseSealsRequest>,
+) -> Result<operator::ReleaseSealsResponse, Refusal> {
+    let coordinator = coordinator(edge);
+    let centre = coordinator.releasable_centre()?;
+    let reason = reason(&ask, &ask.body.reason)?;
+    let what = format!("seals of {} released: {reason}", centre.name);
+    edge.note_read(&ask, &edge.node().main().state(), Read::of(what, 0))?;
+    let released = coordinator.release(&centre).await;
+    Ok(operator::ReleaseSealsResponse {
+        node_ids: released.iter().map(|node| node.0).collect(),
+    })
+}

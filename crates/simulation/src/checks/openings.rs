@@ -1,0 +1,38 @@
+//! Liveness of opening: once faults have ended, a session that is being opened does open.
+
+use domain::SessionId;
+
+use crate::operator::{Mood, must_open};
+use crate::world::World;
+
+const OPENS_WITHIN_MS: u64 = 60_000;
+
+/// The session that is due to open, and since when.
+#[derive(Default)]
+pub(super) struct OpeningWatch(Option<(SessionId, u64)>);
+
+impl OpeningWatch {
+    /// Fails if the same session has been due to open for too long.
+    pub(super) fn check(&mut self, world: &World) -> Result<(), String> {
+        let shared = &world.shared;
+        let is_healed = shared.desk().mood == Mood::Ending;
+        let due = is_healed
+            .then(|| shared.latest())
+            .flatten()
+            .and_then(|state| {
+                let plan = state.plan(state.standing_branch()?)?;
+                must_open(shared, &state, plan).then(|| plan.session.id.clone())
+            });
+        match (&self.0, due) {
+            (Some((session, since)), Some(due)) if *session == due => {
+                if shared.now_ms() > since + OPENS_WITHIN_MS {
+                    return Err(format!(
+                        "liveness: {session} does not open within {OPENS_WITHIN_MS} ms"
+                    ));
+                }
+            }
+            (_, due) => self.0 = due.map(|session| (session, shared.now_ms())),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,265 @@
+//! Operators promote the secondary with the shipped coordinator, following the runbook.
+//!
+//! This module only decides when to assess, approve, repeat or release, and records the claimed
+//! loss for the checks. It never signs two orders for one epoch, or promotes a minority of a centre.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use consensus::Node;
+use consensus::simulated::dice;
+use domain::topology::promotion::{Loss, Terms};
+use domain::{Digest, NodeId, OperatorId, Rejection};
+use server::convert::status::Refusal;
+use server::edge::Edge;
+use server::failover::{Decision, Fencing};
+use server::simulated::coordinator;
+
+use super::{Acted, Mood, OPERATORS, approval, refused, waits_in_vain};
+use crate::client::Mark;
+use crate::world::{Shared, all};
+
+/// How long operators study an assessment: in a hurry, and otherwise.
+const REVIEW_MS_MAX: [u64; 2] = [500, 4_000];
+/// How often operators repeat after `NOT_FENCED` on a healthy network before they start over.
+const NOT_FENCED_MAX: u32 = 8;
+
+/// What operators know about promotions.
+#[derive(Default)]
+pub(crate) struct Promotions {
+    /// Something happened to the primary.
+    pub(crate) alarmed: bool,
+    /// The slots of the nodes that may be frozen.
+    frozen: BTreeSet<u64>,
+    /// The last attempt is over, and its frozen nodes must be released before the next.
+    must_release: bool,
+    attempt: Option<Attempt>,
+    /// The claimed loss, by the name of the new main line.
+    pub(crate) claims: BTreeMap<Digest, Claim>,
+    /// Nodes that confirmed that they have stopped for good, and for which epoch.
+    pub(crate) stopped: BTreeMap<NodeId, u64>,
+    /// Epochs whose main line must not acknowledge any new request.
+    pub(crate) silent: BTreeSet<u64>,
+    /// The marks in each old primary's dropped tail, by its epoch.
+    pub(crate) dropped: BTreeMap<u64, BTreeSet<Mark>>,
+}
+
+impl Promotions {
+    /// Whether a promotion has started and is neither finished nor released.
+    pub(crate) fn is_under_way(&self) -> bool {
+        self.attempt.is_some() || !self.frozen.is_empty()
+    }
+}
+
+/// Terms that operators repeat until the new main line starts.
+struct Attempt {
+    terms: Terms,
+    /// Set by the first decision. Nodes may have accepted the order from then on.
+    claim: Option<Claim>,
+    not_fenced: u32,
+}
+
+/// What the coordinator reported about a promotion.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Claim {
+    pub(crate) loss: Loss,
+    /// Whether a majority of the old primary confirmed that it has stopped.
+    pub(crate) acknowledged: bool,
+    /// The time of the decision in the registers' history.
+    pub(crate) moment: u64,
+}
+
+impl Claim {
+    /// Whether nothing may be lost.
+    pub(crate) fn is_zero(&self) -> bool {
+        self.loss == Loss::None
+    }
+}
+
+/// Continues, releases or starts a promotion; `None` if there is nothing to do.
+pub(super) async fn turn(edge: &Edge, shared: &Shared, mood: Mood) -> Option<Acted> {
+    track_frozen(shared);
+    let (terms, is_frozen, must_release, alarmed) = {
+        let known = &mut shared.desk().promotions;
+        let is_frozen = !known.frozen.is_empty();
+        known.alarmed &= mood == Mood::Busy;
+        known.must_release &= is_frozen;
+        let terms = known.attempt.as_ref().map(|attempt| attempt.terms.clone());
+        (terms, is_frozen, known.must_release, known.alarmed)
+    };
+    let is_ending = mood == Mood::Ending;
+    Some(if let Some(terms) = terms {
+        promote(edge, shared, &terms).await
+    } else if is_frozen && (must_release || is_ending || dice::once_in(3)) {
+        release(edge).await
+    } else if is_frozen || alarmed || is_ending && stopped_in_vain(edge.node(), shared) {
+        assess(edge, shared).await
+    } else {
+        return None;
+    })
+}
+
+/// Reads the status of the running nodes. A node that is down stays suspect, unless its disk is lost.
+fn track_frozen(shared: &Shared) {
+    let nodes = shared.nodes();
+    let mut desk = shared.desk();
+    let frozen = all().filter(|slot| match nodes.get(slot) {
+        Some(node) => node.standing().releasable().is_some(),
+        None => desk.promotions.frozen.contains(slot) && !desk.lost.contains_key(slot),
+    });
+    desk.promotions.frozen = frozen.collect();
+}
+
+/// Whether most of the primary has stopped for an abandoned promotion. Only another one helps.
+fn stopped_in_vain(node: &Node, shared: &Shared) -> bool {
+    let (epoch, centres) = (node.main().reference().epoch, node.centres());
+    let primary: Vec<NodeId> = centres.primary.nodes.iter().map(|one| one.id).collect();
+    let nodes = shared.nodes();
+    let is_latest = nodes
+        .values()
+        .all(|one| one.main().reference().epoch <= epoch);
+    let stopped = nodes
+        .values()
+        .filter(|one| primary.contains(&one.id()) && waits_in_vain(one, epoch));
+    is_latest && stopped.count() > primary.len() / 2
+}
+
+/// Assesses the secondary, if this node belongs to it, and starts an attempt.
+async fn assess(edge: &Edge, shared: &Shared) -> Acted {
+    if edge.node().is_at(&edge.node().centres().primary.name) {
+        return Ok(None);
+    }
+    let coordinator = coordinator(edge);
+    let centre = coordinator.promotable_centre().await.map_err(refused)?;
+    shared.desk().promotions.alarmed = false;
+    shared.desk().promotions.frozen.extend(all());
+    let assessment = coordinator.assess(&centre).await.map_err(refused)?;
+    if !assessment.reports.has_majority() {
+        return Err("too few nodes are frozen".to_owned());
+    }
+    let [hurried, calm] = REVIEW_MS_MAX;
+    let review_ms = dice::below(if dice::once_in(2) { hurried } else { calm });
+    tokio::time::sleep(Duration::from_millis(review_ms)).await;
+    let terms = Terms {
+        accepted_loss: Loss::Unknown,
+        accepts_split_brain: dice::once_in(2),
+        reason: "chance".to_owned(),
+        ..assessment.terms
+    };
+    shared.desk().promotions.attempt = Some(Attempt {
+        terms: terms.clone(),
+        claim: None,
+        not_fenced: 0,
+    });
+    promote(edge, shared, &terms).await
+}
+
+/// Does what the `Promote` handler does, and records the claim before any node can act on it.
+async fn promote(edge: &Edge, shared: &Shared, terms: &Terms) -> Acted {
+    if !terms.voters.contains_key(&edge.node().id()) {
+        return Ok(None);
+    }
+    shared.desk().promotions.frozen.extend(all());
+    match approve(edge, terms).await {
+        Ok(decision) => {
+            record(shared, terms, &decision);
+            coordinator(edge).start(&decision).await.map_err(refused)?;
+        }
+        Err(refusal) if refusal.rejection() == Some(&Rejection::AlreadySo) => {}
+        Err(refusal) => {
+            reconsider(shared, &refusal);
+            return Err(refused(refusal));
+        }
+    }
+    let known = &mut shared.desk().promotions;
+    known.frozen.clear();
+    known.must_release = true;
+    let claim = known.attempt.take().and_then(|attempt| attempt.claim);
+    Ok(claim.map(|claim| match (claim.acknowledged, claim.loss) {
+        (true, Loss::None) => "promoted after fencing, nothing lost",
+        (true, Loss::AtMost(_)) => "promoted after fencing, loss bounded",
+        (true, Loss::Unknown) => "promoted after fencing, loss unknown",
+        (false, Loss::None) => "promoted without fencing, nothing lost",
+        (false, Loss::AtMost(_)) => "promoted without fencing, loss bounded",
+        (false, Loss::Unknown) => "promoted without fencing, loss unknown",
+    }))
+}
+
+/// Operators approve in turn until the coordinator decides.
+async fn approve(edge: &Edge, terms: &Terms) -> Result<Decision, Refusal> {
+    let coordinator = coordinator(edge);
+    for (name, _) in OPERATORS {
+        let progress = coordinator.approve(terms.clone(), |state, act| {
+            let operator = OperatorId::parse(name);
+            let operator = operator.map_err(|error| Refusal::Internal(error.to_string()))?;
+            let approval = approval(state, edge.node().time(), 0, &operator, act);
+            Ok((operator, approval.map_err(Refusal::Internal)?))
+        });
+        if let Some(decision) = progress.await?.decision {
+            return Ok(decision);
+        }
+    }
+    Err(Refusal::Internal("too few approvals".to_owned()))
+}
+
+/// Records a decision. The checks hold the promotion to the first one.
+fn record(shared: &Shared, terms: &Terms, decision: &Decision) {
+    shared.note(&format!(
+        "epoch {} from {}: loss {}: {}; fencing: {:?}",
+        terms.epoch, terms.boundary, decision.loss, decision.loss_reason, decision.fencing
+    ));
+    let claim = Claim {
+        loss: decision.loss,
+        acknowledged: decision.fencing == Fencing::Acknowledged,
+        moment: shared.record().history.moment(),
+    };
+    let known = &mut shared.desk().promotions;
+    let fenced = decision.fenced.iter().map(|node| (*node, terms.epoch));
+    known.stopped.extend(fenced);
+    if let Some(attempt) = known.attempt.as_mut().filter(|one| one.claim.is_none()) {
+        attempt.claim = Some(claim);
+        known.claims.insert(terms.line(), claim);
+        if claim.acknowledged || claim.is_zero() {
+            known.silent.insert(terms.epoch - 1);
+        }
+    }
+}
+
+/// Abandons the attempt if repeating it cannot help.
+fn reconsider(shared: &Shared, refusal: &Refusal) {
+    let nodes = shared.nodes();
+    let mut desk = shared.desk();
+    let is_healed = desk.mood == Mood::Ending;
+    let known = &mut desk.promotions;
+    let Some(attempt) = &mut known.attempt else {
+        return;
+    };
+    let epoch = attempt.terms.epoch;
+    let is_hopeless = if matches!(refusal, Refusal::NotFenced { .. }) {
+        // An old primary that has changed this centre's membership rejects the order every time.
+        attempt.not_fenced += u32::from(is_healed);
+        attempt.claim.is_none() && attempt.not_fenced >= NOT_FENCED_MAX
+    } else {
+        // After a decision, the terms can be dropped only if no node has accepted them.
+        let is_only_frozen = |voter: &NodeId| {
+            let node = nodes.get(&voter.place().0);
+            node.is_some_and(|node| node.standing().releasable().is_some())
+        };
+        attempt.claim.is_none() || is_healed && attempt.terms.voters.keys().all(is_only_frozen)
+    };
+    if is_hopeless {
+        if attempt.claim.is_some_and(|claim| !claim.acknowledged) {
+            known.silent.remove(&(epoch - 1));
+        }
+        known.attempt = None;
+        known.must_release = true;
+    }
+}
+
+/// Releases the frozen nodes of this node's centre.
+async fn release(edge: &Edge) -> Acted {
+    let coordinator = coordinator(edge);
+    let centre = coordinator.releasable_centre().map_err(refused)?;
+    let released = coordinator.release(&centre).await;
+    Ok((!released.is_empty()).then_some("released frozen nodes"))
+}
