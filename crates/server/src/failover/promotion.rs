@@ -270,7 +270,7 @@ impl Coordinator<'_> {
     fn own_centre(&self) -> Result<Centre, Refusal> {
         let id = self.node.id();
         let centre = self.node.centres().of_node(id).cloned();
-        centre.ok_or_else(|| not_promoted(format!("node {id} is no longer a member of a centre")))
+        centre.ok_or_else(|| not_promoted(format!("node {id} is not a member of a centre")))
     }
 
     /// A primary needs no promotion, except during a switchover or against a rival line.
