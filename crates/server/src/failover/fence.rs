@@ -1,0 +1,287 @@
+//! Fences the old primary during a promotion.
+//!
+//! Its nodes are first frozen and read, which is reversible and bounds the data loss. Only if the
+//! operators accepted that loss do the nodes receive the promotion order, which stops them for good.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use consensus::Node;
+use consensus::clockwatch::WORD_AGE_MAX;
+use consensus::node::Error;
+use consensus::promotion::{self, Report};
+use credential::Entropy;
+use domain::topology::centre::Centres;
+use domain::topology::promotion::{Certificate, Found, SealId, Stopped};
+use domain::{CentreName, NodeId, State};
+use futures::future::join_all;
+use tokio::process::Command;
+use tokio::time::Duration;
+
+use super::{FreezeReports, join_ids, not_promoted};
+use crate::convert::status::Refusal;
+
+const HOOK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How the old primary was stopped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fencing {
+    /// A majority of its nodes confirmed that they have stopped.
+    Acknowledged,
+    /// The fence hook reported success.
+    Hook,
+    /// It may still run: the operators accepted the risk of split brain.
+    None,
+}
+
+/// The result of fencing.
+pub(super) struct FenceOutcome {
+    pub(super) fencing: Fencing,
+    /// The nodes that confirmed that they have stopped.
+    pub(super) fenced: Vec<NodeId>,
+    /// The evidence about data loss; `None` when an accepted order is repeated.
+    pub(super) found: Option<Found>,
+}
+
+/// The promotion order of a rival main line in this node's epoch.
+pub(super) fn rival_order(node: &Node) -> Option<Certificate> {
+    let standing = node.standing();
+    let is_current = standing.is_contested(node.main().reference().epoch);
+    standing.conflicting.filter(|_| is_current)
+}
+
+/// Refuses unless the order accepts the data loss that was found.
+pub(super) fn check_loss(order: &Certificate, found: Option<&Found>) -> Result<(), Refusal> {
+    let accepted = order.terms.accepted_loss;
+    match found.map(Found::claim) {
+        Some((loss, why)) if !accepted.covers(loss) => Err(not_promoted(format!(
+            "a loss of {accepted} cannot be claimed; it is {loss}: {why}"
+        ))),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// The nodes that could still run the old main line, as seen from the coordinating node.
+pub(super) struct OldPrimary<'a> {
+    node: &'a Node,
+    pub(super) name: CentreName,
+    members: BTreeSet<NodeId>,
+    /// It runs a rival line of this epoch, not the line that the promotion continues.
+    is_rival: bool,
+}
+
+impl<'a> OldPrimary<'a> {
+    /// The voters of a rival line if there is one, else the centre other than `promoted`. `state`
+    /// must cover the whole log, because unapplied entries may change the membership.
+    pub(super) fn find(node: &'a Node, state: &State, promoted: &CentreName) -> Option<Self> {
+        if let Some(order) = rival_order(node) {
+            return Some(Self {
+                node,
+                name: order.terms.centre,
+                members: order.terms.voters.into_keys().collect(),
+                is_rival: true,
+            });
+        }
+        let other = |centres: &Centres| {
+            let old = centres.all().find(|centre| centre.name != *promoted)?;
+            Some(Self {
+                node,
+                name: old.name.clone(),
+                members: old.nodes.iter().map(|member| member.id).collect(),
+                is_rival: false,
+            })
+        };
+        state
+            .centres()
+            .map_or_else(|| other(&node.centres()), other)
+    }
+
+    /// The members with a recent heartbeat.
+    pub(super) fn reachable(&self) -> Vec<NodeId> {
+        let is_recent = |member: &NodeId| {
+            let contact = self.node.heard().from(*member);
+            contact.is_some_and(|(age, _)| age <= WORD_AGE_MAX)
+        };
+        self.members.iter().copied().filter(is_recent).collect()
+    }
+
+    /// Whether a majority is reachable.
+    pub(super) fn is_reachable(&self) -> bool {
+        self.is_majority(self.reachable().len())
+    }
+
+    fn is_majority(&self, count: usize) -> bool {
+        count > self.members.len() / 2
+    }
+
+    /// Stops the old line, provided that the order accepts the resulting loss. `new` describes the
+    /// new primary's nodes and their best log.
+    pub(super) async fn fence(
+        mut self,
+        entropy: &dyn Entropy,
+        hook: Option<&Path>,
+        order: &Certificate,
+        new: Option<(Found, Report)>,
+    ) -> Result<FenceOutcome, Refusal> {
+        // The order stops a node for good, so send it only if fencing can succeed. A rival line has
+        // stopped already.
+        let has_fallback = hook.is_some() || order.terms.accepts_split_brain;
+        if !has_fallback && !self.is_rival && !self.is_reachable() {
+            return Err(self.not_fenced(&OrderReplies::default()));
+        }
+        let mut frozen = BTreeMap::new();
+        let mut found = None;
+        if let Some((mut new, best)) = new {
+            if self.is_reachable() && !self.is_rival {
+                (new.stopped, frozen) = self.freeze(entropy, &best).await;
+            }
+            found = Some(new);
+        }
+        let outcome = self.stop(hook, order, found, &frozen).await;
+        if outcome.is_err() {
+            // Nodes that accepted the order stay stopped.
+            self.release(&frozen).await;
+        }
+        outcome
+    }
+
+    /// Freezes and reads a majority, and returns the freeze ids. Without a majority, releases all.
+    async fn freeze(
+        &mut self,
+        entropy: &dyn Entropy,
+        new: &Report,
+    ) -> (Option<Stopped>, BTreeMap<NodeId, SealId>) {
+        let reports = FreezeReports::collect(self.node, entropy, self.members.clone()).await;
+        let Some(best) = reports.best().ok().filter(|_| reports.has_majority()) else {
+            self.release(&reports.ids()).await;
+            return (None, BTreeMap::new());
+        };
+        self.members = reports.0.keys().copied().collect();
+        let stopped = promotion::stopped(&reports.frozen(), best, new);
+        (Some(stopped), reports.ids())
+    }
+
+    async fn stop(
+        &self,
+        hook: Option<&Path>,
+        order: &Certificate,
+        mut found: Option<Found>,
+        frozen: &BTreeMap<NodeId, SealId>,
+    ) -> Result<FenceOutcome, Refusal> {
+        check_loss(order, found.as_ref())?;
+        let is_silent = found.as_ref().is_some_and(|found| found.stopped.is_none());
+        let timeout = match is_silent && !self.is_rival {
+            true => promotion::SILENT_MAX,
+            false => promotion::ANSWER_MAX,
+        };
+        let replies = self.send_order(order, frozen, timeout).await;
+        let is_acknowledged = self.is_majority(replies.fenced.len());
+        let accepts_split_brain = order.terms.accepts_split_brain;
+        if !is_acknowledged && hook.is_none() && !accepts_split_brain {
+            return Err(self.not_fenced(&replies));
+        }
+        // Any majority holds every committed entry, so the reading is valid only if a majority stayed
+        // frozen until it accepted the order. A node that an operator released meanwhile refuses it.
+        let stayed = replies.fenced.iter().filter(|id| frozen.contains_key(id));
+        let is_reading_valid = self.is_majority(stayed.count());
+        if let Some(found) = &mut found {
+            found.stopped = found.stopped.filter(|_| is_reading_valid);
+        }
+        check_loss(order, found.as_ref())?;
+        if let Some(stopped) = found.as_mut().and_then(|found| found.stopped.as_mut()) {
+            stopped.gave_up |= replies.degraded;
+        }
+        let fencing = match hook {
+            _ if is_acknowledged => Fencing::Acknowledged,
+            Some(hook) if self.run_hook(hook).await => Fencing::Hook,
+            _ if accepts_split_brain => Fencing::None,
+            _ => return Err(self.not_fenced(&replies)),
+        };
+        Ok(FenceOutcome {
+            fencing,
+            fenced: replies.fenced,
+            found,
+        })
+    }
+
+    /// Sends the order to every member. A frozen one accepts only if it was not released since.
+    async fn send_order(
+        &self,
+        order: &Certificate,
+        frozen: &BTreeMap<NodeId, SealId>,
+        timeout: Duration,
+    ) -> OrderReplies {
+        let calls = self.members.iter().map(|member| async move {
+            let freeze = frozen.get(member).copied();
+            let call = self.node.show_unless_released(*member, order, freeze);
+            (*member, tokio::time::timeout(timeout, call).await)
+        });
+        let mut replies = OrderReplies::default();
+        for (node, reply) in join_all(calls).await {
+            match reply {
+                Ok(Ok(accepted)) => {
+                    replies.fenced.extend(accepted.fenced.then_some(node));
+                    replies.degraded |= accepted.degraded;
+                }
+                Ok(Err(error)) => {
+                    tracing::warn!(%node, %error, "old primary rejected the promotion order");
+                    if let Error::OtherCertificate { node, .. } = error {
+                        replies.on_other_order.push(node);
+                    }
+                }
+                Err(_) => tracing::warn!(%node, "promotion order to the old primary timed out"),
+            }
+        }
+        replies
+    }
+
+    /// Returns whether the fence hook succeeded.
+    async fn run_hook(&self, hook: &Path) -> bool {
+        let mut command = Command::new(hook);
+        let run = command.arg(self.name.as_str()).kill_on_drop(true).status();
+        let error = match tokio::time::timeout(HOOK_TIMEOUT, run).await {
+            Ok(Ok(status)) if status.success() => return true,
+            Ok(Ok(status)) => status.to_string(),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("timed out after {} s", HOOK_TIMEOUT.as_secs()),
+        };
+        tracing::error!(%error, "the fence hook did not stop the old primary");
+        false
+    }
+
+    async fn release(&self, frozen: &BTreeMap<NodeId, SealId>) {
+        let calls = frozen.iter().map(|(node, freeze)| async move {
+            if let Err(error) = self.node.ask_to_release(*node, *freeze).await {
+                tracing::error!(%node, %error, "cannot release a frozen node");
+            }
+        });
+        join_all(calls).await;
+    }
+
+    fn not_fenced(&self, replies: &OrderReplies) -> Refusal {
+        if replies.on_other_order.is_empty() {
+            return Refusal::NotFenced {
+                centre: self.name.clone(),
+                stopped: u32::try_from(replies.fenced.len()).unwrap_or(u32::MAX),
+            };
+        }
+        // An earlier coordinator was lost, with its signatures, after it had fenced these nodes.
+        not_promoted(format!(
+            "node {} of {} has stopped for other terms, signed earlier; cancel them with tidemark \
+             centre release at this centre, then promote again",
+            join_ids(&replies.on_other_order, ", "),
+            self.name
+        ))
+    }
+}
+
+/// The old primary's replies to a promotion order.
+#[derive(Default)]
+struct OrderReplies {
+    /// The nodes that have stopped for good.
+    fenced: Vec<NodeId>,
+    /// Whether any of them had degraded to asynchronous replication.
+    degraded: bool,
+    /// The nodes that stopped for a different order of the same epoch.
+    on_other_order: Vec<NodeId>,
+}

@@ -1,0 +1,394 @@
+//! Coordinates a promotion: freeze and assess, collect approvals, fence, start the new main line.
+//!
+//! No step needs the main line, because that is what was lost.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use consensus::Node;
+use consensus::promotion::Report;
+use credential::Entropy;
+use domain::access::approval::{Act, Approval, By};
+use domain::topology::cluster::Centre;
+use domain::topology::promotion::{Certificate, Found, Loss, Stopped, Terms};
+use domain::{CentreName, NodeId, OperatorId, Rejection, State};
+use futures::future::join_all;
+use tokio::time::{Duration, Instant};
+
+use super::fence::{FenceOutcome, OldPrimary, check_loss, rival_order};
+use super::{Fencing, FreezeReports, not_promoted, rejected};
+use crate::convert::status::Refusal;
+
+/// How long a call waits for the new main line to start.
+const START_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Terms that were approved at this node and wait for more approvals. Lost on restart.
+#[derive(Debug, Default)]
+pub struct PendingPromotion(Mutex<Option<(Terms, By)>>);
+
+impl PendingPromotion {
+    pub(crate) fn read(&self) -> Option<(Terms, By)> {
+        let pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        pending.clone()
+    }
+
+    fn set(&self, pending: Option<(Terms, By)>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = pending;
+    }
+}
+
+/// What a promotion of a frozen centre would do.
+#[derive(Debug)]
+pub struct Assessment {
+    /// The terms to sign, with the loss that can be claimed now and no reason yet.
+    pub terms: Terms,
+    /// The state of each node of the centre.
+    pub reports: FreezeReports,
+    /// The report that the new main line would continue from.
+    pub best: Report,
+    /// Explains the loss in `terms`.
+    pub loss_reason: &'static str,
+    /// The loss if the reachable old primary is fenced and never degraded.
+    pub best_loss: Loss,
+    /// The centre to fence.
+    pub old_primary: Option<CentreName>,
+    /// Its reachable nodes.
+    pub reachable: Vec<NodeId>,
+    /// Whether this node was frozen before the assessment.
+    pub was_frozen: bool,
+    /// Whether a rival main line started in this epoch.
+    pub is_contested: bool,
+}
+
+/// How far an approval brought a promotion.
+#[derive(Debug)]
+pub struct Progress {
+    /// Approvals so far.
+    pub approvals: u32,
+    /// Approvals that the policy requires.
+    pub needed: u32,
+    /// Set once the approvals are complete and the old primary is dealt with.
+    pub decision: Option<Decision>,
+}
+
+/// An approved promotion that is ready for [`Coordinator::start`].
+#[derive(Debug)]
+pub struct Decision {
+    order: Certificate,
+    deadline: Instant,
+    /// How the old primary was stopped.
+    pub fencing: Fencing,
+    /// The old primary's nodes that confirmed that they have stopped.
+    pub fenced: Vec<NodeId>,
+    /// The data loss.
+    pub loss: Loss,
+    /// Explains `loss`.
+    pub loss_reason: &'static str,
+}
+
+/// Promotes the centre of one node.
+#[derive(Clone, Copy)]
+pub struct Coordinator<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) entropy: &'a dyn Entropy,
+    pub(crate) fence_hook: Option<&'a Path>,
+    pub(crate) pending: &'a PendingPromotion,
+}
+
+impl Coordinator<'_> {
+    /// Returns this node's centre if it can be promoted.
+    ///
+    /// # Errors
+    /// `ALREADY_SO` at the primary; `NOT_PROMOTED` at a removed or fenced node.
+    pub async fn promotable_centre(&self) -> Result<Centre, Refusal> {
+        let centre = self.own_centre()?;
+        let standing = self.node.standing();
+        if let Some(Certificate { terms, .. }) = &standing.accepted {
+            let (main, is_own) = (self.node.main(), terms.centre == centre.name);
+            // This node's state predates that promotion, and may still name its centre as primary.
+            if !is_own && main.reference().epoch < terms.epoch {
+                return Err(not_promoted(format!(
+                    "{0} was promoted and {1} has stopped; bring it back with tidemark centre \
+                     reinstate --centre {1}",
+                    terms.centre, centre.name
+                )));
+            }
+            let is_contested = standing.conflicting.is_some() || standing.apart >= terms.epoch;
+            if is_own && !is_contested && main.state().header().epoch < terms.epoch {
+                // Already promoted, unless too many nodes were lost since.
+                drop(self.started(terms, Instant::now() + START_TIMEOUT).await);
+            }
+        }
+        self.refuse_at_primary(&centre)?;
+        Ok(centre)
+    }
+
+    /// Freezes the centre's nodes and works out the terms of its promotion.
+    ///
+    /// # Errors
+    /// `NOT_PROMOTED` if no node can be frozen or read.
+    pub async fn assess(&self, centre: &Centre) -> Result<Assessment, Refusal> {
+        let was_frozen = self.node.standing().sealed.is_some();
+        let reports = self.freeze(centre).await;
+        let (found, best) = self.summarise(&reports)?;
+        let (loss, loss_reason) = found.claim();
+        let state = self.final_state().await?;
+        let old = OldPrimary::find(self.node, &state, &centre.name);
+        let is_reachable = old.as_ref().is_some_and(OldPrimary::is_reachable);
+        let stopped = is_reachable.then_some(Stopped {
+            gave_up: false,
+            beyond: None,
+        });
+        let left_out = reports.0.iter().filter(|(_, reply)| reply.is_err());
+        let terms = Terms {
+            centre: centre.name.clone(),
+            epoch: best.seal.epoch,
+            boundary: best.last,
+            genesis: best.digest,
+            voters: reports.ids(),
+            left_out: left_out.map(|(node, _)| *node).collect(),
+            accepted_loss: loss,
+            accepts_split_brain: false,
+            old: self.node.main_named(),
+            reason: String::new(),
+        };
+        Ok(Assessment {
+            terms,
+            reports,
+            best,
+            loss_reason,
+            best_loss: Found { stopped, ..found }.claim().0,
+            reachable: old.as_ref().map(OldPrimary::reachable).unwrap_or_default(),
+            old_primary: old.map(|old| old.name),
+            was_frozen,
+            is_contested: rival_order(self.node).is_some(),
+        })
+    }
+
+    /// Adds one approval of `terms`; the last one also fences the old primary. `verify` returns the
+    /// caller's verified approval. It is skipped if this node has accepted these terms already.
+    ///
+    /// # Errors
+    /// `ALREADY_SO` once the line has started; `NOT_FENCED`; `NOT_PROMOTED` if the terms are out of
+    /// date or accept too little loss; any error of `verify`.
+    pub async fn approve(
+        &self,
+        terms: Terms,
+        verify: impl FnOnce(&State, &Act) -> Result<(OperatorId, Approval), Refusal>,
+    ) -> Result<Progress, Refusal> {
+        let deadline = Instant::now() + START_TIMEOUT;
+        let centre = self.own_centre()?;
+        let state = self.final_state().await?;
+        if state.certificate().map(|order| &order.terms) == Some(&terms) {
+            return Err(rejected(self.node, &state, Rejection::AlreadySo));
+        }
+        let accepted = self.node.standing().accepted;
+        let accepted = accepted.filter(|order| order.terms == terms);
+        let is_repeat = accepted.is_some();
+        let order = match accepted {
+            Some(order) => order,
+            None => self.add_approval(&state, terms, verify)?,
+        };
+        let mut progress = Progress {
+            approvals: u32::try_from(order.by.len()).unwrap_or(u32::MAX),
+            needed: state.policy().approvals,
+            decision: None,
+        };
+        let new = match is_repeat {
+            true => None,
+            false if progress.approvals < progress.needed => return Ok(progress),
+            false => Some(self.reassess(&order.terms, &centre).await?),
+        };
+        let outcome = self.fence(&state, &order, new).await?;
+        let as_signed = (order.terms.accepted_loss, "as accepted by the operators");
+        let (loss, loss_reason) = outcome.found.map_or(as_signed, |found| found.claim());
+        progress.decision = Some(Decision {
+            order,
+            deadline,
+            fencing: outcome.fencing,
+            fenced: outcome.fenced,
+            loss,
+            loss_reason,
+        });
+        Ok(progress)
+    }
+
+    /// Sends the order to the new primary's nodes and waits for the new main line.
+    ///
+    /// # Errors
+    /// `NOT_PROMOTED` if a node does not accept, `OUTCOME_UNKNOWN` on timeout. Repeat after either.
+    pub async fn start(&self, decision: &Decision) -> Result<(), Refusal> {
+        let order = &decision.order;
+        let voters = order.terms.voters.keys();
+        let calls = voters.map(|voter| self.node.show_certificate(*voter, order));
+        if let Some(error) = join_all(calls).await.into_iter().find_map(Result::err) {
+            tracing::error!(%error, "new primary did not accept the promotion order");
+            return Err(not_promoted(format!(
+                "{error}; repeat the command: the nodes that accepted the order will continue"
+            )));
+        }
+        self.started(&order.terms, decision.deadline).await?;
+        self.pending.set(None);
+        Ok(())
+    }
+
+    /// Returns this node's centre if it may have frozen nodes. A primary has some if a coordinator
+    /// was lost in the middle of fencing it.
+    ///
+    /// # Errors
+    /// `ALREADY_SO` at a primary that runs normally.
+    pub fn releasable_centre(&self) -> Result<Centre, Refusal> {
+        let centre = self.own_centre()?;
+        let members = centre.nodes.iter();
+        let mut peers = members.filter_map(|member| self.node.heard().from(member.id));
+        let may_be_frozen = self.node.standing().releasable().is_some()
+            || peers.any(|(_, status)| status.lines.iter().any(|line| !line.running));
+        if !may_be_frozen {
+            self.refuse_at_primary(&centre)?;
+        }
+        Ok(centre)
+    }
+
+    /// Releases the centre's frozen nodes, and returns those that were released.
+    pub async fn release(&self, centre: &Centre) -> Vec<NodeId> {
+        let calls = member_ids(centre).into_iter().map(|node| async move {
+            match self.node.ask_to_release_any(node).await {
+                Ok(was_frozen) => was_frozen.then_some(node),
+                Err(error) => {
+                    tracing::error!(%node, %error, "cannot release a frozen node");
+                    None
+                }
+            }
+        });
+        let released = join_all(calls).await;
+        self.pending.set(None);
+        released.into_iter().flatten().collect()
+    }
+
+    fn own_centre(&self) -> Result<Centre, Refusal> {
+        let id = self.node.id();
+        let centre = self.node.centres().of_node(id).cloned();
+        centre.ok_or_else(|| not_promoted(format!("node {id} is not a member of a centre")))
+    }
+
+    /// A primary needs no promotion, except during a switchover or against a rival line.
+    fn refuse_at_primary(&self, centre: &Centre) -> Result<(), Refusal> {
+        let centres = self.node.centres();
+        let is_settled = centres.switch.is_none() && rival_order(self.node).is_none();
+        if centres.primary.name == centre.name && is_settled {
+            let state = self.node.main().state();
+            return Err(rejected(self.node, &state, Rejection::AlreadySo));
+        }
+        Ok(())
+    }
+
+    /// The state at the end of this node's log. Terms and approvals are validated against it.
+    async fn final_state(&self) -> Result<Arc<State>, Refusal> {
+        let state = self.node.promoted_from().await;
+        state.map_err(|error| not_promoted(error.to_string()))
+    }
+
+    async fn freeze(&self, centre: &Centre) -> FreezeReports {
+        FreezeReports::collect(self.node, self.entropy, member_ids(centre)).await
+    }
+
+    /// The evidence about data loss at the new primary, and its best log.
+    fn summarise(&self, reports: &FreezeReports) -> Result<(Found, Report), Refusal> {
+        let best = reports.best()?;
+        let found = Found {
+            nodes: reports.0.len(),
+            sealed: reports.frozen().len(),
+            mode: best.mode,
+            degraded: best.degraded,
+            stopped: None,
+            contested: rival_order(self.node).is_some(),
+        };
+        Ok((found, best.clone()))
+    }
+
+    /// Adds the caller's approval to the unexpired ones of the same terms.
+    fn add_approval(
+        &self,
+        state: &State,
+        terms: Terms,
+        verify: impl FnOnce(&State, &Act) -> Result<(OperatorId, Approval), Refusal>,
+    ) -> Result<Certificate, Refusal> {
+        let old = OldPrimary::find(self.node, state, &terms.centre);
+        if matches!(terms.accepted_loss, Loss::AtMost(_))
+            && old.is_some_and(|old| !old.is_reachable())
+        {
+            return Err(not_promoted(
+                "a bounded loss cannot be claimed while the old primary is unreachable",
+            ));
+        }
+        let (operator, approval) = verify(state, &Act::Promotion(Box::new(terms.clone())))?;
+        let valid = state.may_promote(&terms);
+        valid.map_err(|rejection| rejected(self.node, state, rejection))?;
+        let now = self.node.time().max(state.header().clock);
+        let pending = self.pending.read().filter(|(other, _)| *other == terms);
+        let mut by = pending.map(|(_, by)| by).unwrap_or_default();
+        by.retain(|_, approval| now < approval.statement.expires_at);
+        by.insert(operator, approval);
+        self.pending.set(Some((terms.clone(), by.clone())));
+        Ok(Certificate { terms, by })
+    }
+
+    /// Reads the frozen nodes again, and refuses terms that no longer describe them.
+    async fn reassess(&self, terms: &Terms, centre: &Centre) -> Result<(Found, Report), Refusal> {
+        let reports = self.freeze(centre).await;
+        // A node without a report may have accepted the order already; `start` finds out.
+        for (node, id) in reports.ids() {
+            if terms.voters.get(&node).is_some_and(|signed| *signed != id) {
+                return Err(not_promoted(format!(
+                    "node {node} was released after the terms were signed: assess again"
+                )));
+            }
+        }
+        let (found, best) = self.summarise(&reports)?;
+        // A node that came back may hold acknowledged writes beyond the boundary.
+        if best.last > terms.boundary {
+            return Err(not_promoted(format!(
+                "node {} has entries after {}: assess again",
+                best.node, terms.boundary
+            )));
+        }
+        Ok((found, best))
+    }
+
+    async fn fence(
+        &self,
+        state: &State,
+        order: &Certificate,
+        new: Option<(Found, Report)>,
+    ) -> Result<FenceOutcome, Refusal> {
+        if let Some(old) = OldPrimary::find(self.node, state, &order.terms.centre) {
+            return old.fence(self.entropy, self.fence_hook, order, new).await;
+        }
+        let found = new.map(|(found, _)| found);
+        check_loss(order, found.as_ref())?;
+        Ok(FenceOutcome {
+            fencing: Fencing::Acknowledged,
+            fenced: Vec::new(),
+            found,
+        })
+    }
+
+    /// Waits until the new main line has started on this node.
+    async fn started(&self, terms: &Terms, deadline: Instant) -> Result<(), Refusal> {
+        while Instant::now() < deadline {
+            if self.node.main().state().header().epoch == terms.epoch {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Err(Refusal::OutcomeUnknown {
+            request_id: String::new(),
+        })
+    }
+}
+
+fn member_ids(centre: &Centre) -> BTreeSet<NodeId> {
+    centre.nodes.iter().map(|node| node.id).collect()
+}
