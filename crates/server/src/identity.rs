@@ -1,9 +1,7 @@
-//! Who calls: a client certificate's one URI SAN, the listener it came in by, and the record that
-//! the state has of the caller (LOGIN.md, "Who calls").
+//! Identifies a caller by its client certificate, its listener and its registration.
 //!
-//! That the certificate leads to the listener's own anchor was checked before, by TLS. Here the
-//! role must fit the listener, and the key must be the registered one. Deliberately absent: the
-//! person behind a front end, whom only a token names.
+//! TLS has already verified the chain. Here the role in the URI SAN must match the listener, and
+//! the key must be the registered one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -86,16 +84,18 @@ impl Caller {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// TLS gave no certificate.
-    #[error("the caller showed no certificate")]
+    #[error("the caller presented no client certificate")]
     NoCertificate,
     /// The certificate names nobody.
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
     /// The certificate is of another cluster.
-    #[error("the caller's certificate is of another cluster")]
+    #[error(
+        "the caller's certificate belongs to another cluster; check the profile and the address"
+    )]
     OtherCluster,
     /// The caller does not call at this listener.
-    #[error("{holder} does not call at the {listener} listener")]
+    #[error("{holder} cannot use the {listener} listener; connect to the port for its role")]
     WrongListener {
         /// Who called.
         holder: String,
@@ -103,19 +103,21 @@ pub enum Error {
         listener: Listener,
     },
     /// The cluster has no record of the caller.
-    #[error("{holder} is not registered")]
+    #[error("{holder} is not registered; operators can register it with tidemark caller")]
     NotRegistered {
         /// Who called.
         holder: String,
     },
     /// The record names another key.
-    #[error("{holder} is registered with another key")]
+    #[error(
+        "{holder} is registered with another key; use the registered key, or register this one"
+    )]
     OtherKey {
         /// Who called.
         holder: String,
     },
     /// The state does not know yet who is registered.
-    #[error("the cluster is being founded")]
+    #[error("the cluster is still initialising; retry shortly")]
     NotFounded,
 }
 
@@ -125,9 +127,9 @@ const CERTIFICATES_MAX: usize = 256;
 /// What was read of the certificates that callers showed: every call of a connection shows the same
 /// one. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub struct Certificates(Arc<RwLock<BTreeMap<Vec<u8>, Arc<certificate::Peer>>>>);
+pub struct CertificateCache(Arc<RwLock<BTreeMap<Vec<u8>, Arc<certificate::Peer>>>>);
 
-impl Certificates {
+impl CertificateCache {
     fn read(&self, der: &[u8]) -> Result<Arc<certificate::Peer>, certificate::Error> {
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
         if let Some(peer) = known.get(der) {
@@ -149,7 +151,7 @@ impl Certificates {
 /// # Errors
 /// [`Error`], which names what does not fit; `NotFounded` before the state knows anybody.
 pub fn identify(
-    certificates: &Certificates,
+    certificates: &CertificateCache,
     chain: Option<&[impl AsRef<[u8]>]>,
     listener: Listener,
     founding: Option<&Founding>,
@@ -318,7 +320,7 @@ mod tests {
             domain::apply(&mut state, &domain::LineId::Main, at, &envelope);
         }
         identify(
-            &Certificates::default(),
+            &CertificateCache::default(),
             Some(std::slice::from_ref(&shown.certificate)),
             listener,
             founding,

@@ -1,8 +1,8 @@
-//! The gRPC edge: who calls, what a person typed, and what the line answered.
+//! The gRPC server of a node: listeners, request handlers and background tasks.
 //!
-//! Everything slow, secret or random is settled here, before a command is proposed: passwords are
-//! verdicts, codes are sealed, tokens are hashed. What is deliberately absent: any rule about
-//! accounts and sessions. Those are `domain`'s, and this crate only asks.
+//! Slow, secret or random work happens here, before a command is proposed: passwords are verified,
+//! codes are encrypted and tokens are hashed. The rules for accounts and sessions are in `domain`.
+//! `docs/contributing.md` gives the order in which the modules may import each other.
 
 pub mod admission;
 pub mod config;
@@ -10,6 +10,7 @@ pub mod convert;
 pub mod edge;
 pub mod failover;
 pub mod health;
+pub mod identity;
 pub mod mail;
 pub mod node;
 pub mod rpc;
@@ -18,5 +19,5 @@ pub mod simulated;
 pub mod tasks;
 pub mod transport;
 
-pub use config::Config;
-pub use node::{Error, Node, peer_name};
+pub use config::{Config, peer_name};
+pub use node::{Error, Node};

@@ -1,31 +1,20 @@
-//! What may be asked from one address by people who have proved nothing, before anything is hashed
-//! or proposed for them (S13, S23): nobody fills the log, the audit or a front end's requests from
-//! one address, nor tries one password on every account.
+//! Per-address rate limit for unauthenticated calls (S13, S23).
 //!
-//! It is the same whoever is asked about, so that a wait tells nothing of any account. Many people
-//! sit behind one address: it may ask much at once, and whoever proves who they are gives back what
-//! the login spent. What is refused to everybody alike, as while no session is open, costs nothing;
-//! nor does going on with what was begun. Each node counts for itself, in memory.
-//!
-//! Deliberately absent: what holders of a good token ask. They are known by name, and can be ended.
+//! It keeps one address from flooding the log or trying a password on every account. The limit does
+//! not depend on the user id, so a wait reveals nothing about an account. Many people may share an
+//! address: the burst is large, and a successful login is refunded. Each node counts in memory, on
+//! its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use domain::UnixMs;
 use domain::primitives::id::{AccountId, FrontEndId};
-use domain::{Rejection, UnixMs};
-
-use crate::convert::status::{Field, Refusal};
-use crate::edge::Edge;
-use crate::edge::request::Ask;
-use crate::rpc::token;
-use crate::transport::client_address::{self, rate_limit_key};
-use crate::transport::identity::Caller;
 
 /// What may be asked.
 #[derive(Debug, Clone, Copy)]
-struct Allowance {
+struct BucketLimit {
     /// Calls at once.
     at_once_max: u64,
     /// How long until one of them comes back.
@@ -33,13 +22,13 @@ struct Allowance {
 }
 
 /// Of an address: 30 a minute come back.
-const ADDRESS: Allowance = Allowance {
+const ADDRESS: BucketLimit = BucketLimit {
     at_once_max: 600,
     back_every_ms: 2_000,
 };
 /// Of all people together for whom a front end states no address: a market's Monday morning, 50
 /// logins a second for ten minutes, passes even if none of them succeeds.
-const UNSTATED: Allowance = Allowance {
+const UNSTATED: BucketLimit = BucketLimit {
     at_once_max: 60_000,
     back_every_ms: 20,
 };
@@ -57,9 +46,9 @@ const LATELY_MAX: usize = 100_000;
 const ADDRESSES_MAX: usize = 20_000;
 
 /// A front end, and an address that it states.
-type Origin = (FrontEndId, Option<IpAddr>);
+pub(crate) type Origin = (FrontEndId, Option<IpAddr>);
 
-impl Allowance {
+impl BucketLimit {
     fn of((_, address): &Origin) -> Self {
         match address {
             Some(_) => ADDRESS,
@@ -70,13 +59,13 @@ impl Allowance {
 
 /// Calls that have not come back, as of a time.
 #[derive(Debug, Clone, Copy)]
-struct Spent {
+struct BucketUsage {
     calls: u64,
     at: UnixMs,
 }
 
-impl Spent {
-    fn as_of(self, now: UnixMs, allowance: Allowance) -> Self {
+impl BucketUsage {
+    fn as_of(self, now: UnixMs, allowance: BucketLimit) -> Self {
         let back = now.since(self.at) / allowance.back_every_ms;
         if back >= self.calls {
             return Self { calls: 0, at: now };
@@ -90,13 +79,13 @@ impl Spent {
 
 /// What is remembered of an hour.
 #[derive(Debug, Default)]
-struct Lately {
+struct RecentActivity {
     since: UnixMs,
     gave_back: BTreeSet<AccountId>,
     gone_on: BTreeMap<[u8; 16], u8>,
 }
 
-impl Lately {
+impl RecentActivity {
     fn as_of(&mut self, now: UnixMs) -> &mut Self {
         let full = self.gave_back.len().max(self.gone_on.len()) >= LATELY_MAX;
         if full || now.since(self.since) >= HOUR_MS {
@@ -111,15 +100,15 @@ impl Lately {
 
 #[derive(Debug, Default)]
 struct Counts {
-    spent: BTreeMap<Origin, Spent>,
-    lately: Lately,
+    spent: BTreeMap<Origin, BucketUsage>,
+    lately: RecentActivity,
 }
 
-/// What the addresses have spent here.
+/// A token bucket for each front end and client address.
 #[derive(Debug, Default)]
-pub(crate) struct Allowances(Mutex<Counts>);
+pub(crate) struct RateLimiter(Mutex<Counts>);
 
-impl Allowances {
+impl RateLimiter {
     fn counts(&self) -> MutexGuard<'_, Counts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -128,14 +117,16 @@ impl Allowances {
     ///
     /// # Errors
     /// When the next one comes back, if all are spent.
-    fn spend(&self, origin: Origin, now: UnixMs) -> Result<(), UnixMs> {
-        let allowance = Allowance::of(&origin);
+    pub(crate) fn spend(&self, origin: Origin, now: UnixMs) -> Result<(), UnixMs> {
+        let allowance = BucketLimit::of(&origin);
         let mut counts = self.counts();
         let all = &mut counts.spent;
         if all.len() >= ADDRESSES_MAX && !all.contains_key(&origin) {
             make_room(all, now);
         }
-        let spent = all.entry(origin).or_insert(Spent { calls: 0, at: now });
+        let spent = all
+            .entry(origin)
+            .or_insert(BucketUsage { calls: 0, at: now });
         *spent = spent.as_of(now, allowance);
         if spent.calls >= allowance.at_once_max {
             return Err(spent.at.plus(allowance.back_every_ms));
@@ -145,7 +136,7 @@ impl Allowances {
     }
 
     /// Gives back what a success of the account is worth.
-    fn give_back(&self, origin: &Origin, account: &AccountId, now: UnixMs) {
+    pub(crate) fn give_back(&self, origin: &Origin, account: &AccountId, now: UnixMs) {
         let mut counts = self.counts();
         // Its own call always, and more but once an hour: else whoever has an account would buy
         // guesses at others by logging in.
@@ -157,7 +148,7 @@ impl Allowances {
     }
 
     /// Whether another call that goes on with this costs nothing; it is counted.
-    fn goes_on(&self, begun: [u8; 16], now: UnixMs) -> bool {
+    pub(crate) fn goes_on(&self, begun: [u8; 16], now: UnixMs) -> bool {
         let mut counts = self.counts();
         let calls = counts.lately.as_of(now).gone_on.entry(begun).or_default();
         *calls = calls.saturating_add(1);
@@ -167,8 +158,9 @@ impl Allowances {
 
 /// Forgets the half that spent least: what is lost with it is little, and it is not done again for
 /// as many addresses more.
-fn make_room(all: &mut BTreeMap<Origin, Spent>, now: UnixMs) {
-    let left = |origin: &Origin, spent: &Spent| spent.as_of(now, Allowance::of(origin)).calls;
+fn make_room(all: &mut BTreeMap<Origin, BucketUsage>, now: UnixMs) {
+    let left =
+        |origin: &Origin, spent: &BucketUsage| spent.as_of(now, BucketLimit::of(origin)).calls;
     let mut calls: Vec<u64> = all
         .iter()
         .map(|(origin, spent)| left(origin, spent))
@@ -179,119 +171,20 @@ fn make_room(all: &mut BTreeMap<Origin, Spent>, now: UnixMs) {
     all.retain(|origin, spent| left(origin, spent) > median);
 }
 
-impl Edge {
-    /// Takes a call from what the address may ask, of somebody who need not have proved anything,
-    /// whatever token is shown. Asked once it is known that the service would do it for anybody.
-    ///
-    /// # Errors
-    /// `RATE_LIMITED` when all is spent, which is counted and leaves no record of its own.
-    pub fn hear<B>(&self, ask: &Ask<B>, address: Option<IpAddr>) -> Result<(), Refusal> {
-        let Some(origin) = origin(ask, address) else {
-            return Ok(());
-        };
-        let now = self.node().time();
-        self.allowances().spend(origin, now).map_err(|until| {
-            self.unheard().count(address);
-            Refusal::Rejected {
-                rejection: Rejection::RateLimited { until },
-                clock: now,
-            }
-        })
-    }
-
-    /// As `hear`, where the call goes on with a login or an initiation: with one that is under way
-    /// at the same front end it costs nothing, so that who has begun can end, whatever others
-    /// behind the address spend. Whether one is under way must depend on nothing but what its
-    /// caller did (S23).
-    ///
-    /// # Errors
-    /// As `hear`.
-    pub fn hear_on<B>(
-        &self,
-        ask: &Ask<B>,
-        address: Option<IpAddr>,
-        under_way: Option<[u8; 16]>,
-    ) -> Result<(), Refusal> {
-        let now = self.node().time();
-        match under_way.is_some_and(|begun| self.allowances().goes_on(begun, now)) {
-            true => Ok(()),
-            false => self.hear(ask, address),
-        }
-    }
-
-    /// The person's address. As `hear`, where the call is for the holder of a token alone: with a
-    /// good one it costs nothing.
-    ///
-    /// # Errors
-    /// `MALFORMED_CLIENT_ADDRESS`; as `hear`, and as `line`.
-    pub fn hear_holder<B>(&self, ask: &Ask<B>, stated: &str) -> Result<Option<IpAddr>, Refusal> {
-        let address = address(ask, stated)?;
-        let state = self.serving_line().state();
-        let now = self.now(&state);
-        let good = ask
-            .token
-            .is_some_and(|token| token::shown(&state, &ask.caller, &token, now).is_ok());
-        if !good && origin(ask, address).is_some() {
-            self.line(ask)?;
-            self.hear(ask, address)?;
-        }
-        Ok(address)
-    }
-
-    /// Notes that the account's holder, at the address, proved who they are.
-    pub fn proved<B>(&self, ask: &Ask<B>, address: Option<IpAddr>, account: &AccountId) {
-        if let Some(origin) = origin(ask, address) {
-            let now = self.node().time();
-            self.allowances().give_back(&origin, account, now);
-        }
-    }
-}
-
-/// Who is counted; nobody where an operator asks.
-fn origin<B>(ask: &Ask<B>, address: Option<IpAddr>) -> Option<Origin> {
-    match &ask.caller {
-        Caller::FrontEnd(id, _) => Some((id.clone(), address.map(rate_limit_key))),
-        Caller::BackEnd(_) | Caller::Operator(_) | Caller::Node(_) | Caller::Script(_) => None,
-    }
-}
-
-/// The person's address: as the proxy saw it if a page calls, else as the front end states it; none
-/// when it says nothing.
-///
-/// # Errors
-/// `MALFORMED_CLIENT_ADDRESS`.
-pub(crate) fn address<B>(ask: &Ask<B>, stated: &str) -> Result<Option<IpAddr>, Refusal> {
-    let malformed = || {
-        Refusal::malformed(
-            Field::ClientAddress,
-            "one IP address, with or without a port",
-        )
-    };
-    let address = match ask.seen_at {
-        Some(seen) => Some(seen),
-        None if stated.is_empty() => None,
-        None => Some(client_address::parse(stated).ok_or_else(malformed)?),
-    };
-    if let Some(address) = address {
-        // Read again, it is the same.
-        let _known = ask.address.set(address);
-    }
-    Ok(address)
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
+    use crate::admission::client_address::rate_limit_key;
 
     fn at(address: &str) -> Origin {
         let address: IpAddr = address.parse().unwrap();
         ("web-1".parse().unwrap(), Some(rate_limit_key(address)))
     }
 
-    fn spend_all(allowances: &Allowances, origin: &Origin, now: UnixMs) -> u64 {
+    fn spend_all(allowances: &RateLimiter, origin: &Origin, now: UnixMs) -> u64 {
         let mut calls = 0;
         while allowances.spend(origin.clone(), now).is_ok() {
             calls += 1;
@@ -301,7 +194,7 @@ mod tests {
 
     #[test]
     fn an_address_that_spent_all_waits_and_another_does_not_s13() {
-        let allowances = Allowances::default();
+        let allowances = RateLimiter::default();
         let (flood, desk) = (at("198.51.100.7"), at("192.0.2.1"));
         let now = UnixMs(1_000_000);
         assert_eq!(spend_all(&allowances, &flood, now), ADDRESS.at_once_max);
@@ -326,7 +219,7 @@ mod tests {
 
     #[test]
     fn an_office_whose_people_log_in_never_waits() {
-        let allowances = Allowances::default();
+        let allowances = RateLimiter::default();
         let (office, now) = (at("192.0.2.1"), UnixMs(0));
         // All of them begin before the first has typed a code; every hour anew, and twice in it.
         for round in 0..20 {
@@ -349,7 +242,7 @@ mod tests {
 
     #[test]
     fn who_logs_in_again_and_again_buys_no_guesses_at_others_s13() {
-        let allowances = Allowances::default();
+        let allowances = RateLimiter::default();
         let (origin, now) = (at("198.51.100.7"), UnixMs(0));
         let mut guesses = 0;
         while allowances.spend(origin.clone(), now).is_ok() {
@@ -361,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_market_without_addresses_logs_in_on_monday_morning() {
-        let allowances = Allowances::default();
+        let allowances = RateLimiter::default();
         let everybody: Origin = ("web-1".parse().unwrap(), None);
         for second in 0..600 {
             let now = UnixMs(second * 1_000);
@@ -373,7 +266,7 @@ mod tests {
 
     #[test]
     fn what_was_begun_is_gone_on_with_for_nothing_but_not_for_ever() {
-        let allowances = Allowances::default();
+        let allowances = RateLimiter::default();
         let free = |begun| {
             let calls = (0..100).filter(|_| allowances.goes_on([begun; 16], UnixMs(0)));
             calls.count()
@@ -391,7 +284,7 @@ mod tests {
 
     #[test]
     fn however_many_addresses_come_who_spent_most_is_not_forgotten() {
-        let allowances = Allowances::default();
+        let allowances = RateLimiter::default();
         let flood = at("198.51.100.7");
         let now = UnixMs(0);
         spend_all(&allowances, &flood, now);

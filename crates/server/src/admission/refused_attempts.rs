@@ -1,28 +1,13 @@
-//! Attempts that a node refuses without looking at anything of them, counted by address and minute
-//! (LOGIN.md, "Audit"): a record of each would be a way to fill the log without a password.
+//! Counts refused attempts by address.
 //!
-//! The counts go to the line that serves. While no session is open no line takes an entry for them
-//! (LINES.md, "The plan of a session"): those of that time go to this node's own trail.
-//!
-//! What was not recorded when the node is killed is lost with it: at most a minute's.
-//! Deliberately absent: refusals that say something of the attempt. They are recorded one by one,
-//! until there are too many of one address in the minute.
+//! One audit record per attempt would let anybody fill the log without a password.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
-use consensus::Proposal;
-use domain::apply::outcome;
-use domain::auth::login::{Command, UNHEARD_MAX};
-use domain::{Actor, NodeId};
-use tokio::time::MissedTickBehavior;
+use domain::auth::login::UNHEARD_MAX;
 
-use crate::edge::Edge;
-
-/// How often counts are recorded.
-const RECORDED_EVERY: Duration = Duration::from_secs(60);
 /// Attempts of one address that are recorded one by one in that time.
 const SINGLY_MAX: u32 = 60;
 /// Addresses that are told apart in that time; further ones are counted together.
@@ -34,11 +19,11 @@ struct Count {
     unheard: u32,
 }
 
-/// What was refused unheard since it was last recorded.
+/// Refused attempts since the counts were last recorded.
 #[derive(Debug, Default)]
-pub(crate) struct Unheard(Mutex<BTreeMap<Option<IpAddr>, Count>>);
+pub(crate) struct RefusedAttempts(Mutex<BTreeMap<Option<IpAddr>, Count>>);
 
-impl Unheard {
+impl RefusedAttempts {
     fn with<T>(&self, address: Option<IpAddr>, change: impl FnOnce(&mut Count) -> T) -> T {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let full = counts.len() >= ADDRESSES_MAX && !counts.contains_key(&address);
@@ -66,7 +51,7 @@ impl Unheard {
     }
 
     /// Puts back what was taken, and could not be recorded.
-    fn put_back(&self, counts: Vec<(Option<IpAddr>, u32)>) {
+    pub(crate) fn put_back(&self, counts: Vec<(Option<IpAddr>, u32)>) {
         for (address, unheard) in counts {
             self.with(address, |count| {
                 count.unheard = count.unheard.saturating_add(unheard);
@@ -75,7 +60,7 @@ impl Unheard {
     }
 
     /// What was counted, and begins anew: the most of an address first, further ones together.
-    fn take(&self) -> Vec<(Option<IpAddr>, u32)> {
+    pub(crate) fn take(&self) -> Vec<(Option<IpAddr>, u32)> {
         let counts = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
         let mut told: Vec<_> = counts
             .into_iter()
@@ -89,113 +74,5 @@ impl Unheard {
             .fold(0_u32, |sum, (_, unheard)| sum.saturating_add(*unheard));
         told.extend((rest > 0).then_some((None, rest)));
         told
-    }
-}
-
-/// Records the counts of each minute until the node stops, which records the last ones itself.
-pub(crate) async fn keep(edge: Edge) {
-    let mut stopping = edge.parts().stopping.clone();
-    let mut every = tokio::time::interval(RECORDED_EVERY);
-    every.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            _ = every.tick() => {}
-            _ = stopping.wait_for(|stop| *stop) => return,
-        }
-        note_outside_session(&edge);
-        record(&edge).await;
-    }
-}
-
-/// Notes in this node's own trail what was refused while no session was open: one record of all.
-pub(crate) fn note_outside_session(edge: &Edge) {
-    let counts = edge.outside_session().take();
-    if counts.is_empty() {
-        return;
-    }
-    if let Err(error) = edge.note_attempts(&counts) {
-        tracing::error!(%error, "attempts outside a session were not noted");
-        edge.outside_session().put_back(counts);
-    }
-}
-
-/// Records what was counted on the line that serves.
-pub(crate) async fn record(edge: &Edge) {
-    let counts = edge.unheard().take();
-    if counts.is_empty() {
-        return;
-    }
-    let proposal = Proposal {
-        actor: Actor::Node(NodeId(edge.node().id().0)),
-        request: None,
-        command: domain::Command::Login(Command::Unheard {
-            counts: counts.clone(),
-        }),
-    };
-    match edge
-        .serving_line()
-        .propose(proposal)
-        .await
-        .map(|told| told.result)
-    {
-        Ok(outcome::Result::Done(_)) => {}
-        Ok(outcome::Result::FailedAttempt(_) | outcome::Result::Rejected(_)) | Err(_) => {
-            // It is tried again with the next minute's.
-            edge.unheard().put_back(counts);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::Ipv4Addr;
-
-    use super::*;
-
-    fn at(last: u8) -> Option<IpAddr> {
-        Some(IpAddr::V4(Ipv4Addr::new(10, 0, 0, last)))
-    }
-
-    #[test]
-    fn an_address_is_recorded_singly_and_then_counted() {
-        let unheard = Unheard::default();
-        let singly = (0..SINGLY_MAX + 7).filter(|_| unheard.recorded_singly(at(1)));
-        assert_eq!(singly.count(), SINGLY_MAX as usize);
-        assert!(
-            unheard.recorded_singly(at(2)),
-            "another address has its own"
-        );
-        assert_eq!(unheard.take(), [(at(1), 7)]);
-        assert!(unheard.take().is_empty());
-    }
-
-    #[test]
-    fn the_most_frequent_addresses_are_named_and_the_others_counted_together() {
-        let unheard = Unheard::default();
-        for last in 0..100 {
-            for _ in 0..=last {
-                unheard.count(at(last));
-            }
-        }
-        let told = unheard.take();
-        assert_eq!(told.len(), UNHEARD_MAX);
-        assert_eq!(told.first(), Some(&(at(99), 100)));
-        let sum: u32 = told.iter().map(|(_, count)| count).sum();
-        assert_eq!(sum, (1..=100).sum::<u32>());
-        assert_eq!(told.last().map(|(address, _)| *address), Some(None));
-    }
-
-    #[test]
-    fn there_is_room_for_so_many_addresses_and_no_more() {
-        let unheard = Unheard::default();
-        let addresses = (0..=u32::try_from(ADDRESSES_MAX).unwrap_or(u32::MAX)).map(Ipv4Addr::from);
-        for address in addresses {
-            unheard.count(Some(IpAddr::V4(address)));
-        }
-        let held = unheard.0.lock().unwrap_or_else(PoisonError::into_inner);
-        assert!(held.len() <= ADDRESSES_MAX + 1);
-        drop(held);
-        let sum: u32 = unheard.take().iter().map(|(_, count)| count).sum();
-        assert_eq!(usize::try_from(sum).unwrap_or(0), ADDRESSES_MAX + 1);
     }
 }

@@ -5,7 +5,7 @@ use domain::NodeId;
 
 use crate::config::Config;
 use crate::config::input_file::InputFile;
-use crate::node::peer_name;
+use crate::config::peer_name;
 
 /// The node's settings. The server name is absent if its certificate cannot be read.
 #[must_use]

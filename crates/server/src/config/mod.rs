@@ -1,13 +1,13 @@
-//! `node.toml`: what one node is told by the file it is started with.
+//! Parses and validates `node.toml`.
 //!
-//! Unknown fields are refused, so that a misspelt one does not silently keep its default. What
-//! the whole cluster agrees on (policy, calendar, who is registered) is deliberately absent: that
-//! is in the state.
+//! Unknown keys are refused, so that a misspelt key cannot silently keep its default. Cluster-wide
+//! settings (policy, calendar, registrations) are in the replicated state.
 
 pub mod authenticator;
 pub mod deployment;
 pub mod input_file;
 pub mod reloadable;
+pub mod web;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -21,12 +21,20 @@ use serde::Deserialize;
 
 use crate::config::authenticator::AuthenticatorIssuer;
 use crate::config::input_file::InputFile;
-use crate::transport::grpc_web::Pages;
+use crate::config::web::WebOrigins;
 
+/// Largest request message that a listener accepts, in bytes.
+pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 /// Most threads that hash passwords.
 pub const HASHING_THREADS_MAX: usize = 256;
 /// Most passwords that wait for a hashing thread.
 pub const HASHING_QUEUE_MAX: usize = 65_536;
+
+/// The DNS name in a node's certificate that peers verify, whatever the node's address.
+#[must_use]
+pub fn peer_name(node: NodeId) -> String {
+    format!("node-{node}.tidemark.internal")
+}
 
 /// Why a configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -81,7 +89,7 @@ pub struct Config {
     /// Where the node listens.
     pub listen: Listen,
     /// The pages that may call by gRPC-Web; none unless the file names their origins.
-    pub pages: Pages,
+    pub pages: WebOrigins,
     /// Whom the node trusts.
     pub anchors: Anchors,
     /// Where in a card's certificate its identity is.
@@ -155,12 +163,12 @@ pub struct Mail {
     /// The sender's address.
     pub from: String,
     /// Where it goes.
-    pub way: Way,
+    pub way: MailTransport,
 }
 
 /// Where mail goes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Way {
+pub enum MailTransport {
     /// Into a folder, a file a message: for drills, and for an agent that picks them up.
     Folder(PathBuf),
     /// To a mail server.
@@ -286,7 +294,7 @@ impl Config {
         let Hashing { threads, queue } = file.hashing;
         if threads > HASHING_THREADS_MAX {
             return Err(wrong(&format_args!(
-                "hashing.threads must be at most {HASHING_THREADS_MAX}; 0 for one a core"
+                "hashing.threads must be at most {HASHING_THREADS_MAX}; use 0 for one thread per core"
             )));
         }
         if !(1..=HASHING_QUEUE_MAX).contains(&queue) {
@@ -297,19 +305,19 @@ impl Config {
         let data = base.join(file.data);
         let way = match (file.mail.folder, file.mail.smtp) {
             (Some(_), Some(_)) => {
-                return Err(wrong(&"mail.folder and mail.smtp exclude each other"));
+                return Err(wrong(&"mail.folder and mail.smtp are both set; remove one"));
             }
-            (Some(folder), None) => Way::Folder(base.join(folder)),
-            (None, None) => Way::Folder(data.join("outbox")),
+            (Some(folder), None) => MailTransport::Folder(base.join(folder)),
+            (None, None) => MailTransport::Folder(data.join("outbox")),
             (None, Some(mut smtp)) => {
                 if smtp.user.is_some() != smtp.password_file.is_some() {
                     return Err(wrong(
-                        &"mail.smtp.user and mail.smtp.password_file go together",
+                        &"set both mail.smtp.user and mail.smtp.password_file, or neither",
                     ));
                 }
                 smtp.password_file = smtp.password_file.map(|file| base.join(file));
                 smtp.anchors = smtp.anchors.map(|file| base.join(file));
-                Way::Smtp(smtp)
+                MailTransport::Smtp(smtp)
             }
         };
         Ok(Self {
@@ -320,7 +328,7 @@ impl Config {
             certificate: base.join(file.certificate),
             private_key: base.join(file.private_key),
             listen: file.listen,
-            pages: Pages::parse(&file.web_origins, file.web_address_header.as_deref())
+            pages: WebOrigins::parse(&file.web_origins, file.web_address_header.as_deref())
                 .map_err(|what| wrong(&what))?,
             anchors: Anchors {
                 front: base.join(file.anchors.front),
@@ -394,7 +402,7 @@ cards = "cards.pem"
         let listed = parse(&format!("breached_passwords = \"pwned.txt\"\n{NODE}")).unwrap();
         let list = listed.breached_passwords.unwrap();
         assert_eq!(list, Path::new("/srv/n1/pwned.txt"));
-        let Way::Folder(outbox) = config.mail.way else {
+        let MailTransport::Folder(outbox) = config.mail.way else {
             panic!("a folder is the default");
         };
         assert_eq!(outbox, Path::new("/srv/n1/data/outbox"));
@@ -405,7 +413,7 @@ cards = "cards.pem"
         let smtp =
             "smtp = { host = \"m\", port = 465, security = \"tls\", anchors = \"mail.pem\" }";
         let config = parse(&format!("{NODE}\n[mail]\n{smtp}")).unwrap();
-        let Way::Smtp(smtp) = config.mail.way else {
+        let MailTransport::Smtp(smtp) = config.mail.way else {
             panic!("a mail server was named");
         };
         assert_eq!(smtp.security, SmtpSecurity::Tls);

@@ -1,5 +1,4 @@
-//! Rows of an import as they are named: the service and whoever signs for them use the same
-//! definition, which is `domain`'s. Here the rows of a message are brought into its form.
+//! Computes the digests of import rows, which operators sign and the server verifies.
 
 use domain::directory::account::Class;
 use domain::directory::account::import::{Row, Terms, part_digest, verifiers_digest};

@@ -1,6 +1,5 @@
-//! Domain values as messages, and back. Nothing here decides anything.
+//! Conversions between domain values and protobuf messages.
 
-pub(crate) mod carry_forward;
 pub mod import;
 pub(crate) mod plan;
 pub mod status;

@@ -1,4 +1,4 @@
-//! Sessions and their plans as messages.
+//! Converts sessions and their plans to messages.
 
 use consensus::Line;
 use domain::schedule::calendar::Session;

@@ -1,8 +1,7 @@
-//! Operators' signed approvals at the edge: read from a call, checked against the registered key and
-//! what the state is, and shown with what they approved (S34; LOGIN.md, "Administration").
+//! Operations that several operators approve (S34).
 //!
-//! Deliberately absent: how many it takes, and whether one still counts when the act is done. That
-//! is the line's, in `domain`.
+//! A handler reads the request with `approval_request!` and passes its command to `approve`, which
+//! verifies the signature and proposes it. `domain` counts the approvals.
 
 use credential::evidence::approval::{self, Error};
 use domain::access::approval::{Act, Approval, Signed};
@@ -14,9 +13,9 @@ use proto::approval::v1 as wired;
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::request::Ask;
-use crate::edge::{self, Edge, Validity};
-use crate::transport::identity::Caller;
+use crate::edge::request::RpcCall;
+use crate::edge::{self, Edge, WriteMode};
+use crate::identity::Caller;
 
 /// The command with the approval that the call carries, once that holds: signed by the registered
 /// key of the operator who calls, over this act with these arguments, this cluster and epoch, and a
@@ -27,27 +26,55 @@ use crate::transport::identity::Caller;
 /// `APPROVAL_DIFFERS`; `NOT_ALLOWED` to all but operators.
 pub fn signed<B>(
     edge: &Edge,
-    ask: &Ask<B>,
+    ask: &RpcCall<B>,
     state: &State,
     approval: Option<&wired::Approval>,
     command: Command,
 ) -> Result<Command, Refusal> {
     let act = Act::of(state, &command)
-        .ok_or_else(|| Refusal::Internal("the command takes no approval".to_owned()))?;
+        .ok_or_else(|| Refusal::Internal("this command does not take an approval".to_owned()))?;
     let (_, approval) = given(edge, ask, state, approval, &act)?;
     Ok(Command::Signed(Box::new(Signed { approval, command })))
 }
 
-/// How an act that takes several operators is asked for.
+/// One operator's approval of an operation. Build it with `approval_request!`.
 #[derive(Debug, Clone, Copy)]
-pub struct Call<'a> {
+pub struct ApprovalRequest<'a> {
     /// Of the request, without the approval.
     pub key: Key,
     /// What the operator signed.
     pub approval: Option<&'a wired::Approval>,
     /// Whether anything is changed. Where nothing is, the approval can be left out.
-    pub validity: Validity,
+    pub validity: WriteMode,
 }
+
+impl ApprovalRequest<'_> {
+    /// Whether this is a dry run without a signature, which checks everything but the approval.
+    #[must_use]
+    pub fn is_unsigned_dry_run(&self) -> bool {
+        self.validity == WriteMode::ValidateOnly && self.approval.is_none()
+    }
+}
+
+/// Reads the `request_id`, `approval` and `validate_only` fields of a call's message. A third
+/// argument replaces `validate_only`. The request key leaves out the approval, because a retry is
+/// signed again.
+macro_rules! approval_request {
+    ($edge:expr, $ask:expr) => {
+        $crate::edge::approvals::approval_request!($edge, $ask, $ask.body.validate_only)
+    };
+    ($edge:expr, $ask:expr, $validate_only:expr) => {{
+        let mut unsigned = $ask.body.clone();
+        unsigned.approval = None;
+        $ask.key_of(&unsigned.request_id, &unsigned, $edge.keyring())
+            .map(|key| $crate::edge::approvals::ApprovalRequest {
+                key,
+                approval: $ask.body.approval.as_ref(),
+                validity: $crate::edge::WriteMode::from_flag($validate_only),
+            })
+    }};
+}
+pub(crate) use approval_request;
 
 /// Hands the caller's approval in, or judges what it would be of: how many operators have approved,
 /// and how many it takes.
@@ -56,18 +83,18 @@ pub struct Call<'a> {
 /// As `signed`, or the line's rejection.
 pub async fn approve<B>(
     edge: &Edge,
-    ask: &Ask<B>,
-    call: Call<'_>,
+    ask: &RpcCall<B>,
+    call: ApprovalRequest<'_>,
     command: Command,
 ) -> Result<(u32, u32), Refusal> {
-    let (line, state) = edge.fresh(ask).await?;
-    let unsigned = call.validity == Validity::ValidateOnly && call.approval.is_none();
+    let (line, state) = edge.router().read_latest(ask).await?;
+    let unsigned = call.is_unsigned_dry_run();
     let command = match unsigned {
         true => command,
         false => signed(edge, ask, &state, call.approval, command)?,
     };
     let request = (Some(call.key), call.validity);
-    let settled = match edge.propose_or_judge(ask, &line, request, command).await {
+    let settled = match edge.propose_or_validate(ask, &line, request, command).await {
         // Everything else was found right.
         Err(Refusal::Rejected {
             rejection: Rejection::ApprovalUnsigned,
@@ -87,7 +114,7 @@ pub async fn approve<B>(
 /// As `signed`.
 pub fn given<B>(
     edge: &Edge,
-    ask: &Ask<B>,
+    ask: &RpcCall<B>,
     state: &State,
     approval: Option<&wired::Approval>,
     act: &Act,

@@ -1,6 +1,6 @@
-//! Factors at the edge: what a person typed or a card signed becomes a verdict, and what is new
-//! is sealed (LOGIN.md). Every verdict on somebody who does not exist costs what it costs for
-//! somebody who does (S23).
+//! Verifies passwords and one-time codes, and encrypts new ones.
+//!
+//! Verification costs the same whether or not the account exists (S23).
 
 use std::net::IpAddr;
 
@@ -29,8 +29,8 @@ use crate::edge::Edge;
 /// Longest user id that is looked at, in bytes; a longer one is nobody's.
 const USER_ID_BYTES_MAX: usize = 256;
 
-/// Somebody who says to be `user_id`: an account, or nobody, who is treated alike.
-pub struct Claimed {
+/// The user id that a client gave. Unknown ids are handled like real accounts.
+pub struct ClaimedUser {
     /// Who.
     pub subject: Subject,
     /// The user id normalised and in capitals. Cards sign this form, and their signatures are
@@ -40,7 +40,7 @@ pub struct Claimed {
     pub account: Option<Account>,
 }
 
-impl Claimed {
+impl ClaimedUser {
     /// Looks the user id up.
     ///
     /// # Errors
@@ -108,19 +108,19 @@ pub fn row(account: Option<&Account>) -> AccountId {
 ///
 /// # Errors
 /// `MALFORMED_…` when it is empty or longer than any.
-pub fn typed(text: &str, field: Field) -> Result<Password, Refusal> {
+pub fn parse_password(text: &str, field: Field) -> Result<Password, Refusal> {
     Password::parse_existing(text).map_err(|wrong| Refusal::malformed(field, &should_be(wrong)))
 }
 
 fn should_be(wrong: Malformed) -> String {
-    format!("a password: what was sent {wrong}")
+    format!("a password; the value sent {wrong}")
 }
 
 /// Whether a password of the method may be looked at now: who must wait costs no hashing.
 ///
 /// # Errors
 /// `RATE_LIMITED` until the wait is over (S13).
-pub fn may_try(
+pub fn check_wait(
     account: &Account,
     method: Method,
     address: Option<IpAddr>,
@@ -139,7 +139,7 @@ pub fn may_try(
 ///
 /// # Errors
 /// `HASHING_QUEUE_FULL` when too many wait.
-pub async fn judge(
+pub async fn verify_password(
     edge: &Edge,
     lane: &Lane,
     password: Password,
@@ -149,12 +149,12 @@ pub async fn judge(
     compare(edge, lane, password, account, method, None).await
 }
 
-/// As `judge`; and a right password that is kept at less than today's cost is hashed anew, after
+/// As `verify_password`; and a right password that is kept at less than today's cost is hashed anew, after
 /// the verdict (S21). None comes where none is due.
 ///
 /// # Errors
-/// As `judge`.
-pub async fn judge_and_renew(
+/// As `verify_password`.
+pub async fn verify_and_rehash(
     edge: &Edge,
     lane: &Lane,
     password: Password,
@@ -226,7 +226,7 @@ pub async fn new_password(
     check_new(edge, &password, &person).await?;
     let verifier = edge.parts().pool.hash(lane, password).await?;
     let associated = Associated::verifier(&row(account), method);
-    Ok(seal(edge, verifier.as_bytes(), &associated)?)
+    Ok(encrypt(edge, verifier.as_bytes(), &associated)?)
 }
 
 /// Holds a new password to the rules, and to the list of stolen ones.
@@ -270,7 +270,7 @@ pub fn require_verifiable(edge: &Edge, state: &State, verifier: &Verifier) -> Re
 ///
 /// # Errors
 /// The keyring's.
-pub fn seal(
+pub fn encrypt(
     edge: &Edge,
     plaintext: &[u8],
     associated: &Associated,
@@ -399,7 +399,7 @@ pub fn enrol(
             let drawn = qr::svg(&uri).map_err(|fault| Refusal::Internal(fault.to_string()))?;
             Ok(Enrolment {
                 channel: NewChannel::Authenticator {
-                    seed: seal(edge, secret.as_bytes(), &Associated::seed(account))?,
+                    seed: encrypt(edge, secret.as_bytes(), &Associated::seed(account))?,
                 },
                 authenticator: Some(auth::AuthenticatorEnrolment {
                     otpauth_uri: plain(&uri),
@@ -414,7 +414,7 @@ pub fn enrol(
             let associated = Associated::procedure_code(account, procedure);
             Ok(Enrolment {
                 channel: NewChannel::Email {
-                    code: seal(edge, code.as_bytes(), &associated)?,
+                    code: encrypt(edge, code.as_bytes(), &associated)?,
                 },
                 authenticator: None,
                 code: Some(code),

@@ -1,10 +1,10 @@
-//! What every handler needs: the node's lines, the keys, the hashing threads, the mail.
+//! The state that all handlers share, and the step that proposes a command.
 //!
-//! Here a command is proposed; which line a call speaks to, and whether it is served there, is in
-//! `serving`. Deliberately absent: what the commands mean.
+//! `Edge` owns the components: `LineRouter` selects the line, `Throttle` applies rate limits, and
+//! `ReadLog` audits reads.
 
+use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use consensus::{Line, Node, Proposal, line};
 use credential::Entropy;
@@ -20,36 +20,37 @@ use domain::directory::account::Email;
 use domain::topology::cluster;
 use domain::{Actor, Answer, Command, Digest, Envelope, LogId, Outcome, SessionId, State, UnixMs};
 use tokio::sync::{Mutex, watch};
-use tonic::{Response, Status};
+use tonic::Status;
 
-use crate::admission::hashing::Pool;
-use crate::admission::rate_limit::Allowances;
-use crate::admission::refused_attempts::Unheard;
+use crate::admission::hashing::HashingPool;
 use crate::config::authenticator::AuthenticatorIssuer;
 use crate::config::reloadable::Reloadable;
 use crate::convert::status::{self, Refusal};
-use crate::edge::read_log::{Read, Reads};
-use crate::edge::request::Ask;
+use crate::edge::monitor::progress::ProgressTracker;
+use crate::edge::monitor::tally::Tally;
+use crate::edge::read_log::{ReadLog, ReadRecord};
+use crate::edge::request::RpcCall;
 use crate::mail::{About, Letter, Outbox};
 use crate::rpc::operator::centre::Waiting;
-use crate::rpc::operator::cluster::progress::ProgressTracker;
-use crate::rpc::operator::cluster::tally::Tally;
-use crate::tasks::key_watcher;
-use crate::transport::method_table::Table;
+use crate::transport::method_table::MethodTable;
 
 pub mod approvals;
 pub(crate) mod card;
 pub mod factor;
-pub(crate) mod operator_read;
+mod key_status;
+pub(crate) mod monitor;
 pub mod read_log;
 pub mod request;
-mod serving;
+mod router;
+mod throttle;
 
 pub use consensus::clockwatch::WORD_AGE_MAX;
-pub use serving::{Unserved, fault};
+use key_status::KeyStatus;
+pub use router::{LineRouter, fault};
+use throttle::Throttle;
 
-/// What an edge is made of.
-pub struct Parts {
+/// The dependencies that an [`Edge`] is built from.
+pub struct EdgeParts {
     /// The node and its lines.
     pub node: Node,
     /// The keys.
@@ -57,7 +58,7 @@ pub struct Parts {
     /// Where randomness comes from.
     pub entropy: Arc<dyn Entropy>,
     /// The hashing threads.
-    pub pool: Pool,
+    pub pool: HashingPool,
     /// Stolen passwords, none of which is taken as a new one.
     pub breached: Option<Arc<Breached>>,
     /// What a new verifier costs.
@@ -73,9 +74,9 @@ pub struct Parts {
     /// Where in a card's certificate its identity is.
     pub card_identity: credential::pki::card::CardIdentity,
     /// The rpcs and their lines.
-    pub table: Table,
+    pub table: MethodTable,
     /// What is read here, by whom.
-    pub reads: Reads,
+    pub reads: ReadLog,
     /// A program that stops the other centre for good.
     pub fence_hook: Option<std::path::PathBuf>,
     /// The settings that backups record for a restore.
@@ -85,18 +86,16 @@ pub struct Parts {
 }
 
 struct Inner {
-    parts: Parts,
-    refused_outside_session: AtomicU64,
-    tally: Mutex<Option<Tally>>,
+    parts: EdgeParts,
+    router: LineRouter,
+    throttle: Throttle,
+    keys: KeyStatus,
     progress: ProgressTracker,
-    keys: key_watcher::Watch,
-    unheard: Unheard,
-    outside_session: Unheard,
-    allowances: Allowances,
+    tally: Mutex<Option<Tally>>,
     waiting: Waiting,
 }
 
-/// The edge of one node. Clones share it.
+/// The components that one node's handlers share. Clones share them.
 #[derive(Clone)]
 pub struct Edge {
     inner: Arc<Inner>,
@@ -108,9 +107,9 @@ impl std::fmt::Debug for Edge {
     }
 }
 
-/// What a proposal came to.
+/// The result of a committed command.
 #[derive(Debug)]
-pub struct Settled {
+pub struct AppliedCommand {
     /// The answer; of a failed attempt too.
     pub answer: Answer,
     /// The entry.
@@ -122,25 +121,23 @@ pub struct Settled {
 impl Edge {
     /// An edge of these parts.
     #[must_use]
-    pub fn new(parts: Parts) -> Self {
+    pub fn new(parts: EdgeParts) -> Self {
         Self {
             inner: Arc::new(Inner {
-                parts,
-                refused_outside_session: AtomicU64::new(0),
-                tally: Mutex::default(),
+                router: LineRouter::new(parts.node.clone()),
+                throttle: Throttle::new(parts.node.clone()),
+                keys: KeyStatus::default(),
                 progress: ProgressTracker::default(),
-                keys: key_watcher::Watch::default(),
-                unheard: Unheard::default(),
-                outside_session: Unheard::default(),
-                allowances: Allowances::default(),
+                tally: Mutex::default(),
                 waiting: Waiting::default(),
+                parts,
             }),
         }
     }
 
     /// The parts.
     #[must_use]
-    pub fn parts(&self) -> &Parts {
+    pub fn parts(&self) -> &EdgeParts {
         &self.inner.parts
     }
 
@@ -161,23 +158,25 @@ impl Edge {
         &self.inner.waiting
     }
 
-    /// What this node refused unheard.
-    pub(crate) fn unheard(&self) -> &Unheard {
-        &self.inner.unheard
+    /// Selects and reads the line of a call.
+    #[must_use]
+    pub fn router(&self) -> &LineRouter {
+        &self.inner.router
     }
 
-    /// What this node refused because no session was open, since it last noted it.
-    pub(crate) fn outside_session(&self) -> &Unheard {
-        &self.inner.outside_session
+    /// The audit trail of reads at this node.
+    #[must_use]
+    pub fn reads(&self) -> &ReadLog {
+        &self.inner.parts.reads
     }
 
-    /// What people who have proved nothing may still ask here.
-    pub(crate) fn allowances(&self) -> &Allowances {
-        &self.inner.allowances
+    /// The rate limits.
+    pub(crate) fn throttle(&self) -> &Throttle {
+        &self.inner.throttle
     }
 
-    /// What this node says of its keys.
-    pub(crate) fn keys(&self) -> &key_watcher::Watch {
+    /// The state of this node's keys.
+    pub(crate) fn keys(&self) -> &KeyStatus {
         &self.inner.keys
     }
 
@@ -190,13 +189,7 @@ impl Edge {
     /// The time that expiry is judged by: the later of this node's clock and the line's.
     #[must_use]
     pub fn now(&self, state: &State) -> UnixMs {
-        self.node().time().max(state.header().clock)
-    }
-
-    /// Logins refused here outside a session, since the start.
-    #[must_use]
-    pub fn refused_outside_session(&self) -> u64 {
-        self.inner.refused_outside_session.load(Ordering::Relaxed)
+        self.router().now(state)
     }
 
     /// Which nodes are behind or stalled.
@@ -221,20 +214,37 @@ impl Edge {
         self.node().main().state().policy().support()
     }
 
-    /// A handler's answer as gRPC's, with whom to ask in every status.
-    ///
-    /// # Errors
-    /// The refusal's status.
-    pub fn tell<T>(&self, answer: Result<T, Refusal>) -> Result<Response<T>, Status> {
-        answer
-            .map(Response::new)
-            .map_err(|refusal| self.status(refusal))
-    }
-
     /// The status of a refusal.
     #[must_use]
     pub fn status(&self, refusal: Refusal) -> Status {
         status::of(refusal, &self.support())
+    }
+
+    /// The first checks of a write by a token holder: the request id, then `admit_token_holder`.
+    pub(crate) fn begin_write<B: prost::Message>(
+        &self,
+        ask: &RpcCall<B>,
+        request_id: &str,
+        client_address: &str,
+    ) -> Result<(Key, Option<IpAddr>), Refusal> {
+        let key = ask.key(request_id, self.keyring())?;
+        Ok((key, self.admit_token_holder(ask, client_address)?))
+    }
+
+    /// Returns the client's address. A call without a live token counts against its rate limit.
+    pub(crate) fn admit_token_holder<B>(
+        &self,
+        ask: &RpcCall<B>,
+        client_address: &str,
+    ) -> Result<Option<IpAddr>, Refusal> {
+        let address = ask.client_address(client_address)?;
+        let state = self.router().serving_line().state();
+        let has_token = ask.live_token(&state, self.now(&state)).is_ok();
+        if !has_token && throttle::origin(ask, address).is_some() {
+            self.router().line(ask)?;
+            self.throttle().charge(ask, address)?;
+        }
+        Ok(address)
     }
 
     /// Proposes a command for the caller and waits for its outcome.
@@ -243,11 +253,11 @@ impl Edge {
     /// The rejection, or why the line has no answer.
     pub async fn propose<B>(
         &self,
-        ask: &Ask<B>,
+        ask: &RpcCall<B>,
         line: &Line,
         request: Option<Key>,
         command: Command,
-    ) -> Result<Settled, Refusal> {
+    ) -> Result<AppliedCommand, Refusal> {
         let proposal = Proposal {
             actor: ask.caller.actor(),
             request,
@@ -263,7 +273,7 @@ impl Edge {
             | line::Error::ClockOff
             | line::Error::Stopped
             | line::Error::Storage(_)
-            | line::Error::TooLarge { .. } => self.of_line(line, error),
+            | line::Error::TooLarge { .. } => self.router().line_error(line, error),
         })?;
         settled(outcome)
     }
@@ -273,35 +283,36 @@ impl Edge {
     ///
     /// # Errors
     /// As `propose`.
-    pub async fn propose_or_judge<B>(
+    pub async fn propose_or_validate<B>(
         &self,
-        ask: &Ask<B>,
+        ask: &RpcCall<B>,
         line: &Line,
-        (request, validity): (Option<Key>, Validity),
+        (request, validity): (Option<Key>, WriteMode),
         command: Command,
-    ) -> Result<Settled, Refusal> {
+    ) -> Result<AppliedCommand, Refusal> {
         match validity {
-            Validity::CarryOut => return self.propose(ask, line, request, command).await,
-            Validity::ValidateOnly => {}
+            WriteMode::Commit => return self.propose(ask, line, request, command).await,
+            WriteMode::ValidateOnly => {}
         }
         // What is there is told by what would be refused, so that it is a read: of the line as it
         // is now, and not as this node had it when it was last reached.
         let state = line.read_state().await?;
-        self.note_read(ask, &state, Read::of("validate only".to_owned(), 1))?;
-        self.judge(ask, (line, state), request, command)
+        self.reads()
+            .record(ask, &state, ReadRecord::new("validate only".to_owned(), 1))?;
+        self.validate(ask, (line, state), request, command)
     }
 
     /// What the line would answer to the command with this state; nothing is proposed.
     ///
     /// # Errors
     /// The rejection.
-    pub fn judge<B>(
+    pub fn validate<B>(
         &self,
-        ask: &Ask<B>,
+        ask: &RpcCall<B>,
         (line, state): (&Line, Arc<State>),
         request: Option<Key>,
         command: Command,
-    ) -> Result<Settled, Refusal> {
+    ) -> Result<AppliedCommand, Refusal> {
         let id = line.reference().line;
         let now = self.now(&state);
         let mut state = State::clone(&state);
@@ -352,28 +363,28 @@ impl Edge {
     }
 }
 
-/// Whether a call changes anything.
+/// Whether a write is committed or only validated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Validity {
-    /// It does.
-    CarryOut,
-    /// It says what it would have answered.
+pub enum WriteMode {
+    /// Commit the change.
+    Commit,
+    /// Return the result that a commit would have, and change nothing.
     ValidateOnly,
 }
 
-impl Validity {
+impl WriteMode {
     /// As the field of a message says.
     #[must_use]
-    pub fn of(validate_only: bool) -> Self {
+    pub fn from_flag(validate_only: bool) -> Self {
         match validate_only {
             true => Self::ValidateOnly,
-            false => Self::CarryOut,
+            false => Self::Commit,
         }
     }
 }
 
 /// What an outcome is to a handler.
-fn settled(outcome: Outcome) -> Result<Settled, Refusal> {
+fn settled(outcome: Outcome) -> Result<AppliedCommand, Refusal> {
     let Outcome { at, clock, result } = outcome;
     match result {
         outcome::Result::FailedAttempt(Answer::Refused(rejection)) => Err(Refusal::Rejected {
@@ -381,7 +392,7 @@ fn settled(outcome: Outcome) -> Result<Settled, Refusal> {
             clock,
         }),
         outcome::Result::Done(answer) | outcome::Result::FailedAttempt(answer) => {
-            Ok(Settled { answer, at, clock })
+            Ok(AppliedCommand { answer, at, clock })
         }
         outcome::Result::Rejected(rejection) => Err(Refusal::Rejected { rejection, clock }),
     }
@@ -398,7 +409,9 @@ pub fn next_opening(state: &State, now: UnixMs) -> Option<(SessionId, UnixMs)> {
 /// An answer that the command cannot have: a fault of ours.
 #[must_use]
 pub fn unexpected(answer: &Answer) -> Refusal {
-    Refusal::Internal(format!("unexpected answer {answer:?}"))
+    Refusal::Internal(format!(
+        "the command returned an unexpected result: {answer:?}"
+    ))
 }
 
 /// That the credentials were rejected, or a fault of ours.

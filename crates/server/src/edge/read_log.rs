@@ -1,10 +1,8 @@
-//! What was read at this node, by whom: a trail of its own, chained and signed as the lines' are.
-//! Attempts that were refused while no session was open are counted there too.
+//! The audit trail of reads at this node, hash-chained and signed like a line's.
 //!
-//! A read is answered by one node from what it has, and changes nothing; as an entry of the log it
-//! would cost a round of the whole cluster and could not be made while there is no leader. So each
-//! node keeps its own (docs/decisions/009). What cannot be noted is not answered. Deliberately
-//! absent: checks of tokens, which say nothing of a person that the person did not show.
+//! Each node keeps its own, because a log entry per read would cost a Raft round and fail without a
+//! leader. A read that cannot be recorded is refused. Token checks are not recorded. Attempts
+//! refused outside a session are counted here too.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,34 +15,34 @@ use domain::primitives::id::{AccountId, ParticipantId};
 use domain::{Actor, LogId, NodeId, State, UnixMs};
 
 use crate::convert::status::Refusal;
-use crate::edge::Edge;
-use crate::edge::request::Ask;
-use crate::transport::identity::Caller;
+use crate::edge::request::RpcCall;
+use crate::identity::Caller;
 
-/// The reads of one node. Clones are the same.
+/// The read log of one node. Clones share it.
 #[derive(Debug, Clone)]
-pub struct Reads(Arc<Held>);
+pub struct ReadLog(Arc<ReadLogInner>);
 
 #[derive(Debug)]
-struct Held {
+struct ReadLogInner {
+    node: consensus::Node,
     trail: Trail,
     named: checkpoint::Trail,
     /// The last record's time: a clock that goes back does not take the trail with it.
     last: Mutex<UnixMs>,
 }
 
-/// What was read in one call.
+/// Describes one read for the read log.
 #[derive(Debug)]
-pub struct Read {
+pub struct ReadRecord {
     filter: String,
     count: usize,
     account: Option<AccountId>,
 }
 
-impl Read {
+impl ReadRecord {
     /// This many records or accounts, of those that the filter names.
     #[must_use]
-    pub fn of(filter: String, count: usize) -> Self {
+    pub fn new(filter: String, count: usize) -> Self {
         Self {
             filter,
             count,
@@ -70,7 +68,7 @@ struct Reader {
 }
 
 impl Reader {
-    fn of<B>(ask: &Ask<B>, state: &State) -> Self {
+    fn of<B>(ask: &RpcCall<B>, state: &State) -> Self {
         let actor = ask.caller.actor().to_string();
         let token = match &ask.caller {
             Caller::FrontEnd(..) => ask.token,
@@ -124,30 +122,30 @@ fn row(kind: Kind, actor: &str, detail: String) -> Row {
 
 /// A watch that has begun; its end is noted when it is dropped.
 #[derive(Debug)]
-pub struct Watch {
-    edge: Edge,
+pub struct WatchRecord {
+    log: ReadLog,
     reader: Reader,
     count: usize,
 }
 
-impl Watch {
+impl WatchRecord {
     /// Some more was told.
     pub fn count(&mut self, told: usize) {
         self.count = self.count.saturating_add(told);
     }
 }
 
-impl Drop for Watch {
+impl Drop for WatchRecord {
     fn drop(&mut self) {
         let detail = format!("told {}", self.count);
         let row = self.reader.row(Kind::WatchEnded, (None, detail));
-        if let Err(error) = self.edge.parts().reads.append(row, self.edge.node().time()) {
-            tracing::error!(%error, "the end of a watch was not noted");
+        if let Err(error) = self.log.append(row) {
+            tracing::error!(%error, "cannot record the end of a watch in the read log; check the data disk");
         }
     }
 }
 
-impl Reads {
+impl ReadLog {
     /// Opens the trail in the node's data folder, and checks all of it. Blocks.
     ///
     /// # Errors
@@ -157,7 +155,8 @@ impl Reads {
         let trail = Trail::open_in(folder, format!("{}.{}", place::READS, node.id()))?;
         let head = trail.head();
         let last = trail.rows(head.sequence.saturating_sub(1)..head.sequence, 1)?;
-        Ok(Self(Arc::new(Held {
+        Ok(Self(Arc::new(ReadLogInner {
+            node: node.clone(),
             trail,
             named: checkpoint::Trail::Reads {
                 cluster: node.cluster(),
@@ -204,7 +203,8 @@ impl Reads {
     }
 
     /// The record is with the operating system when this returns, and durable within a second.
-    fn append(&self, mut row: Row, now: UnixMs) -> Result<(), audit::Error> {
+    fn append(&self, mut row: Row) -> Result<(), audit::Error> {
+        let now = self.0.node.time();
         let mut last = self.0.last.lock().unwrap_or_else(PoisonError::into_inner);
         let head = self.0.trail.head();
         row.sequence = head.sequence;
@@ -216,33 +216,36 @@ impl Reads {
         *last = row.at;
         Ok(())
     }
-}
 
-impl Edge {
     /// Notes what a call read, before it is answered.
     ///
     /// # Errors
     /// `Internal` when it cannot be noted: then it is not answered.
-    pub fn note_read<B>(&self, ask: &Ask<B>, state: &State, read: Read) -> Result<(), Refusal> {
+    pub fn record<B>(
+        &self,
+        ask: &RpcCall<B>,
+        state: &State,
+        read: ReadRecord,
+    ) -> Result<(), Refusal> {
         let detail = format!("{}: {}", read.filter.trim(), read.count);
         let reader = Reader::of(ask, state);
-        self.note(reader.row(Kind::Read, (read.account, detail)))
+        self.append_or_refuse(reader.row(Kind::Read, (read.account, detail)))
     }
 
     /// Notes that a watch begins, before anything of it is told.
     ///
     /// # Errors
-    /// As `note_read`.
-    pub fn note_watch<B>(
+    /// As `record`.
+    pub fn record_watch<B>(
         &self,
-        ask: &Ask<B>,
+        ask: &RpcCall<B>,
         state: &State,
         filter: String,
-    ) -> Result<Watch, Refusal> {
+    ) -> Result<WatchRecord, Refusal> {
         let reader = Reader::of(ask, state);
-        self.note(reader.row(Kind::WatchBegun, (None, filter)))?;
-        Ok(Watch {
-            edge: self.clone(),
+        self.append_or_refuse(reader.row(Kind::WatchBegun, (None, filter)))?;
+        Ok(WatchRecord {
+            log: self.clone(),
             reader,
             count: 0,
         })
@@ -252,7 +255,7 @@ impl Edge {
     ///
     /// # Errors
     /// When they cannot be noted.
-    pub(crate) fn note_attempts(
+    pub(crate) fn record_refused(
         &self,
         counts: &[(Option<IpAddr>, u32)],
     ) -> Result<(), audit::Error> {
@@ -262,13 +265,17 @@ impl Edge {
         });
         let of_each: Vec<String> = of_each.collect();
         let detail = format!("outside a session: {}", of_each.join(", "));
-        let node = Actor::Node(self.node().id()).to_string();
+        let node = Actor::Node(self.0.node.id()).to_string();
         let row = row(Kind::AttemptsUnheard, &node, detail);
-        self.parts().reads.append(row, self.node().time())
+        self.append(row)
     }
 
-    fn note(&self, row: Row) -> Result<(), Refusal> {
-        let noted = self.parts().reads.append(row, self.node().time());
-        noted.map_err(|error| Refusal::Internal(format!("a read was not noted: {error}")))
+    fn append_or_refuse(&self, row: Row) -> Result<(), Refusal> {
+        let noted = self.append(row);
+        noted.map_err(|error| {
+            Refusal::Internal(format!(
+                "cannot record the read in the read log: {error}; check the data disk"
+            ))
+        })
     }
 }

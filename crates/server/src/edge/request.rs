@@ -1,7 +1,7 @@
-//! Requests at the edge: who asks, with which token, and the key that makes a repeat harmless.
+//! A parsed call: caller, token, metadata and message.
 //!
-//! Whether an id is too old, too new or known is judged by the line's clock, in `domain`: an edge
-//! whose clock is off must not refuse what the line would take.
+//! Only the form of a request id is checked here. `domain` checks its age by the line's clock, so
+//! that a node with a wrong clock does not refuse a valid request.
 
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
@@ -10,20 +10,20 @@ use std::time::Duration;
 use credential::keys::keyring::Keyring;
 use credential::secret::Token;
 use domain::apply::request::Key;
-use domain::auth::token::TokenId;
+use domain::auth::token::{self, TokenId};
 use domain::primitives::id::RequestId;
+use domain::{State, UnixMs};
 use prost::Message;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request};
 
+use crate::admission::client_address::{self, rate_limit_key};
 use crate::admission::hashing::Lane;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::operator_read::Looked;
-use crate::transport::client_address::rate_limit_key;
-use crate::transport::gate::Call;
-use crate::transport::grpc_web::SeenAt;
-use crate::transport::identity::Caller;
+use crate::identity::Caller;
+use crate::transport::gate::{CallContext, ReadConsistency};
+use crate::transport::grpc_web::ProxiedAddress;
 use crate::transport::method_table::Rpc;
 
 /// The header with the reason of an operator's change, for messages without a field for it.
@@ -33,9 +33,9 @@ pub const REASON_BYTES_MAX: usize = domain::schedule::session::REASON_BYTES_MAX;
 
 const BEARER: &str = "Bearer ";
 
-/// What is asked, and by whom.
+/// A request message with its caller and metadata.
 #[derive(Debug)]
-pub struct Ask<B> {
+pub struct RpcCall<B> {
     /// Who calls.
     pub caller: Caller,
     /// What is called.
@@ -51,30 +51,34 @@ pub struct Ask<B> {
     /// Where the person is, once that was read.
     pub(crate) address: OnceLock<IpAddr>,
     /// What the call's look at the main line came to.
-    pub(crate) looked: Looked,
+    pub(crate) looked: Arc<OnceLock<ReadConsistency>>,
     /// The message.
     pub body: B,
 }
 
-impl<B> Ask<B> {
+impl<B> RpcCall<B> {
     /// Takes a request apart.
     ///
     /// # Errors
     /// `Internal` when the call did not come through the gate.
-    pub fn read(request: Request<B>) -> Result<Self, Refusal> {
+    pub fn from_request(request: Request<B>) -> Result<Self, Refusal> {
         let (metadata, extensions, body) = request.into_parts();
-        let Call {
+        let CallContext {
             caller,
             rpc,
             looked,
         } = called(&extensions)?;
         Ok(Self {
             caller,
-            rpc: rpc.ok_or_else(|| Refusal::Internal("the rpc is not in the table".to_owned()))?,
+            rpc: rpc.ok_or_else(|| {
+                Refusal::Internal("the method is missing from the method table".to_owned())
+            })?,
             token: token(&metadata),
             reason: reason(&metadata)?,
             deadline: deadline(&metadata),
-            seen_at: extensions.get::<SeenAt>().map(|SeenAt(address)| *address),
+            seen_at: extensions
+                .get::<ProxiedAddress>()
+                .map(|ProxiedAddress(address)| *address),
             address: OnceLock::new(),
             looked,
             body,
@@ -89,6 +93,71 @@ impl<B> Ask<B> {
         self.token.ok_or(Refusal::TokenExpired)
     }
 
+    /// The token that authorises an administrative command. Operators and scripts need none.
+    pub(crate) fn admin_token(&self) -> Result<Option<TokenId>, Refusal> {
+        match &self.caller {
+            Caller::Operator(_) | Caller::Script(_) => Ok(None),
+            Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) => self.token().map(Some),
+        }
+    }
+
+    /// The call's token, if it is live and was issued through the calling front end.
+    pub(crate) fn live_token<'a>(
+        &self,
+        state: &'a State,
+        now: UnixMs,
+    ) -> Result<&'a token::Token, Refusal> {
+        let token = state.tokens().get(&self.token()?, now);
+        token
+            .filter(|token| now < token.idle_until)
+            .filter(
+                |token| matches!(&self.caller, Caller::FrontEnd(id, _) if token.front_end == *id),
+            )
+            .ok_or(Refusal::TokenExpired)
+    }
+
+    /// Refuses everybody but operators and scripts. The gate has already refused scripts' writes.
+    pub(crate) fn require_operator(&self, why: &str) -> Result<(), Refusal> {
+        match self.caller {
+            Caller::Operator(_) | Caller::Script(_) => Ok(()),
+            Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) => {
+                Err(Refusal::NotAllowed {
+                    why: why.to_owned(),
+                })
+            }
+        }
+    }
+
+    /// Validates the message's `reason` field. If it is empty, returns the reason in the header.
+    pub(crate) fn reason(&self, field: &str) -> Result<String, Refusal> {
+        if field.len() > REASON_BYTES_MAX {
+            let should_be = format!("at most {REASON_BYTES_MAX} bytes");
+            return Err(Refusal::malformed(Field::Other("reason"), &should_be));
+        }
+        check_shown("reason", field)?;
+        Ok(match field {
+            "" => self.reason.clone().unwrap_or_default(),
+            field => field.to_owned(),
+        })
+    }
+
+    /// The person's address: the one that the proxy reported, else the message's `client_address`.
+    pub(crate) fn client_address(&self, field: &str) -> Result<Option<IpAddr>, Refusal> {
+        let malformed = || {
+            Refusal::malformed(
+                Field::ClientAddress,
+                "one IP address, with or without a port",
+            )
+        };
+        let address = match self.seen_at {
+            Some(seen) => seen,
+            None if field.is_empty() => return Ok(None),
+            None => client_address::parse(field).ok_or_else(malformed)?,
+        };
+        let _already_set = self.address.set(address);
+        Ok(Some(address))
+    }
+
     /// Where the caller's passwords wait: with those of the same address and person, behind its own.
     #[must_use]
     pub fn lane(&self, address: Option<IpAddr>, person: &str) -> Lane {
@@ -101,8 +170,8 @@ impl<B> Ask<B> {
     }
 
     /// The same call with what was read of its message.
-    pub fn map<T>(self, body: T) -> Ask<T> {
-        Ask {
+    pub fn map<T>(self, body: T) -> RpcCall<T> {
+        RpcCall {
             caller: self.caller,
             rpc: self.rpc,
             token: self.token,
@@ -116,7 +185,7 @@ impl<B> Ask<B> {
     }
 }
 
-impl<B: Message> Ask<B> {
+impl<B: Message> RpcCall<B> {
     /// The key of a write: its id, and the digest of rpc, token and message. The digest is keyed,
     /// because it goes into the log and the message may hold a password.
     ///
@@ -132,7 +201,8 @@ impl<B: Message> Ask<B> {
     /// # Errors
     /// As `key`.
     pub fn key_of(&self, id: &str, body: &B, keyring: &Keyring) -> Result<Key, Refusal> {
-        let malformed = || Refusal::malformed(Field::RequestId, "a UUIDv7, made for this call");
+        let malformed =
+            || Refusal::malformed(Field::RequestId, "a UUIDv7 generated for this request");
         let id: RequestId = id.parse().map_err(|_| malformed())?;
         let minted = id.minted_at().ok_or_else(malformed)?;
         let mut bytes = zeroize::Zeroizing::new(Vec::with_capacity(
@@ -161,11 +231,10 @@ pub fn check_shown(field: &'static str, text: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn called(extensions: &Extensions) -> Result<Call, Refusal> {
-    extensions
-        .get::<Call>()
-        .cloned()
-        .ok_or_else(|| Refusal::Internal("a call came past the gate".to_owned()))
+fn called(extensions: &Extensions) -> Result<CallContext, Refusal> {
+    extensions.get::<CallContext>().cloned().ok_or_else(|| {
+        Refusal::Internal("the call reached a handler without passing the gate".to_owned())
+    })
 }
 
 fn token(metadata: &MetadataMap) -> Option<TokenId> {

@@ -1,76 +1,104 @@
-//! Which line a call is served by, and whether it is served here and now (LINES.md; R18).
-//!
-//! Deliberately absent: what a session may do. That is the line's, in `domain`.
+//! Routes each call to the main line or the open branch (R18).
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use consensus::{Line, line};
+use consensus::{Line, Node, line};
 use domain::apply::planted::{self, Fault};
 use domain::schedule::session::Phase;
 use domain::{CentreName, LineId, NodeId, Rejection, SessionId, State, UnixMs};
 use futures::FutureExt;
 
-use super::{Edge, next_opening};
+use super::next_opening;
+use crate::admission::refused_attempts::RefusedAttempts;
 use crate::convert::status::Refusal;
-use crate::edge::request::Ask;
-use crate::health::probes;
-use crate::transport::identity::Caller;
+use crate::edge::request::RpcCall;
+use crate::identity::Caller;
+use crate::transport::gate::ReadConsistency;
 use crate::transport::method_table::Target;
 
-/// Why people cannot log in at a node.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unserved {
-    /// The node's clock is not to be trusted.
-    #[error("this node's clock is off its peers', or not compared yet")]
-    ClockOff,
-    /// Nobody whom the node hears leads the line.
-    #[error("no leader is heard here")]
-    NoLeader,
-    /// A certificate in the node's own chain has expired.
-    #[error("this node's certificate expired at {0}")]
-    CertificateExpired(UnixMs),
-    /// A line's clock is ahead of the machine's by so many seconds.
-    #[error(
-        "CLOCK_AHEAD: the line's clock is {0} s ahead of this machine's; run tidemark clock repair"
-    )]
-    ClockAhead(u64),
-    /// The node has made no progress for so many seconds.
-    #[error("this node is behind and has made no progress for {0} s")]
-    Stalled(u64),
-    /// The node is so many entries behind.
-    #[error("this node is catching up, {0} entries behind")]
-    CatchingUp(u64),
-    /// The node has not applied the cluster's first entry.
-    #[error("this node has not joined the cluster yet")]
-    NotJoined,
-    /// The node is frozen for a promotion.
-    #[error("this node is frozen for a promotion")]
-    Frozen,
-    /// The node has stopped because this centre was promoted.
-    #[error("{0} was promoted, and this node has stopped")]
-    Superseded(CentreName),
-    /// The other centre serves.
-    #[error("{0} serves")]
-    Elsewhere(CentreName),
-    /// The branch of this centre does not serve yet, or no more.
-    #[error("the session is changing over")]
-    Changing,
-    /// It is outside the times of every session.
-    #[error("no session is open")]
-    Closed,
+/// How long an operator's read waits for the leader before it returns local state.
+const CONFIRM_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The main line's state for an operator's read.
+#[derive(Debug)]
+pub(crate) struct StateView {
+    pub(crate) state: Arc<State>,
+    pub(crate) consistency: ReadConsistency,
 }
 
-impl Edge {
+impl StateView {
+    /// How many audit records may be returned: the confirmed ones, or all that this node has.
+    pub(crate) fn records(&self) -> u64 {
+        match self.consistency {
+            ReadConsistency::Confirmed => self.state.header().audit.sequence,
+            ReadConsistency::Local => u64::MAX,
+        }
+    }
+}
+
+/// Selects the line for a call, and refuses calls that this node must not serve now.
+pub struct LineRouter {
+    node: Node,
+    refused_outside_session: AtomicU64,
+    /// The same refusals by address, until they are written to the read log.
+    pub(crate) outside_session: RefusedAttempts,
+}
+
+impl LineRouter {
+    pub(super) fn new(node: Node) -> Self {
+        Self {
+            node,
+            refused_outside_session: AtomicU64::new(0),
+            outside_session: RefusedAttempts::default(),
+        }
+    }
+
+    /// The later of this node's clock and the line's.
+    pub(super) fn now(&self, state: &State) -> UnixMs {
+        self.node.time().max(state.header().clock)
+    }
+
+    /// Calls refused since the node started because no session was open.
+    #[must_use]
+    pub fn refused_outside_session(&self) -> u64 {
+        self.refused_outside_session.load(Ordering::Relaxed)
+    }
+
+    /// Reads the main line for an operator. Operators need these reads most during an outage, so
+    /// an unconfirmed read returns local state, and the gate flags the response.
+    pub(crate) async fn view_main<B>(&self, ask: &RpcCall<B>) -> StateView {
+        let view = self.view_main_unflagged().await;
+        let _first_read_counts = ask.looked.set(view.consistency);
+        view
+    }
+
+    /// As `view_main`, for a response that has its own `unconfirmed` field.
+    pub(crate) async fn view_main_unflagged(&self) -> StateView {
+        let main = self.node.main();
+        if self.has_leader(&main)
+            && let Ok(Ok(state)) = tokio::time::timeout(CONFIRM_WAIT_MAX, main.read_state()).await
+        {
+            return StateView {
+                state,
+                consistency: ReadConsistency::Confirmed,
+            };
+        }
+        StateView {
+            state: main.state(),
+            consistency: ReadConsistency::Local,
+        }
+    }
+
     /// The line that the call speaks to.
     ///
     /// # Errors
     /// For the line of the centre that serves: `CLOCK_OFF`, `CENTRE_NOT_SERVING`, `BRANCH_OPEN`,
     /// `CENTRE_CHANGING`, and for people `SESSION_CLOSED`.
-    pub fn line<B>(&self, ask: &Ask<B>) -> Result<Line, Refusal> {
+    pub fn line<B>(&self, ask: &RpcCall<B>) -> Result<Line, Refusal> {
         match ask.rpc.line {
-            Target::Main | Target::None => Ok(self.node().main()),
+            Target::Main | Target::None => Ok(self.node.main()),
             Target::Serving => {
                 let line = self.serving_line();
                 self.admit(&line.state(), ask)?;
@@ -84,21 +112,21 @@ impl Edge {
     ///
     /// # Errors
     /// As `line`, and the line's own.
-    pub async fn fresh<B>(&self, ask: &Ask<B>) -> Result<(Line, Arc<State>), Refusal> {
+    pub async fn read_latest<B>(&self, ask: &RpcCall<B>) -> Result<(Line, Arc<State>), Refusal> {
         let line = self.line(ask)?;
         let state = line.read_state().await;
         self.read(ask, line, state)
     }
 
     /// What a change is about, as this node has it, and the line that the change goes to. The entry is
-    /// judged anew when it is applied, so that only what is not found here is looked for as `fresh`
+    /// judged anew when it is applied, so that only what is not found here is looked for as `read_latest`
     /// does. For changes that a fenced line refuses: one that it takes must know of the fence.
     ///
     /// # Errors
-    /// As `fresh`, and what finding it says.
+    /// As `read_latest`, and what finding it says.
     pub async fn find<B, T>(
         &self,
-        ask: &Ask<B>,
+        ask: &RpcCall<B>,
         find: impl Fn(&State) -> Result<T, Refusal>,
     ) -> Result<(Line, T), Refusal> {
         let line = self.line(ask)?;
@@ -106,18 +134,18 @@ impl Edge {
         if let Ok(found) = here {
             return Ok((line, found));
         }
-        let (line, state) = self.fresh(ask).await?;
+        let (line, state) = self.read_latest(ask).await?;
         let found = find(&state)?;
         Ok((line, found))
     }
 
-    /// As `fresh`, but the state may be as old as this.
+    /// As `read_latest`, but the state may be as old as this.
     ///
     /// # Errors
-    /// As `fresh`.
-    pub async fn recent<B>(
+    /// As `read_latest`.
+    pub async fn read_recent<B>(
         &self,
-        ask: &Ask<B>,
+        ask: &RpcCall<B>,
         age_max: Duration,
     ) -> Result<(Line, Arc<State>), Refusal> {
         let line = self.line(ask)?;
@@ -127,11 +155,11 @@ impl Edge {
 
     fn read<B>(
         &self,
-        ask: &Ask<B>,
+        ask: &RpcCall<B>,
         line: Line,
         state: Result<Arc<State>, line::Error>,
     ) -> Result<(Line, Arc<State>), Refusal> {
-        let state = state.map_err(|error| self.of_line(&line, error))?;
+        let state = state.map_err(|error| self.line_error(&line, error))?;
         match ask.rpc.line {
             // A boundary may be among what was read.
             Target::Serving => self.admit(&state, ask)?,
@@ -143,8 +171,8 @@ impl Edge {
     /// The open branch, else the main line.
     #[must_use]
     pub fn serving_line(&self) -> Line {
-        let fence = self.node().main().state().header().fence.clone();
-        self.node()
+        let fence = self.node.main().state().header().fence.clone();
+        self.node
             .branch()
             .filter(|branch| {
                 let state = branch.state();
@@ -154,19 +182,19 @@ impl Edge {
                     LineId::Branch { session, .. } => {
                         let line = &state.header().line;
                         !state.header().ended
-                            && (fence.as_ref() == Some(session) || self.node().runs_unplanned(line))
+                            && (fence.as_ref() == Some(session) || self.node.runs_unplanned(line))
                     }
                     LineId::Main => false,
                 }
             })
-            .unwrap_or_else(|| self.node().main())
+            .unwrap_or_else(|| self.node.main())
     }
 
     /// Whether this node can answer for the line: its engine runs, and it hears the leader, or
     /// leads and hears a majority. What it believes of the leader alone may be long past.
     #[must_use]
-    pub fn answers(&self, line: &Line) -> bool {
-        let me = self.node().id();
+    pub fn has_leader(&self, line: &Line) -> bool {
+        let me = self.node.id();
         if fault(line).is_some() {
             return false;
         }
@@ -175,53 +203,24 @@ impl Edge {
                 let voters = line.membership().voters;
                 let heard = voters
                     .iter()
-                    .filter(|voter| self.node().hears(**voter))
+                    .filter(|voter| self.node.hears(**voter))
                     .count();
                 heard > voters.len() / 2
             }
-            Some(leader) => self.node().hears(leader),
+            Some(leader) => self.node.hears(leader),
             None => false,
         }
     }
 
-    /// Whether people can log in at this node now.
-    #[must_use]
-    pub fn serves_people(&self) -> bool {
-        self.people().is_ok()
-    }
-
-    /// The session that people can log in to at this node now.
-    ///
-    /// # Errors
-    /// Why they cannot.
-    pub fn people(&self) -> Result<SessionId, Unserved> {
-        let line = self.serving_line();
-        probes::check_node(self, &line)?;
-        let state = line.state();
-        match state.open_session(self.now(&state)) {
-            Ok(plan) => match self.has_the_role(&state) {
-                Ok(()) => Ok(plan.session.id.clone()),
-                Err(Rejection::CentreNotServing { serving }) => Err(Unserved::Elsewhere(serving)),
-                Err(_) => Err(Unserved::Changing),
-            },
-            Err(Rejection::CentreSwitching { .. }) => Err(Unserved::Changing),
-            Err(Rejection::CentreNotServing { serving }) if !self.is_here(&serving) => {
-                Err(Unserved::Elsewhere(serving))
-            }
-            Err(Rejection::CentreNotServing { .. }) => Err(Unserved::Changing),
-            Err(_) => Err(Unserved::Closed),
-        }
-    }
-
-    fn is_here(&self, centre: &CentreName) -> bool {
-        self.node().is_at(centre)
+    pub(crate) fn is_here(&self, centre: &CentreName) -> bool {
+        self.node.is_at(centre)
     }
 
     /// Whether this line is served at this centre: the state gives it the role, and on the main line
     /// no node of the other centre votes (LINES.md, "Switchover").
-    fn has_the_role(&self, state: &State) -> Result<(), Rejection> {
+    pub(crate) fn check_serves_here(&self, state: &State) -> Result<(), Rejection> {
         if let LineId::Main = state.header().line {
-            self.goes_on()?;
+            self.check_not_promoted()?;
         }
         let serving = state.serving_centre().ok_or(Rejection::NotFounded)?;
         if !self.is_here(serving) {
@@ -230,7 +229,7 @@ impl Edge {
         }
         let to = serving.clone();
         match &state.header().line {
-            LineId::Main if !self.node().main().is_not_led_by(elsewhere(state, serving)) => {
+            LineId::Main if !self.node.main().is_not_led_by(elsewhere(state, serving)) => {
                 Err(Rejection::CentreSwitching { to })
             }
             LineId::Main | LineId::Branch { .. } => Ok(()),
@@ -238,8 +237,8 @@ impl Edge {
     }
 
     /// Whether the main line here is not held by a promise to take part in a later one.
-    fn goes_on(&self) -> Result<(), Rejection> {
-        let (node, standing) = (self.node(), self.node().standing());
+    fn check_not_promoted(&self) -> Result<(), Rejection> {
+        let (node, standing) = (&self.node, self.node.standing());
         if !standing.stops(node.main().reference().epoch) {
             return Ok(());
         }
@@ -257,16 +256,16 @@ impl Edge {
     /// elsewhere, and this node does not know how far.
     #[must_use]
     pub fn superseded(&self) -> Option<CentreName> {
-        let standing = self.node().standing();
+        let standing = self.node.standing();
         let terms = standing.accepted?.terms;
-        let is_before = self.node().main().reference().epoch < terms.epoch;
+        let is_before = self.node.main().reference().epoch < terms.epoch;
         let is_elsewhere = !self.is_here(&terms.centre) || standing.apart >= terms.epoch;
         (is_before && is_elsewhere).then_some(terms.centre)
     }
 
     /// Why a line has no answer; of one that stands still for another centre's promotion, that the
     /// other one serves.
-    pub(crate) fn of_line(&self, line: &Line, error: line::Error) -> Refusal {
+    pub(crate) fn line_error(&self, line: &Line, error: line::Error) -> Refusal {
         let is_main = line.reference().line == LineId::Main;
         match self.superseded().filter(|_| is_main) {
             Some(serving) if !self.is_here(&serving) => {
@@ -285,8 +284,8 @@ impl Edge {
 
     /// People are served where and while a session is open; operators and back ends also between
     /// sessions. Nobody is by a clock that is off, nor by a fenced main line.
-    fn admit<B>(&self, state: &State, ask: &Ask<B>) -> Result<(), Refusal> {
-        if !self.node().clock_verdict().is_good() {
+    fn admit<B>(&self, state: &State, ask: &RpcCall<B>) -> Result<(), Refusal> {
+        if !self.node.clock_verdict().is_good() {
             return Err(Refusal::Line(line::Error::ClockOff));
         }
         let header = state.header();
@@ -295,7 +294,7 @@ impl Edge {
         }
         match (state.open_session(self.now(state)), &ask.caller) {
             (Ok(_), _) => self
-                .has_the_role(state)
+                .check_serves_here(state)
                 .map_err(|rejection| self.rejected(rejection, state)),
             (
                 Err(Rejection::SessionClosed { .. }),
@@ -312,7 +311,7 @@ impl Edge {
     /// Why a main line that a session fences serves nobody. What is done in the session belongs
     /// on its branch; a call that was done there and is repeated here would be done twice, and a
     /// token of the branch is not known here.
-    fn fenced<B>(&self, state: &State, session: &SessionId, ask: &Ask<B>) -> Refusal {
+    fn fenced<B>(&self, state: &State, session: &SessionId, ask: &RpcCall<B>) -> Refusal {
         let now = self.now(state);
         let serves = state.plan(session).filter(|plan| match plan.phase {
             Phase::Opening | Phase::Open => plan.session.holds(now) && !self.has_ended(session),
@@ -340,7 +339,7 @@ impl Edge {
 
     /// Whether the session's branch has closed here; the main line's plan follows it.
     fn has_ended(&self, session: &SessionId) -> bool {
-        self.node().branch().is_some_and(|branch| {
+        self.node.branch().is_some_and(|branch| {
             let state = branch.state();
             let is_of = match &state.header().line {
                 LineId::Branch { session: of, .. } => of == session,
@@ -351,11 +350,9 @@ impl Edge {
     }
 
     /// It is counted at this node; no line takes an entry outside a session.
-    fn refused_outside<B>(&self, ask: &Ask<B>, rejection: Rejection, state: &State) -> Refusal {
-        self.inner
-            .refused_outside_session
-            .fetch_add(1, Ordering::Relaxed);
-        self.outside_session().count(ask.address.get().copied());
+    fn refused_outside<B>(&self, ask: &RpcCall<B>, rejection: Rejection, state: &State) -> Refusal {
+        self.refused_outside_session.fetch_add(1, Ordering::Relaxed);
+        self.outside_session.count(ask.address.get().copied());
         self.rejected(rejection, state)
     }
 }

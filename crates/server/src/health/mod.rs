@@ -1,8 +1,7 @@
-//! `grpc.health.v1`, one entry a service. A service that follows the sessions is SERVING at the
-//! centre that serves now and nowhere else, so that a load balancer steers people by it (R19).
+//! The `grpc.health.v1` service, computed from the current state at each check.
 //!
-//! The state is asked at each check: there is no copy of the answer that could be old. The same
-//! answer for load balancers that speak no gRPC is in `plain`.
+//! Services that follow sessions are SERVING only at the serving centre, so that a load balancer
+//! can steer by them (R19). `probes` has the same checks over plain HTTP.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -66,7 +65,7 @@ impl Health for Service {
         let service = request.into_inner().service;
         match (self.probe)(&service) {
             Some(serving) => Ok(Response::new(answer(Some(serving)))),
-            None => Err(Status::not_found("no such service at this listener")),
+            None => Err(Status::not_found("this listener has no such service")),
         }
     }
 

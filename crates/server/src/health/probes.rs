@@ -4,40 +4,107 @@
 //! - `/readyz`: the node is healthy, whether or not its centre serves or a session is open.
 //! - `/serving`: people can log in at this node now (R19).
 
-use std::sync::Arc;
-
 use consensus::Line;
 use consensus::clockwatch::ClockVerdict;
+use domain::{CentreName, Rejection, SessionId, UnixMs};
 use http::StatusCode;
 
 use super::certificates;
-use crate::edge::{Edge, Unserved};
-use crate::transport::plain_http::{Page, TEXT};
+use crate::edge::Edge;
+use crate::transport::plain_http::{self, TEXT};
 
-/// The page of the health listener.
+/// Why people cannot log in at a node.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NotServingReason {
+    /// The node's clock is not to be trusted.
+    #[error(
+        "this node's clock differs from its peers' or has not been compared yet; check time synchronisation"
+    )]
+    ClockOff,
+    /// Nobody whom the node hears leads the line.
+    #[error("this node cannot reach a leader; run tidemark status")]
+    NoLeader,
+    /// A certificate in the node's own chain has expired.
+    #[error("this node's certificate expired at {0}")]
+    CertificateExpired(UnixMs),
+    /// A line's clock is ahead of the machine's by so many seconds.
+    #[error(
+        "CLOCK_AHEAD: the line's clock is {0} s ahead of this machine's; run tidemark clock repair"
+    )]
+    ClockAhead(u64),
+    /// The node has made no progress for so many seconds.
+    #[error("this node is behind and has made no progress for {0} s")]
+    Stalled(u64),
+    /// The node is so many entries behind.
+    #[error("this node is catching up, {0} entries behind")]
+    CatchingUp(u64),
+    /// The node has not applied the cluster's first entry.
+    #[error("this node has not joined the cluster yet")]
+    NotJoined,
+    /// The node is frozen for a promotion.
+    #[error("this node is frozen for a promotion")]
+    Frozen,
+    /// The node has stopped because this centre was promoted.
+    #[error("{0} was promoted, and this node has stopped")]
+    Superseded(CentreName),
+    /// The other centre serves.
+    #[error("{0} serves")]
+    Elsewhere(CentreName),
+    /// The branch of this centre does not serve yet, or no more.
+    #[error("the session is changing over")]
+    Changing,
+    /// It is outside the times of every session.
+    #[error("no session is open")]
+    Closed,
+}
+
+/// The routes of the health listener.
 #[must_use]
-pub fn page(edge: &Edge) -> Page {
+pub fn page(edge: &Edge) -> axum::Router {
     let edge = edge.clone();
-    Page {
-        paths: &["/serving", "/readyz", "/livez"],
-        kind: TEXT,
-        text: Arc::new(move |path| {
-            let result = match path {
-                "/serving" => match edge.people() {
-                    Ok(session) => Ok(format!("serving: session {session} is open\n")),
-                    Err(why) => Err(format!("not serving: {why}\n")),
-                },
-                "/readyz" => match readiness(&edge) {
-                    Ok(()) => Ok("ready\n".to_owned()),
-                    Err(why) => Err(format!("not ready: {why}\n")),
-                },
-                _ => Ok("alive\n".to_owned()),
-            };
-            match result {
-                Ok(text) => (StatusCode::OK, text),
-                Err(text) => (StatusCode::SERVICE_UNAVAILABLE, text),
+    plain_http::router(&["/serving", "/readyz", "/livez"], TEXT, move |path| {
+        let result = match path {
+            "/serving" => match open_session(&edge) {
+                Ok(session) => Ok(format!("serving: session {session} is open\n")),
+                Err(why) => Err(format!("not serving: {why}\n")),
+            },
+            "/readyz" => match readiness(&edge) {
+                Ok(()) => Ok("ready\n".to_owned()),
+                Err(why) => Err(format!("not ready: {why}\n")),
+            },
+            _ => Ok("alive\n".to_owned()),
+        };
+        match result {
+            Ok(text) => (StatusCode::OK, text),
+            Err(text) => (StatusCode::SERVICE_UNAVAILABLE, text),
+        }
+    })
+}
+
+/// The session that people can log in to at this node now.
+///
+/// # Errors
+/// Why they cannot log in.
+pub fn open_session(edge: &Edge) -> Result<SessionId, NotServingReason> {
+    let router = edge.router();
+    let line = router.serving_line();
+    check_node(edge, &line)?;
+    let state = line.state();
+    match state.open_session(edge.now(&state)) {
+        Ok(plan) => match router.check_serves_here(&state) {
+            Ok(()) => Ok(plan.session.id.clone()),
+            Err(Rejection::CentreNotServing { serving }) => {
+                Err(NotServingReason::Elsewhere(serving))
             }
-        }),
+            Err(_) => Err(NotServingReason::Changing),
+        },
+        Err(Rejection::CentreNotServing { serving }) if !router.is_here(&serving) => {
+            Err(NotServingReason::Elsewhere(serving))
+        }
+        Err(Rejection::CentreSwitching { .. } | Rejection::CentreNotServing { .. }) => {
+            Err(NotServingReason::Changing)
+        }
+        Err(_) => Err(NotServingReason::Closed),
     }
 }
 
@@ -45,46 +112,46 @@ pub fn page(edge: &Edge) -> Page {
 ///
 /// # Errors
 /// The first fault found.
-pub fn readiness(edge: &Edge) -> Result<(), Unserved> {
-    let line = edge.serving_line();
+pub fn readiness(edge: &Edge) -> Result<(), NotServingReason> {
+    let line = edge.router().serving_line();
     check_node(edge, &line)?;
     if line.state().primary().is_none() {
-        return Err(Unserved::NotJoined);
+        return Err(NotServingReason::NotJoined);
     }
     match edge.progress().lag(edge.node().id(), &line) {
-        Some(lag) if lag.is_far_behind() => Err(Unserved::CatchingUp(lag.entries)),
+        Some(lag) if lag.is_far_behind() => Err(NotServingReason::CatchingUp(lag.entries)),
         Some(_) | None => Ok(()),
     }
 }
 
 /// Checks for the faults that fail both `/readyz` and `/serving`. `line` is the serving line.
-pub(crate) fn check_node(edge: &Edge, line: &Line) -> Result<(), Unserved> {
+fn check_node(edge: &Edge, line: &Line) -> Result<(), NotServingReason> {
     let node = edge.node();
     let clock = node.clock_verdict();
     // Causes come before their effects: a wrong clock makes a certificate look expired, and an
     // expired certificate keeps the node from comparing clocks.
     if matches!(clock, ClockVerdict::Off { .. }) {
-        return Err(Unserved::ClockOff);
+        return Err(NotServingReason::ClockOff);
     }
     if let Some(at) = certificates::chain_expired_at(&node.facts().certificates, node.base_time()) {
-        return Err(Unserved::CertificateExpired(at));
+        return Err(NotServingReason::CertificateExpired(at));
     }
     if !clock.is_good() {
-        return Err(Unserved::ClockOff);
+        return Err(NotServingReason::ClockOff);
     }
-    if !edge.answers(line) {
-        return Err(match edge.superseded() {
-            Some(promoted) => Unserved::Superseded(promoted),
-            None if node.standing().releasable().is_some() => Unserved::Frozen,
-            None => Unserved::NoLeader,
+    if !edge.router().has_leader(line) {
+        return Err(match edge.router().superseded() {
+            Some(promoted) => NotServingReason::Superseded(promoted),
+            None if node.standing().releasable().is_some() => NotServingReason::Frozen,
+            None => NotServingReason::NoLeader,
         });
     }
     let lines = std::iter::once(node.main()).chain(node.branch());
     if let Some(ms) = lines.filter_map(|one| node.line_clock_ahead_ms(&one)).max() {
-        return Err(Unserved::ClockAhead(ms.div_ceil(1_000)));
+        return Err(NotServingReason::ClockAhead(ms.div_ceil(1_000)));
     }
     match edge.progress().lag(node.id(), line) {
-        Some(lag) if lag.is_stalled() => Err(Unserved::Stalled(lag.duration().as_secs())),
+        Some(lag) if lag.is_stalled() => Err(NotServingReason::Stalled(lag.duration().as_secs())),
         Some(_) | None => Ok(()),
     }
 }

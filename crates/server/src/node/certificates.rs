@@ -70,7 +70,7 @@ impl CertificateReloader {
         self.expiries.set(files.expiries);
         // Independent of the files above: a bad mail file must not hold back a new certificate.
         if let Err(error) = edge.parts().outbox.reload() {
-            tracing::error!(%error, "keeping the mail server's anchors and password");
+            tracing::error!(%error, "cannot reload the mail server's trust anchors or password; the previous ones stay in use");
         }
         Ok(())
     }

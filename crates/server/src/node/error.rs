@@ -1,4 +1,4 @@
-//! Why a node cannot start, and why a running node must stop.
+//! Errors that prevent a node from starting, and faults that stop a running one.
 
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// The founding file is none.
-    #[error("{path} is not a founding file: {source}")]
+    #[error("{path} is not a valid founding file: {source}; use the founding.json that tidemark init wrote")]
     Founding {
         /// Which file.
         path: PathBuf,
@@ -39,7 +39,7 @@ pub enum Error {
     },
     /// The founding record is another than the cluster was founded from.
     #[error(
-        "{path} is not the record that this cluster was founded from: use the file that tidemark init wrote"
+        "{path} is not the founding file of this cluster; use the file that tidemark init wrote"
     )]
     OtherFounding {
         /// Which file.
@@ -52,7 +52,7 @@ pub enum Error {
     #[error(transparent)]
     LaterBase(consensus::image::Error),
     /// The key file is not the cluster's, or not the one that the node was first started with.
-    #[error("{path}: {source} (compared with what {known} says)")]
+    #[error("{path}: {source} (compared with the keys recorded in {known}); copy the key file from another node")]
     Keys {
         /// Which file.
         path: PathBuf,
@@ -91,7 +91,7 @@ pub enum Error {
     #[error(transparent)]
     Table(#[from] method_table::Error),
     /// A fault in the protos.
-    #[error("reflection: {0}")]
+    #[error("cannot start gRPC reflection: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),
 }
 
@@ -112,7 +112,7 @@ impl Error {
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     /// A line's engine has ended.
-    #[error("{line} has ended: {source}")]
+    #[error("{line} has stopped: {source}; fix the cause and restart the node")]
     Line {
         /// Which line.
         line: LineId,
@@ -120,11 +120,11 @@ pub enum Fault {
         source: line::Error,
     },
     /// The node joined a cluster whose founding record differs from its own.
-    #[error("this node's founding record is not the one that the cluster was founded from")]
+    #[error("this node's founding file differs from the cluster's; copy founding.json from another node and restart")]
     Founding,
     /// The main line has another id for this node's place: what was on its disk is given up, and it
     /// comes back under that one when it is started again.
-    #[error("this node is {0} from now on, and starts anew without what it had")]
+    #[error("this node was replaced and is now node {0}; when restarted, it discards its data and rejoins")]
     AnotherLife(NodeId),
     /// The data folder is an older copy.
     #[error(transparent)]

@@ -1,5 +1,4 @@
-//! A node as a whole: its lines, its edge and its listeners. `serve` and `demo` start the
-//! same one.
+//! Starts and supervises a node: its lines, handlers, listeners and background tasks.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,12 +22,12 @@ use zeroize::Zeroizing;
 
 use crate::admission::hashing::Pool;
 use crate::admission::refused_attempts;
-use crate::config::Config;
+use crate::config::{Config, peer_name};
 use crate::config::input_file::InputFile;
 use crate::config::reloadable::Reloadable;
 use crate::edge::read_log::Reads;
 use crate::edge::{self, Edge, Parts};
-use crate::health::metrics::{self, Answers};
+use crate::health::metrics;
 use crate::health::probes;
 use crate::mail::{Outbox, post};
 use crate::rpc;
@@ -43,6 +42,7 @@ use crate::transport::identity::Listener;
 use crate::transport::listener::{self, Addresses, Bound, DescriptorBudget, Serving};
 use crate::transport::method_table::Table;
 use crate::transport::plain_http;
+use crate::transport::rpc_metrics::Answers;
 
 mod certificates;
 mod error;
@@ -89,12 +89,6 @@ pub struct Node {
     edge: Edge,
     addresses: Addresses,
     serving: Serving,
-}
-
-/// The DNS name that a node's certificate carries for its peers, whatever its address.
-#[must_use]
-pub fn peer_name(node: NodeId) -> String {
-    format!("node-{node}.tidemark.internal")
 }
 
 impl Node {

@@ -1,15 +1,15 @@
-//! What becomes of a change: whether the next rollover carries it forward or discards it.
+//! Proposes a change, and reports whether rollover will keep or discard it.
 
 use consensus::Line;
 use domain::apply::request::Key;
 use domain::{Answer, Carry, Command};
 
 use crate::convert::status::Refusal;
-use crate::edge::request::Ask;
-use crate::edge::{self, Edge, Settled, Validity};
+use crate::edge::request::RpcCall;
+use crate::edge::{self, AppliedCommand, Edge, WriteMode};
 
 /// What became of a change. Its holder is told by mail: the entry itself put the notice (S28).
-pub(crate) fn carry(settled: &Settled) -> Result<Carry, Refusal> {
+pub(crate) fn carry(settled: &AppliedCommand) -> Result<Carry, Refusal> {
     let Answer::Changed { carry } = settled.answer else {
         return Err(edge::rejected_or_unexpected(&settled.answer));
     };
@@ -20,11 +20,15 @@ pub(crate) fn carry(settled: &Settled) -> Result<Carry, Refusal> {
 /// of it.
 pub(crate) async fn propose<B>(
     edge: &Edge,
-    ask: &Ask<B>,
+    ask: &RpcCall<B>,
     line: &Line,
     (key, validate_only): (Key, bool),
     command: Command,
 ) -> Result<Carry, Refusal> {
-    let request = (Some(key), Validity::of(validate_only));
-    carry(&edge.propose_or_judge(ask, line, request, command).await?)
+    let request = (Some(key), WriteMode::from_flag(validate_only));
+    carry(
+        &edge
+            .propose_or_validate(ask, line, request, command)
+            .await?,
+    )
 }

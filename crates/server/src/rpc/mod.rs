@@ -1,6 +1,7 @@
-//! The handlers, thin on purpose: read the call, settle what is secret, propose, answer.
+//! The gRPC handlers, and the services of each listener.
 //!
-//! One file for each noun. Which services are on which listener is said here and nowhere else.
+//! A handler validates the request, processes any secrets, proposes a command and builds the
+//! response.
 
 use std::sync::Arc;
 
@@ -29,29 +30,50 @@ use tonic::codec::CompressionEncoding::Gzip;
 use tonic::server::NamedService;
 use tonic::service::Routes;
 
+use crate::config::MESSAGE_BYTES_MAX;
 use crate::edge::Edge;
 use crate::health;
-use crate::transport::identity::Listener;
-use crate::transport::listener::MESSAGE_BYTES_MAX;
+use crate::identity::Listener;
 
 pub mod admin;
 mod audit;
 mod auth;
+mod carry_forward;
+mod fields;
 pub mod operator;
+mod paging;
+mod scope;
 pub(crate) mod token;
 
-/// Answers a call: takes the request apart, runs the handler, and makes a status of a refusal.
-macro_rules! answered {
-    ($edge:expr, $request:expr, $handler:path) => {{
-        let edge: &$crate::edge::Edge = $edge;
-        let answer = match $crate::edge::request::Ask::read($request) {
-            Ok(ask) => $handler(edge, ask).await,
-            Err(refusal) => Err(refusal),
-        };
-        edge.tell(answer)
-    }};
+/// Implements a gRPC service for `Edge`, with one line per method.
+///
+/// A handler is `async fn(&Edge, RpcCall<Request>) -> Result<Response, Refusal>`. The macro parses
+/// the call's metadata before the handler runs, and converts a refusal to a gRPC status after it.
+macro_rules! service {
+    (
+        impl $service:ident;
+        $(type $stream:ident = $stream_type:ty;)*
+        $(fn $method:ident($request:ty) -> $response:ty = $handler:path;)*
+    ) => {
+        #[tonic::async_trait]
+        impl $service for $crate::edge::Edge {
+            $(type $stream = $stream_type;)*
+            $(async fn $method(
+                &self,
+                request: tonic::Request<$request>,
+            ) -> Result<tonic::Response<$response>, tonic::Status> {
+                let result = match $crate::edge::request::RpcCall::from_request(request) {
+                    Ok(call) => $handler(self, call).await,
+                    Err(refusal) => Err(refusal),
+                };
+                result
+                    .map(tonic::Response::new)
+                    .map_err(|refusal| self.status(refusal))
+            })*
+        }
+    };
 }
-pub(crate) use answered;
+pub(crate) use service;
 
 /// A service with the limits of this surface. The size limit also applies after decompression.
 macro_rules! limited {
@@ -68,7 +90,7 @@ macro_rules! limited {
 /// # Errors
 /// When the descriptors cannot be served by reflection: a fault in the protos.
 pub fn routes(edge: &Edge, listener: Listener) -> Result<Routes, tonic_reflection::server::Error> {
-    let mut served = Served::new();
+    let mut served = RouteSet::new();
     match listener {
         Listener::Front => {
             served.add(limited!(AuthServiceServer, edge));
@@ -119,12 +141,12 @@ pub fn routes(edge: &Edge, listener: Listener) -> Result<Routes, tonic_reflectio
     Ok(served.with_health(edge))
 }
 
-struct Served {
+struct RouteSet {
     routes: tonic::service::RoutesBuilder,
     names: Vec<&'static str>,
 }
 
-impl Served {
+impl RouteSet {
     fn new() -> Self {
         Self {
             routes: Routes::builder(),
@@ -157,12 +179,15 @@ impl Served {
                 // The node as a whole.
                 "" => Some(health::probes::readiness(&edge).is_ok()),
                 name if !names.contains(&name) => None,
-                name if table.follows_sessions(name) => Some(edge.serves_people()),
-                // Everything works without the file until the next start.
-                name if name == KeyServiceServer::<Edge>::NAME => {
-                    Some(edge.keys().problem().is_none() && edge.answers(&edge.node().main()))
+                name if table.follows_sessions(name) => {
+                    Some(health::probes::open_session(&edge).is_ok())
                 }
-                _ => Some(edge.answers(&edge.node().main())),
+                // Everything works without the file until the next start.
+                name if name == KeyServiceServer::<Edge>::NAME => Some(
+                    edge.keys().problem().is_none()
+                        && edge.router().has_leader(&edge.node().main()),
+                ),
+                _ => Some(edge.router().has_leader(&edge.node().main())),
             }
         });
         self.routes

@@ -1,6 +1,6 @@
-//! Signed checkpoints: at a set interval each node signs the end of each trail that grows here,
-//! and keeps what it signed in a file beside the trail. Rows that are changed afterwards fit no
-//! signature, and a trail that was cut is shorter than what was signed.
+//! Periodically signs the head of each audit trail, in a file beside the trail.
+//!
+//! The signatures reveal records that were later changed or removed.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -69,7 +69,9 @@ fn load(folder: &Path) -> io::Result<(Vec<Checkpoint>, u64)> {
         .into_iter()
         .map(|record| match record {
             Record::Checkpoint(checkpoint) => Ok(*checkpoint),
-            Record::Row(_) => Err(damaged("it holds a record of another kind".to_owned())),
+            Record::Row(_) => Err(damaged(
+                "it holds a record that is not a checkpoint".to_owned(),
+            )),
         })
         .collect::<io::Result<_>>()?;
     Ok((checkpoints, reader.bytes()))
@@ -95,13 +97,13 @@ fn add(folder: &Path, length: u64, checkpoint: &Checkpoint) -> io::Result<u64> {
 }
 
 /// What is known of a trail's file.
-struct Book {
+struct CheckpointFile {
     length: u64,
     signed: Option<Head>,
     at: Instant,
 }
 
-impl Book {
+impl CheckpointFile {
     fn open(folder: &Path) -> io::Result<Self> {
         let (checkpoints, length) = load(folder)?;
         Ok(Self {
@@ -113,18 +115,18 @@ impl Book {
 }
 
 /// Signs what is to be signed, until the node stops.
-pub(crate) async fn keep(edge: Edge) {
+pub(crate) async fn run(edge: Edge) {
     let mut books = BTreeMap::new();
     let mut stopping = edge.parts().stopping.clone();
     loop {
         let node = edge.node();
         for line in std::iter::once(node.main()).chain(node.branch()) {
             if let Err(error) = of_line(&edge, &mut books, &line).await {
-                tracing::warn!(line = %line.reference().line, %error, "no checkpoint was signed");
+                tracing::warn!(line = %line.reference().line, %error, "cannot sign an audit checkpoint; will retry");
             }
         }
         if let Err(error) = of_reads(&edge, &mut books).await {
-            tracing::warn!(%error, "no checkpoint of the reads was signed");
+            tracing::warn!(%error, "cannot sign a checkpoint of the read log; will retry");
         }
         let stopped = stopping.wait_for(|stop| *stop);
         // The sender is gone only when the node is.
@@ -134,12 +136,12 @@ pub(crate) async fn keep(edge: Edge) {
     }
 }
 
-type Books = BTreeMap<PathBuf, Book>;
+type CheckpointFiles = BTreeMap<PathBuf, CheckpointFile>;
 
-async fn book(books: &mut Books, folder: &Path) -> io::Result<()> {
+async fn book(books: &mut CheckpointFiles, folder: &Path) -> io::Result<()> {
     if !books.contains_key(folder) {
         let path = folder.to_owned();
-        let book = tokio::task::spawn_blocking(move || Book::open(&path))
+        let book = tokio::task::spawn_blocking(move || CheckpointFile::open(&path))
             .await
             .map_err(io::Error::other)??;
         books.insert(folder.to_owned(), book);
@@ -147,7 +149,7 @@ async fn book(books: &mut Books, folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-async fn of_line(edge: &Edge, books: &mut Books, line: &Line) -> io::Result<()> {
+async fn of_line(edge: &Edge, books: &mut CheckpointFiles, line: &Line) -> io::Result<()> {
     let reference = line.reference();
     let folder = place::audit(edge.node().data(), &reference);
     if !folder.is_dir() {
@@ -165,15 +167,15 @@ async fn of_line(edge: &Edge, books: &mut Books, line: &Line) -> io::Result<()> 
         let rows = rows.map_err(io::Error::other)?;
         if !fits(&signed, rows.first()) {
             return Err(io::Error::other(
-                "the audit trail is not the one that was signed: keep the data folder as it is",
+                "the audit trail does not match its last signed checkpoint; preserve the data folder for investigation",
             ));
         }
     }
     sign(edge, books, &folder, Trail::Line(reference), head).await
 }
 
-async fn of_reads(edge: &Edge, books: &mut Books) -> io::Result<()> {
-    let reads = edge.parts().reads.clone();
+async fn of_reads(edge: &Edge, books: &mut CheckpointFiles) -> io::Result<()> {
+    let reads = edge.reads().clone();
     let folder = place::reads(edge.node().data());
     let syncing = reads.clone();
     tokio::task::spawn_blocking(move || syncing.sync())
@@ -186,7 +188,7 @@ async fn of_reads(edge: &Edge, books: &mut Books) -> io::Result<()> {
     sign(edge, books, &folder, reads.trail(), head).await
 }
 
-async fn is_due(books: &mut Books, folder: &Path, sequence: u64) -> io::Result<bool> {
+async fn is_due(books: &mut CheckpointFiles, folder: &Path, sequence: u64) -> io::Result<bool> {
     book(books, folder).await?;
     Ok(books.get(folder).is_some_and(|book| {
         let signed = book.signed.map(|head| head.sequence);
@@ -196,7 +198,7 @@ async fn is_due(books: &mut Books, folder: &Path, sequence: u64) -> io::Result<b
 
 async fn sign(
     edge: &Edge,
-    books: &mut Books,
+    books: &mut CheckpointFiles,
     folder: &Path,
     trail: Trail,
     head: Head,
@@ -211,7 +213,9 @@ async fn sign(
         claim: Claim::End,
     };
     let signed = edge.keyring().sign_checkpoint(seen);
-    let signed = signed.ok_or_else(|| io::Error::other("no key signs checkpoints"))?;
+    let signed = signed.ok_or_else(|| {
+        io::Error::other("the key file has no key for signing checkpoints; run tidemark key list")
+    })?;
     let (path, length) = (folder.to_owned(), book.length);
     let added = tokio::task::spawn_blocking(move || add(&path, length, &signed));
     book.length = added.await.map_err(io::Error::other)??;

@@ -1,16 +1,13 @@
-//! What a node does about keys without being asked: it reads its key file again, proves to hold
-//! what was announced, uses what the cluster uses; and where it leads the main line it seals anew
-//! what older keys sealed (LOGIN.md, "Keys").
+//! Follows key rotation: reloads the key file, proves announced keys, and re-encrypts secrets.
 //!
-//! How far the sealing is, nobody keeps: what is left to do is what the state still holds under
-//! another key, so a new leader or a new start goes on where the last entry stopped. A branch is
-//! left as it is: it is thrown away at its rollover.
+//! Only the main line's leader re-encrypts. It keeps no progress record: the remaining work is
+//! whatever the state holds under an older key. Branches are skipped, because rollover discards
+//! them.
 
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use consensus::{Line, Proposal, line, place};
@@ -33,42 +30,6 @@ const PACE: Duration = Duration::from_millis(200);
 const SEARCH_EVERY: Duration = Duration::from_secs(5);
 /// The file in the data folder with what the node compares its key file with at its start.
 const KEY_PROOFS: &str = "keys.json";
-
-/// What a node says of its keys.
-#[derive(Debug, Default)]
-pub(crate) struct Watch {
-    problem: Mutex<Option<String>>,
-    fault: Mutex<Option<Error>>,
-}
-
-impl Watch {
-    /// What is wrong with the key file, or with a value that should open and does not.
-    pub(crate) fn problem(&self) -> Option<String> {
-        let problem = self.problem.lock();
-        problem.unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// Why the node cannot go on: the cluster uses a key that it does not hold.
-    pub(crate) fn fault(&self) -> Option<Error> {
-        let fault = self.fault.lock();
-        fault.unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn tell(&self, problem: Option<String>) {
-        let mut told = self.problem.lock().unwrap_or_else(PoisonError::into_inner);
-        if *told != problem {
-            match &problem {
-                Some(what) => tracing::warn!(what, "the keys want somebody's attention"),
-                None => tracing::info!("the keys are as they should be"),
-            }
-            *told = problem;
-        }
-    }
-
-    fn stop(&self, fault: Error) {
-        *self.fault.lock().unwrap_or_else(PoisonError::into_inner) = Some(fault);
-    }
-}
 
 /// What a node must hold by this state, to compare its key file with.
 fn needed(state: &State) -> Vec<Proof> {
@@ -140,7 +101,7 @@ fn follow(keyring: &Keyring, state: &State, now: UnixMs) -> Result<(), Error> {
 
 /// What is remembered between two looks.
 #[derive(Default)]
-struct Memory {
+struct WatcherState {
     /// The key file that was taken in last, by its digest, and what was needed then.
     read: Option<(Digest, Vec<u32>)>,
     /// What is wrong with the file.
@@ -154,8 +115,8 @@ struct Memory {
 }
 
 /// Sees to the keys until the node stops.
-pub(crate) async fn keep(edge: Edge, file: PathBuf) {
-    let mut memory = Memory::default();
+pub(crate) async fn run(edge: Edge, file: PathBuf) {
+    let mut memory = WatcherState::default();
     let mut stopping = edge.parts().stopping.clone();
     loop {
         let pause = look(&edge, &file, &mut memory).await;
@@ -170,7 +131,7 @@ pub(crate) async fn keep(edge: Edge, file: PathBuf) {
     }
 }
 
-async fn look(edge: &Edge, file: &Path, memory: &mut Memory) -> Duration {
+async fn look(edge: &Edge, file: &Path, memory: &mut WatcherState) -> Duration {
     let main = edge.node().main();
     let state = main.state();
     if state.founding().is_none() {
@@ -184,8 +145,8 @@ async fn look(edge: &Edge, file: &Path, memory: &mut Memory) -> Duration {
         .check(cluster, &needed)
         .and_then(|()| follow(keyring, &state, edge.now(&state)));
     if let Err(fault) = used {
-        tracing::error!(%fault, "the cluster uses a key that this node does not hold");
-        edge.keys().stop(fault);
+        tracing::error!(%fault, "the cluster uses a key that this node does not hold; copy the key file from another node and restart");
+        edge.keys().set_fault(fault);
         return LOOK_EVERY;
     }
     if memory.left != needed && !needed.is_empty() {
@@ -199,27 +160,30 @@ async fn look(edge: &Edge, file: &Path, memory: &mut Memory) -> Duration {
         match prove(edge, &main, key).await {
             Ok(None) => {}
             Ok(Some(other)) => problem = problem.or(Some(other)),
-            Err(error) => tracing::debug!(key = key.id, %error, "will prove the key again"),
+            Err(error) => {
+                tracing::debug!(key = key.id, %error, "cannot prove that this node holds the key; will retry")
+            }
         }
     }
     let sealed = match reseal(edge, &main, memory).await {
         Ok(sealed) => sealed,
         Err(error) => {
-            tracing::debug!(%error, "will seal anew again");
+            tracing::debug!(%error, "re-encryption failed; will retry");
             0
         }
     };
     let stuck = memory.stuck.len();
     if stuck > 0 {
-        let text = format!("{stuck} sealed values do not open with the key that they name");
+        let text =
+            format!("{stuck} encrypted values cannot be decrypted with the key that they name");
         problem = problem.or(Some(text));
     }
-    edge.keys().tell(problem);
+    edge.keys().set_problem(problem);
     if sealed > 0 { PACE } else { LOOK_EVERY }
 }
 
 /// Takes in what is in the key file now, where it is another than before.
-async fn read_again(edge: &Edge, file: &Path, needed: &[Proof], memory: &mut Memory) {
+async fn read_again(edge: &Edge, file: &Path, needed: &[Proof], memory: &mut WatcherState) {
     let path = file.to_owned();
     let read = tokio::task::spawn_blocking(move || InputFile::Keys.read_text(&path)).await;
     let text = match read.map_err(io::Error::other).and_then(|read| read) {
@@ -265,7 +229,11 @@ async fn prove(edge: &Edge, main: &Line, key: &Key) -> Result<Option<String>, li
     };
     let command = keys::Command::Prove { key: key.id, code };
     let outcome = main.propose(proposal(edge, command)).await?;
-    tracing::info!(key = key.id, result = ?outcome.result, "proved to hold a key");
+    tracing::info!(
+        key = key.id,
+        accepted = matches!(outcome.result, Outcome::Done(_)),
+        "submitted proof of holding a key"
+    );
     Ok(None)
 }
 
@@ -278,7 +246,7 @@ fn proposal(edge: &Edge, command: keys::Command) -> Proposal {
 }
 
 /// Seals some values anew, where this node leads; says how many.
-async fn reseal(edge: &Edge, main: &Line, memory: &mut Memory) -> Result<usize, line::Error> {
+async fn reseal(edge: &Edge, main: &Line, memory: &mut WatcherState) -> Result<usize, line::Error> {
     let state = main.state();
     let used = state.key_in_use(Purpose::Seal);
     // The founding's own key has nothing before it.
@@ -297,7 +265,10 @@ async fn reseal(edge: &Edge, main: &Line, memory: &mut Memory) -> Result<usize, 
         return Ok(0);
     };
     for (place, digest) in stuck {
-        tracing::error!(?place, "a sealed value does not open, and stays as it is");
+        tracing::error!(
+            ?place,
+            "cannot decrypt a stored value; it stays under its old key"
+        );
         memory.stuck.insert(digest);
     }
     if values.is_empty() {
@@ -310,11 +281,11 @@ async fn reseal(edge: &Edge, main: &Line, memory: &mut Memory) -> Result<usize, 
     let outcome = main.propose(proposal(edge, command)).await?;
     match outcome.result {
         Outcome::Done(Answer::Resealed { count }) => {
-            tracing::info!(count, asked, key, "sealed values anew");
+            tracing::info!(count, asked, key, "re-encrypted stored values");
             Ok(asked)
         }
-        other @ (Outcome::Done(_) | Outcome::FailedAttempt(_) | Outcome::Rejected(_)) => {
-            tracing::info!(?other, "values were not sealed anew");
+        Outcome::Done(_) | Outcome::FailedAttempt(_) | Outcome::Rejected(_) => {
+            tracing::info!(key, "re-encryption was rejected; will retry");
             Ok(0)
         }
     }

@@ -3,3 +3,4 @@
 pub mod checkpoints;
 pub(crate) mod key_watcher;
 pub(crate) mod node_facts;
+pub(crate) mod refused_attempts;

@@ -1,9 +1,5 @@
-//! What this node says of itself beside its lines: how much room its disk has, when the
-//! certificates that it uses expire, whether its key file is in order, whether its fence hook can be
-//! run.
-//!
-//! The node's certificates are those in use: a newer file counts from the next start or reload.
-//! Beside them are those that callers showed.
+//! Collects what this node reports to its peers: disk space, certificate expiry, and the state of
+//! its key file and fence hook.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,13 +9,17 @@ use rustix::fs::{Access, AtFlags, CWD};
 
 use crate::config::reloadable::Reloadable;
 use crate::edge::Edge;
-use crate::transport::caller_certificates::Shown;
+use crate::transport::caller_certificates::CallerCertificates;
 
 /// How often a node looks at its disk, its key file and its fence hook.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// Notes them until the node stops.
-pub(crate) async fn keep(edge: Edge, expiries: Reloadable<Vec<Certificate>>, shown: Shown) {
+pub(crate) async fn run(
+    edge: Edge,
+    expiries: Reloadable<Vec<Certificate>>,
+    shown: CallerCertificates,
+) {
     let mut reloads = expiries.subscribe();
     let mut stopping = edge.parts().stopping.clone();
     loop {
@@ -47,7 +47,7 @@ pub(crate) async fn keep(edge: Edge, expiries: Reloadable<Vec<Certificate>>, sho
 
 fn room(data: PathBuf) -> Option<Room> {
     let found = rustix::fs::statvfs(&data)
-        .inspect_err(|error| tracing::warn!(%error, "the room on the disk is unknown"))
+        .inspect_err(|error| tracing::warn!(%error, "cannot read the free space of the data disk"))
         .ok()?;
     Some(Room {
         free_bytes: found.f_bavail.saturating_mul(found.f_frsize),
@@ -61,12 +61,12 @@ fn fence_hook(path: Option<&Path>) -> FenceHook {
         return FenceHook::None;
     };
     let problem = match std::fs::metadata(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => "is not there".to_owned(),
-        Err(error) => format!("cannot be looked at: {error}"),
-        Ok(found) if !found.is_file() => "is no file".to_owned(),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => "does not exist".to_owned(),
+        Err(error) => format!("cannot be inspected: {error}"),
+        Ok(found) if !found.is_file() => "is not a file".to_owned(),
         Ok(_) => match rustix::fs::accessat(CWD, path, Access::EXEC_OK, AtFlags::EACCESS) {
             Ok(()) => return FenceHook::Ok,
-            Err(_) => "is not executable for the node".to_owned(),
+            Err(_) => "is not executable by the node's user".to_owned(),
         },
     };
     FenceHook::Problem(format!("the fence hook {} {problem}", path.display()))
@@ -89,11 +89,11 @@ mod tests {
             FenceHook::None | FenceHook::Ok => String::new(),
         };
         assert_eq!(fence_hook(None), FenceHook::None);
-        assert!(problem(&path).ends_with("hook is not there"));
-        assert!(problem(folder.path()).ends_with("is no file"));
+        assert!(problem(&path).ends_with("hook does not exist"));
+        assert!(problem(folder.path()).ends_with("is not a file"));
         fs::write(&path, "#!/bin/sh\n").unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
-        assert!(problem(&path).ends_with("is not executable for the node"));
+        assert!(problem(&path).ends_with("is not executable by the node's user"));
         fs::set_permissions(&path, Permissions::from_mode(0o700)).unwrap();
         assert_eq!(fence_hook(Some(&path)), FenceHook::Ok);
     }

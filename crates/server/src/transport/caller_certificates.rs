@@ -1,6 +1,7 @@
-//! When the certificates expire that callers showed at this node. Only their keys are registered
-//! (LOGIN.md, "Who calls"), so nothing else knows, and a front end whose certificate runs out stops
-//! everybody who logs in through it.
+//! Tracks when callers' certificates expire.
+//!
+//! Only a caller's key is registered, so the certificate that it presents is the only source of
+//! this date.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,7 +12,7 @@ use credential::pki::certificate;
 use domain::access::registration::Holder;
 use domain::{State, UnixMs};
 
-use crate::transport::identity::Caller;
+use crate::identity::Caller;
 
 /// Most callers that are remembered; further ones are not.
 const CALLERS_MAX: usize = 48;
@@ -19,16 +20,16 @@ const CALLERS_MAX: usize = 48;
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy)]
-struct Seen {
+struct CertificateExpiry {
     at: Instant,
     not_after: UnixMs,
 }
 
-/// What callers showed since the node was started. Clones share it.
+/// The expiry of each caller's certificate, as last presented. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Shown(Arc<Mutex<BTreeMap<Holder, Seen>>>);
+pub(crate) struct CallerCertificates(Arc<Mutex<BTreeMap<Holder, CertificateExpiry>>>);
 
-impl Shown {
+impl CallerCertificates {
     /// Notes what a caller showed, now and then.
     pub(crate) fn note(&self, caller: &Caller, der: &[u8]) {
         let holder = match caller {
@@ -40,14 +41,14 @@ impl Shown {
             Caller::Node(_) => return,
         };
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let fresh = |seen: &Seen| seen.at.elapsed() < LOOK_EVERY;
+        let fresh = |seen: &CertificateExpiry| seen.at.elapsed() < LOOK_EVERY;
         let known = seen.get(&holder);
         if known.is_some_and(fresh) || (known.is_none() && seen.len() >= CALLERS_MAX) {
             return;
         }
         if let Ok(not_after) = certificate::not_after(der) {
             let at = Instant::now();
-            seen.insert(holder, Seen { at, not_after });
+            seen.insert(holder, CertificateExpiry { at, not_after });
         }
     }
 

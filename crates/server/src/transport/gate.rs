@@ -1,10 +1,10 @@
-//! What every call passes before any service sees it: who calls, and which rpc it is.
+//! The layer that identifies the caller and the method before any service runs.
 //!
-//! Both are attached to the request. A caller without a record in the state goes no further, to
-//! no service, health and reflection included.
+//! Unregistered callers reach no service, not even health or reflection. Responses get an error
+//! reason if tonic gave none, and the `tidemark-protection` header.
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
@@ -21,12 +21,11 @@ use tonic::{Code, Status};
 use tower::{Layer, Service};
 
 use crate::convert::status::{self, Field, Refusal, Unread};
-use crate::edge::operator_read::{Looked, Word};
-use crate::health::metrics::Answers;
-use crate::transport::caller_certificates::Shown;
-use crate::transport::grpc_web::Unseen;
-use crate::transport::identity::{self, Caller, Certificates, Listener};
-use crate::transport::method_table::{Rpc, Table, Target};
+use crate::identity::{self, Caller, CertificateCache, Listener};
+use crate::transport::caller_certificates::CallerCertificates;
+use crate::transport::grpc_web::MissingAddress;
+use crate::transport::method_table::{MethodTable, Rpc, Target};
+use crate::transport::rpc_metrics::RpcMetrics;
 
 /// Said with an answer that is committed and not protected: `degraded`, or `async` where policy
 /// waits for nobody (LINES.md, "Protection"); and with one that nobody confirmed, [`UNCONFIRMED`].
@@ -39,44 +38,67 @@ pub const UNCONFIRMED: &str = "unconfirmed";
 /// Lists the supported encodings in the response to a call that used another.
 const ACCEPT_ENCODING: &str = "grpc-accept-encoding";
 
-/// What is known of a call before it is read.
+/// Whether a read of the main line was confirmed by its leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadConsistency {
+    /// The read includes every acknowledged write.
+    Confirmed,
+    /// This node's copy. It may be stale, and entries that the secondary lacks may still be lost.
+    Local,
+}
+
+/// The certificate chain of a simulated connection, which has no TLS.
+#[cfg(feature = "simulation")]
 #[derive(Debug, Clone)]
-pub struct Call {
+pub struct SimulatedChain(Arc<Vec<Vec<u8>>>);
+
+#[cfg(feature = "simulation")]
+impl SimulatedChain {
+    /// A chain of one DER certificate.
+    #[must_use]
+    pub fn new(certificate: &[u8]) -> Self {
+        Self(Arc::new(vec![certificate.to_vec()]))
+    }
+}
+
+/// The caller and method, which the gate attaches to each request.
+#[derive(Debug, Clone)]
+pub struct CallContext {
     /// Who calls.
     pub caller: Caller,
     /// What is called; none for health and reflection.
     pub rpc: Option<Arc<Rpc>>,
     /// What its look at the main line comes to, once there was one.
-    pub(crate) looked: Looked,
+    pub(crate) looked: Arc<OnceLock<ReadConsistency>>,
 }
 
 /// The main line's state as of now: who is registered, and whom people ask.
-pub type Register = Arc<dyn Fn() -> Arc<State> + Send + Sync>;
+pub type StateSource = Arc<dyn Fn() -> Arc<State> + Send + Sync>;
 
 /// The gate of one listener.
 #[derive(Clone)]
 pub struct Gate {
     listener: Listener,
-    table: Table,
-    register: Register,
+    table: MethodTable,
+    register: StateSource,
     founding: Option<Arc<Founding>>,
-    certificates: Certificates,
-    shown: Shown,
-    answers: Answers,
+    certificates: CertificateCache,
+    shown: CallerCertificates,
+    answers: RpcMetrics,
 }
 
 impl Gate {
     /// A gate for this listener.
     #[must_use]
-    pub fn new(listener: Listener, table: Table, register: Register) -> Self {
+    pub fn new(listener: Listener, table: MethodTable, register: StateSource) -> Self {
         Self {
             listener,
             table,
             register,
             founding: None,
-            certificates: Certificates::default(),
-            shown: Shown::default(),
-            answers: Answers::default(),
+            certificates: CertificateCache::default(),
+            shown: CallerCertificates::default(),
+            answers: RpcMetrics::default(),
         }
     }
 
@@ -89,26 +111,29 @@ impl Gate {
 
     /// Notes there when the certificates of callers expire.
     #[must_use]
-    pub(crate) fn noting(mut self, shown: Shown) -> Self {
+    pub(crate) fn noting(mut self, shown: CallerCertificates) -> Self {
         self.shown = shown;
         self
     }
 
     /// Counts answers there.
     #[must_use]
-    pub(crate) fn counting(mut self, answers: Answers) -> Self {
+    pub(crate) fn counting(mut self, answers: RpcMetrics) -> Self {
         self.answers = answers;
         self
     }
 
-    fn call(&self, request: &Request<Body>) -> Result<Call, Status> {
+    fn call(&self, request: &Request<Body>) -> Result<CallContext, Status> {
         #[cfg(not(feature = "simulation"))]
         let chain = request
             .extensions()
             .get::<TlsConnectInfo<TcpConnectInfo>>()
             .and_then(TlsConnectInfo::peer_certs);
         #[cfg(feature = "simulation")]
-        let chain = crate::simulated::Shown::by(request);
+        let chain = request
+            .extensions()
+            .get::<SimulatedChain>()
+            .map(|chain| Arc::clone(&chain.0));
         let state = (self.register)();
         let refused = |refusal| status::of(refusal, &state.policy().support());
         let caller = identity::identify(
@@ -119,7 +144,7 @@ impl Gate {
             &state,
         )
         .map_err(|error| {
-            tracing::info!(listener = %self.listener, %error, "a caller was refused");
+            tracing::info!(listener = %self.listener, %error, "refused a caller");
             refused(Refusal::Caller(error))
         })?;
         let leaf = chain.as_ref().and_then(|chain| chain.first());
@@ -127,8 +152,8 @@ impl Gate {
             self.shown.note(&caller, leaf);
         }
         // There is nobody to count the call by.
-        if request.extensions().get::<Unseen>().is_some() {
-            let should_be = "told by the proxy that passes a page's calls on";
+        if request.extensions().get::<MissingAddress>().is_some() {
+            let should_be = "set by the proxy, in the header that web_address_header names";
             return Err(refused(Refusal::malformed(Field::ClientAddress, should_be)));
         }
         let rpc = self.table.get(request.uri().path());
@@ -140,10 +165,10 @@ impl Gate {
             let clock = state.header().clock;
             return Err(refused(Refusal::Rejected { rejection, clock }));
         }
-        Ok(Call {
+        Ok(CallContext {
             caller,
             rpc,
-            looked: Looked::default(),
+            looked: Arc::default(),
         })
     }
 }
@@ -157,10 +182,10 @@ impl std::fmt::Debug for Gate {
 }
 
 impl<S> Layer<S> for Gate {
-    type Service = Gated<S>;
+    type Service = GatedService<S>;
 
-    fn layer(&self, inner: S) -> Gated<S> {
-        Gated {
+    fn layer(&self, inner: S) -> GatedService<S> {
+        GatedService {
             gate: self.clone(),
             inner,
         }
@@ -199,22 +224,22 @@ fn unread(headers: &HeaderMap) -> Option<Unread> {
 
 pin_project! {
     /// An answer in which what the transport refused has a reason, as every refusal has.
-    pub struct Answered<F> {
+    pub struct GatedResponse<F> {
         #[pin]
         answer: F,
         gate: Gate,
         rpc: Option<Arc<Rpc>>,
-        looked: Looked,
+        looked: Arc<OnceLock<ReadConsistency>>,
         began: Instant,
     }
 }
 
 /// What is said of an answer that went out before the secondary centre had what it tells of.
-fn unprotected(state: &State, rpc: &Rpc, looked: Option<Word>) -> Option<&'static str> {
+fn unprotected(state: &State, rpc: &Rpc, looked: Option<ReadConsistency>) -> Option<&'static str> {
     let header = state.header();
     let of_main = match (rpc.line, looked) {
-        (_, Some(Word::AsHere)) => return Some(UNCONFIRMED),
-        (Target::Main, _) | (Target::None, Some(Word::Confirmed)) => true,
+        (_, Some(ReadConsistency::Local)) => return Some(UNCONFIRMED),
+        (Target::Main, _) | (Target::None, Some(ReadConsistency::Confirmed)) => true,
         (Target::Serving, _) => header.fence.is_none(),
         (Target::None, None) => false,
     };
@@ -231,7 +256,7 @@ fn unprotected(state: &State, rpc: &Rpc, looked: Option<Word>) -> Option<&'stati
     said.filter(|_| of_main && has_secondary)
 }
 
-impl<F, E> Future for Answered<F>
+impl<F, E> Future for GatedResponse<F>
 where
     F: Future<Output = Result<Response<Body>, E>>,
 {
@@ -257,7 +282,7 @@ where
             let took = this.began.elapsed();
             this.gate.answers.note(rpc, answer.headers(), took);
         }
-        let looked = this.looked.word();
+        let looked = this.looked.get().copied();
         if let Some(said) = rpc.and_then(|rpc| unprotected(&state, rpc, looked)) {
             let said = HeaderValue::from_static(said);
             answer.headers_mut().insert(PROTECTION, said);
@@ -268,18 +293,18 @@ where
 
 /// A service behind its gate.
 #[derive(Debug, Clone)]
-pub struct Gated<S> {
+pub struct GatedService<S> {
     gate: Gate,
     inner: S,
 }
 
-impl<S> Service<Request<Body>> for Gated<S>
+impl<S> Service<Request<Body>> for GatedService<S>
 where
     S: Service<Request<Body>, Response = Response<Body>>,
 {
     type Response = Response<Body>;
     type Error = S::Error;
-    type Future = Either<Answered<S::Future>, Ready<Result<Response<Body>, S::Error>>>;
+    type Future = Either<GatedResponse<S::Future>, Ready<Result<Response<Body>, S::Error>>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(context)
@@ -294,7 +319,7 @@ where
                 }
                 let (rpc, looked) = (call.rpc.clone(), call.looked.clone());
                 request.extensions_mut().insert(call);
-                Either::Left(Answered {
+                Either::Left(GatedResponse {
                     answer: self.inner.call(request),
                     gate: self.gate.clone(),
                     rpc,

@@ -1,5 +1,6 @@
-//! Which line each rpc speaks to, read from the options in the protos: no handler decides for
-//! itself, and an rpc without the option stops the node at its start.
+//! The line that each gRPC method uses, read from its proto options.
+//!
+//! A method without the `line` option stops the node at start.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,13 +15,13 @@ const EXEMPT: &str = "tidemark.peer.";
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// They cannot be decoded.
-    #[error("the descriptors cannot be read: {0}")]
+    #[error("cannot decode the proto descriptors: {0}")]
     Descriptors(#[from] prost_reflect::DescriptorError),
     /// One of our options is not among them.
-    #[error("the option {0} is not in the descriptors")]
+    #[error("the option {0} is missing from the proto descriptors")]
     NoOption(&'static str),
     /// An rpc says no line.
-    #[error("{0} does not say which line it speaks to")]
+    #[error("{0} has no line option; add one to its proto definition")]
     NoLine(String),
 }
 
@@ -67,9 +68,9 @@ pub enum Target {
 
 /// All rpcs by path.
 #[derive(Debug, Clone)]
-pub struct Table(Arc<BTreeMap<String, Arc<Rpc>>>);
+pub struct MethodTable(Arc<BTreeMap<String, Arc<Rpc>>>);
 
-impl Table {
+impl MethodTable {
     /// The table of the compiled protos.
     ///
     /// # Errors
@@ -140,7 +141,7 @@ mod tests {
 
     #[test]
     fn every_rpc_says_its_line() {
-        let table = Table::read().unwrap();
+        let table = MethodTable::read().unwrap();
         let rpc = table
             .get("/tidemark.auth.v1.AuthService/BeginLogin")
             .unwrap();
@@ -158,7 +159,7 @@ mod tests {
     #[test]
     fn a_write_carries_a_request_id_but_for_introspection() {
         let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
-        let table = Table::read().unwrap();
+        let table = MethodTable::read().unwrap();
         for service in pool.services() {
             for method in service.methods() {
                 let path = format!("/{}/{}", service.full_name(), method.name());

@@ -3,16 +3,18 @@
 //! It is off unless `[listen]` names its address. Anybody who reaches it may call it, so it reveals
 //! nothing about keys, accounts or people, reads no body, and holds few connections for a short time.
 
-use std::convert::Infallible;
+use std::future::ready;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Method, Request, Response, StatusCode, header};
-use hyper::body::Incoming;
+use axum::Router;
+use axum::middleware::map_response;
+use axum::response::Response;
+use axum::routing::get;
+use http::{StatusCode, header};
 use hyper::server::conn::http1;
-use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
@@ -26,26 +28,6 @@ const CONNECTION_LIMIT: Duration = Duration::from_secs(2);
 const HEAD_BYTES_MAX: usize = 8 * 1024;
 /// Most headers of a request.
 const HEADERS_MAX: usize = 32;
-
-/// Returns the current status and body for one of a page's paths.
-pub type Render = Arc<dyn Fn(&str) -> (StatusCode, String) + Send + Sync>;
-
-/// The content that one listener serves.
-#[derive(Clone)]
-pub struct Page {
-    /// The paths that exist.
-    pub paths: &'static [&'static str],
-    /// The content type.
-    pub kind: &'static str,
-    /// Renders a response.
-    pub text: Render,
-}
-
-impl std::fmt::Debug for Page {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Page({})", self.paths.join(", "))
-    }
-}
 
 /// A listener that has its address and answers nobody yet.
 #[derive(Debug)]
@@ -73,76 +55,72 @@ impl Bound {
     }
 }
 
-/// Answers until the node stops. What is still asked then is dropped.
-pub async fn serve(bound: Bound, page: Page, mut stopping: watch::Receiver<bool>) {
+/// Routes `paths` to `render`, which returns the current status and body of a path.
+pub fn router(
+    paths: &'static [&'static str],
+    content_type: &'static str,
+    render: impl Fn(&str) -> (StatusCode, String) + Clone + Send + Sync + 'static,
+) -> Router {
+    let usage = format!("only GET {}\n", paths.join(", "));
+    let allow = [(header::ALLOW, "GET, HEAD, OPTIONS")];
+    let mut router = Router::new();
+    for &path in paths {
+        let render = render.clone();
+        let page = move || {
+            let (status, body) = render(path);
+            (status, [(header::CONTENT_TYPE, content_type)], body)
+        };
+        // Load balancers probe with GET, HEAD or OPTIONS. `get` also serves HEAD.
+        let (options, allow) = (page.clone(), allow.clone());
+        let not_allowed = (StatusCode::METHOD_NOT_ALLOWED, allow.clone(), usage.clone());
+        let methods = get(move || ready(page()))
+            .options(move || ready((allow.clone(), options())))
+            .fallback(not_allowed);
+        router = router.route(path, methods);
+    }
+    let no_store = |response: Response| ready(([(header::CACHE_CONTROL, "no-store")], response));
+    router
+        .fallback((StatusCode::NOT_FOUND, usage))
+        .layer(map_response(no_store))
+}
+
+/// Serves `router` until the node stops, then drops the open connections.
+///
+/// `axum::serve` is not used, because it cannot limit connections, header size or time.
+pub async fn serve(bound: Bound, router: Router, mut stopping: watch::Receiver<bool>) {
+    let cap = DescriptorBudget::current().http_connections();
+    let accepting = Acceptor::new(bound.socket, "http", cap).run(move |stream, permit| {
+        let router = router.clone();
+        async move {
+            let _permit = permit;
+            let _too_slow = tokio::time::timeout(CONNECTION_LIMIT, serve_one(stream, router)).await;
+        }
+    });
     tokio::select! {
-        () = answer_all(bound.socket, &page) => {}
-        // The sender is gone only when the node is.
+        () = accepting => {}
         _ = stopping.wait_for(|stop| *stop) => {}
     }
 }
 
-async fn answer_all(socket: TcpListener, page: &Page) {
-    let cap = DescriptorBudget::current().http_connections();
-    let serve = |stream, permit| {
-        let page = page.clone();
-        async move {
-            let _permit = permit;
-            let _too_slow = tokio::time::timeout(CONNECTION_LIMIT, connection(stream, page)).await;
-        }
-    };
-    Acceptor::new(socket, "http", cap).run(serve).await;
-}
-
-/// One request of a connection, which then ends.
-async fn connection(stream: TcpStream, page: Page) {
-    let service = service_fn(move |request: Request<Incoming>| {
-        let answer = answer(&request, &page);
-        async move { Ok::<_, Infallible>(answer) }
-    });
+/// Serves one request and closes the connection.
+async fn serve_one(stream: TcpStream, router: Router) {
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(CONNECTION_LIMIT)
         .keep_alive(false)
         .max_buf_size(HEAD_BYTES_MAX)
         .max_headers(HEADERS_MAX)
-        .serve_connection(TokioIo::new(stream), service)
+        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router))
         .await;
     if let Err(error) = served {
-        tracing::debug!(%error, "a request was cut short");
+        tracing::debug!(%error, "HTTP connection ended early");
     }
-}
-
-fn answer<B>(request: &Request<B>, page: &Page) -> Response<String> {
-    let (method, path) = (request.method(), request.uri().path());
-    // Load balancers probe with any of these. hyper leaves out the body of a response to HEAD.
-    let is_allowed = [Method::GET, Method::HEAD, Method::OPTIONS].contains(method);
-    let only = || format!("only GET {}\n", page.paths.join(", "));
-    let (status, kind, text) = match (is_allowed, page.paths.contains(&path)) {
-        (true, true) => {
-            let (status, text) = (page.text)(path);
-            (status, page.kind, text)
-        }
-        (false, true) => (StatusCode::METHOD_NOT_ALLOWED, TEXT, only()),
-        (_, false) => (StatusCode::NOT_FOUND, TEXT, only()),
-    };
-    let mut answer = Response::new(text);
-    *answer.status_mut() = status;
-    let kind = header::HeaderValue::from_static(kind);
-    answer.headers_mut().insert(header::CONTENT_TYPE, kind);
-    let never = header::HeaderValue::from_static("no-store");
-    answer.headers_mut().insert(header::CACHE_CONTROL, never);
-    if status == StatusCode::METHOD_NOT_ALLOWED || method == Method::OPTIONS {
-        let methods = header::HeaderValue::from_static("GET, HEAD, OPTIONS");
-        answer.headers_mut().insert(header::ALLOW, methods);
-    }
-    answer
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
-    use std::sync::Mutex;
+    use std::sync::{Arc, Mutex};
 
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -161,11 +139,9 @@ mod tests {
         let says = Arc::new(Mutex::new(StatusCode::SERVICE_UNAVAILABLE));
         let said = Arc::clone(&says);
         let (stop, stopping) = watch::channel(false);
-        let page = Page {
-            paths: &["/serving"],
-            kind: TEXT,
-            text: Arc::new(move |path| (*said.lock().unwrap(), format!("{path}\n"))),
-        };
+        let page = router(&["/serving"], TEXT, move |path| {
+            (*said.lock().unwrap(), format!("{path}\n"))
+        });
         let task = tokio::spawn(serve(bound, page, stopping));
         Listening {
             address,

@@ -39,7 +39,7 @@ async fn gzip_is_accepted_up_to_the_message_limit_and_other_encodings_are_named(
     health.check(HealthCheckRequest::default()).await.unwrap();
 
     let mut client = AuthServiceClient::new(channel.clone()).send_compressed(Gzip);
-    let oversized = " ".repeat(2 * server::transport::listener::MESSAGE_BYTES_MAX);
+    let oversized = " ".repeat(2 * server::config::MESSAGE_BYTES_MAX);
     for (address, expected) in [
         ("192.0.2.1:4711", "SESSION_CLOSED"),
         ("[fe80::1%eth0]:4711", "SESSION_CLOSED"),

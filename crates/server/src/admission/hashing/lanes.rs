@@ -1,7 +1,7 @@
-//! Who waits for the hashing threads. Callers take turns, of one caller the addresses, and of one
-//! address the people: whoever floods waits behind itself. When the room is full, the longest lane
-//! gives up its newest place to a shorter one, so that a flood through one front end, from one
-//! address or on one account is what is shed, however many user ids it names.
+//! A bounded fair queue for the hashing threads.
+//!
+//! It serves callers in turn, then each caller's addresses, then each address's users. When it is
+//! full, the longest lane loses its newest job, so a flood delays only its own source.
 
 use std::collections::VecDeque;
 #[cfg(not(feature = "simulation"))]
@@ -30,7 +30,7 @@ impl Lane {
 
 /// Why there is no place.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Refused {
+pub(super) enum PushError {
     /// Too many wait, and none of them in a longer lane.
     Full,
     /// Nobody works any more.
@@ -45,23 +45,23 @@ struct Queue<J> {
     count: usize,
 }
 
-struct Room<J> {
+struct QueueState<J> {
     queue: Queue<J>,
     open: bool,
 }
 
 /// The jobs that wait.
-pub(super) struct Waiting<J> {
-    room: Mutex<Room<J>>,
+pub(super) struct FairQueue<J> {
+    room: Mutex<QueueState<J>>,
     arrived: Condvar,
     most: usize,
 }
 
-impl<J> Waiting<J> {
+impl<J> FairQueue<J> {
     /// Room for `most` that wait.
     pub(super) fn new(most: usize) -> Self {
         Self {
-            room: Mutex::new(Room {
+            room: Mutex::new(QueueState {
                 queue: Queue::new(String::new()),
                 open: true,
             }),
@@ -70,22 +70,22 @@ impl<J> Waiting<J> {
         }
     }
 
-    fn room(&self) -> MutexGuard<'_, Room<J>> {
+    fn room(&self) -> MutexGuard<'_, QueueState<J>> {
         self.room.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes a place; gives the job that lost its own for it, if one did.
-    pub(super) fn push(&self, lane: &Lane, job: J) -> Result<Option<J>, (J, Refused)> {
+    pub(super) fn push(&self, lane: &Lane, job: J) -> Result<Option<J>, (J, PushError)> {
         let mut room = self.room();
         if !room.open {
-            return Err((job, Refused::Closed));
+            return Err((job, PushError::Closed));
         }
         let path = lane.path();
         let mut shed = None;
         if room.queue.count >= self.most {
             shed = room.queue.shed_for(&path);
             if shed.is_none() {
-                return Err((job, Refused::Full));
+                return Err((job, PushError::Full));
             }
         }
         room.queue.add(&path, job);
@@ -237,14 +237,14 @@ mod tests {
         }
     }
 
-    fn drained(waiting: &Waiting<&'static str>) -> Vec<&'static str> {
+    fn drained(waiting: &FairQueue<&'static str>) -> Vec<&'static str> {
         waiting.close();
         std::iter::from_fn(|| waiting.pop()).collect()
     }
 
     #[test]
     fn callers_take_turns_and_their_people_too() {
-        let waiting = Waiting::new(16);
+        let waiting = FairQueue::new(16);
         for (caller, person, job) in [
             ("a", "x", "ax1"),
             ("a", "x", "ax2"),
@@ -259,24 +259,24 @@ mod tests {
 
     #[test]
     fn a_full_room_sheds_the_newest_of_the_longest_lane() {
-        let waiting = Waiting::new(3);
+        let waiting = FairQueue::new(3);
         for job in ["a1", "a2", "a3"] {
             waiting.push(&lane("a", "x"), job).unwrap();
         }
         // Its own flood has no place, another caller takes one from it.
         let own = waiting.push(&lane("a", "x"), "a4");
-        assert_eq!(own, Err(("a4", Refused::Full)));
+        assert_eq!(own, Err(("a4", PushError::Full)));
         assert_eq!(waiting.push(&lane("b", "y"), "b1"), Ok(Some("a3")));
         // Another person of the same caller does too, and no flood of its own.
         assert_eq!(waiting.push(&lane("a", "z"), "z1"), Ok(Some("a2")));
         let flood = waiting.push(&lane("a", "z"), "z2");
-        assert_eq!(flood, Err(("z2", Refused::Full)));
+        assert_eq!(flood, Err(("z2", PushError::Full)));
         assert_eq!(drained(&waiting), ["a1", "b1", "z1"]);
     }
 
     #[test]
     fn a_flood_on_one_account_gives_way_to_the_others_of_its_front_end() {
-        let waiting = Waiting::new(4);
+        let waiting = FairQueue::new(4);
         for job in ["x1", "x2", "x3", "x4"] {
             waiting.push(&lane("a", "x"), job).unwrap();
         }
@@ -286,13 +286,13 @@ mod tests {
 
     #[test]
     fn a_walk_through_user_ids_from_one_address_gives_way_to_another_address() {
-        let waiting = Waiting::new(4);
+        let waiting = FairQueue::new(4);
         for (id, job) in [("u1", "f1"), ("u2", "f2"), ("u3", "f3"), ("u4", "f4")] {
             waiting.push(&at("a", "flood", id), job).unwrap();
         }
         // Each of its ids has a lane of its own, and none is long: the address's is.
         let own = waiting.push(&at("a", "flood", "u5"), "f5");
-        assert_eq!(own, Err(("f5", Refused::Full)));
+        assert_eq!(own, Err(("f5", PushError::Full)));
         let desk = waiting.push(&at("a", "desk", "u6"), "d1");
         assert!(desk.unwrap().is_some());
         let jobs = drained(&waiting);
@@ -302,10 +302,10 @@ mod tests {
 
     #[test]
     fn nobody_waits_in_a_closed_room() {
-        let waiting = Waiting::new(4);
+        let waiting = FairQueue::new(4);
         waiting.close();
         let refused = waiting.push(&lane("a", "x"), "x1");
-        assert_eq!(refused, Err(("x1", Refused::Closed)));
+        assert_eq!(refused, Err(("x1", PushError::Closed)));
         assert_eq!(waiting.pop(), None);
     }
 }

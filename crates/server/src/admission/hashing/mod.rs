@@ -1,7 +1,8 @@
-//! The hashing threads. A password costs 19 MiB and tens of milliseconds (S20): it must neither
-//! hold up the runtime nor, asked often enough, take the machine's memory. So there are as many
-//! threads as cores, each with one block of memory that it uses again, and room for so many that
-//! wait, in turns; what does not fit is shed at once (LOGIN.md, "Login").
+//! The thread pool that hashes passwords.
+//!
+//! A hash takes 19 MiB and tens of milliseconds (S20). Dedicated threads keep it off the async
+//! runtime, and each reuses one block of memory. Jobs that do not fit the queue are refused at
+//! once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +17,7 @@ use tokio::sync::oneshot;
 mod lanes;
 
 pub use lanes::Lane;
-use lanes::{Refused, Waiting};
+use lanes::{FairQueue, PushError};
 
 /// Why a password was not hashed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -60,28 +61,28 @@ struct Check {
 
 /// The threads. Clones share them; they end with the last clone.
 #[derive(Clone)]
-pub struct Pool(Arc<Desk>);
+pub struct HashingPool(Arc<PoolHandle>);
 
 /// Where jobs are handed in; the threads end when it is gone.
-struct Desk {
-    waiting: Arc<Waiting<Job>>,
+struct PoolHandle {
+    waiting: Arc<FairQueue<Job>>,
     /// Passwords that were hashed.
     hashed: Arc<AtomicU64>,
 }
 
-impl Drop for Desk {
+impl Drop for PoolHandle {
     fn drop(&mut self) {
         self.waiting.close();
     }
 }
 
-impl std::fmt::Debug for Pool {
+impl std::fmt::Debug for HashingPool {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Pool").finish_non_exhaustive()
     }
 }
 
-impl Pool {
+impl HashingPool {
     /// Starts the threads: `threads` of them, one a core when 0, with room for `queue` that wait.
     ///
     /// # Errors
@@ -96,9 +97,9 @@ impl Pool {
             0 => thread::available_parallelism().map_or(1, usize::from),
             some => some,
         };
-        let waiting = Arc::new(Waiting::new(queue));
+        let waiting = Arc::new(FairQueue::new(queue));
         let hashed = Arc::new(AtomicU64::new(0));
-        let pool = Self(Arc::new(Desk {
+        let pool = Self(Arc::new(PoolHandle {
             waiting: Arc::clone(&waiting),
             hashed: Arc::clone(&hashed),
         }));
@@ -166,14 +167,14 @@ impl Pool {
                 shed.refuse(Error::QueueFull);
                 Ok(())
             }
-            Err((_, Refused::Full)) => Err(Error::QueueFull),
-            Err((_, Refused::Closed)) => Err(Error::Stopped),
+            Err((_, PushError::Full)) => Err(Error::QueueFull),
+            Err((_, PushError::Closed)) => Err(Error::Stopped),
         }
     }
 }
 
 struct Worker {
-    waiting: Arc<Waiting<Job>>,
+    waiting: Arc<FairQueue<Job>>,
     hashed: Arc<AtomicU64>,
     params: Params,
     memory: Memory,
@@ -202,7 +203,7 @@ impl Worker {
     fn begin(mut self, _index: usize) -> Result<(), Error> {
         tokio::spawn(async move {
             while let Some(job) = self.waiting.next().await {
-                tokio::time::sleep(crate::simulated::HASH_TAKES).await;
+                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
                 self.work(job);
             }
         });
@@ -274,7 +275,9 @@ impl Worker {
                 let _gone = anew.send(verifier);
             }
             // The next login tries again.
-            Err(error) => tracing::warn!(%error, "a password was not hashed anew"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot rehash a password; the next login will retry")
+            }
         }
     }
 }
@@ -301,8 +304,8 @@ mod tests {
         Params::new(256, 2, 1).unwrap_or(Params::STANDARD)
     }
 
-    fn pool(threads: usize, queue: usize) -> Pool {
-        Pool::start(threads, queue, ours(), Arc::new(SeededEntropy::new(1))).unwrap()
+    fn pool(threads: usize, queue: usize) -> HashingPool {
+        HashingPool::start(threads, queue, ours(), Arc::new(SeededEntropy::new(1))).unwrap()
     }
 
     /// A verifier of "low tide at noon" with these parameters.
@@ -322,7 +325,7 @@ mod tests {
         let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(1));
         let mut memory = Memory::new(ours()).unwrap();
         let mut worker = Worker {
-            waiting: Arc::new(Waiting::new(1)),
+            waiting: Arc::new(FairQueue::new(1)),
             hashed: Arc::default(),
             params: ours(),
             nobodys: Verifier::dummy(ours(), entropy.as_ref(), &mut memory)
@@ -399,8 +402,8 @@ mod tests {
     #[tokio::test]
     async fn a_full_queue_sheds_at_once() {
         // No thread takes a job from this desk.
-        let pool = Pool(Arc::new(Desk {
-            waiting: Arc::new(Waiting::new(1)),
+        let pool = HashingPool(Arc::new(PoolHandle {
+            waiting: Arc::new(FairQueue::new(1)),
             hashed: Arc::default(),
         }));
         let lane = lane();

@@ -1,4 +1,4 @@
-//! `ImportService`: participants and accounts, all rows or none. Every bad row is told.
+//! `ImportService`: imports participants and accounts atomically, and reports every invalid row.
 
 use std::collections::BTreeSet;
 
@@ -13,33 +13,21 @@ use domain::{Answer, Digest, State};
 use proto::account::v1::AccountClass;
 use proto::admin::v1 as admin;
 use proto::admin::v1::import_service_server::ImportService;
-use tonic::{Request, Response, Status};
 
 use crate::convert;
 use crate::convert::import::verifiers;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::approvals;
+use crate::edge::approvals::{self, approval_request};
 use crate::edge::factor;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
-use crate::rpc::answered;
+use crate::rpc::service;
 
-#[tonic::async_trait]
-impl ImportService for Edge {
-    async fn approve_import(
-        &self,
-        request: Request<admin::ApproveImportRequest>,
-    ) -> Result<Response<admin::ApproveImportResponse>, Status> {
-        answered!(self, request, approve)
-    }
-
-    async fn import_accounts(
-        &self,
-        request: Request<admin::ImportAccountsRequest>,
-    ) -> Result<Response<admin::ImportAccountsResponse>, Status> {
-        answered!(self, request, import)
-    }
+service! {
+    impl ImportService;
+    fn approve_import(admin::ApproveImportRequest) -> admin::ApproveImportResponse = approve;
+    fn import_accounts(admin::ImportAccountsRequest) -> admin::ImportAccountsResponse = import;
 }
 
 /// Rows as they are read, and what is wrong with them.
@@ -102,7 +90,7 @@ impl Rows {
             );
         }
         if title.contains(domain::primitives::text::misleads) {
-            let text = "must be one line, without control characters or marks of direction";
+            let text = "must be one line, without control characters or text direction marks";
             self.wrong(line, "title", text);
         }
         title.to_owned()
@@ -188,11 +176,19 @@ impl Rows {
         match (row.card_number.trim(), row.card_verifier.as_str()) {
             ("", "") => None,
             ("", _) => {
-                self.wrong(row.line, "card_number", "is missing beside a verifier");
+                self.wrong(
+                    row.line,
+                    "card_number",
+                    "is required when card_verifier is set",
+                );
                 None
             }
             (_, "") => {
-                self.wrong(row.line, "card_verifier", "is missing beside a card number");
+                self.wrong(
+                    row.line,
+                    "card_verifier",
+                    "is required when card_number is set",
+                );
                 None
             }
             (number, verifier) => {
@@ -222,7 +218,7 @@ impl Rows {
         for firm in &self.participants {
             let there = state.participant(&firm.row.id);
             if there.is_some_and(Participant::deleted) {
-                let text = format!("{} was deleted, and its id is used up", firm.row.id);
+                let text = format!("{} was deleted, and its id cannot be reused", firm.row.id);
                 wrong.push((firm.line, "participant_id", text));
             }
         }
@@ -232,7 +228,7 @@ impl Rows {
                 imported.push(admin::RowProblem {
                     line: row.line,
                     column: "user_id".to_owned(),
-                    text: format!("{} exists already, just as the row says", row.id),
+                    text: format!("{} exists already and matches this row", row.id),
                     imported: true,
                 });
                 continue;
@@ -254,7 +250,7 @@ impl Rows {
                 wrong.push((
                     row.line,
                     "card_number",
-                    format!("{card} is another account's"),
+                    format!("{card} belongs to another account"),
                 ));
             }
         }
@@ -268,31 +264,22 @@ impl Rows {
 
 async fn approve(
     edge: &Edge,
-    ask: Ask<admin::ApproveImportRequest>,
+    ask: RpcCall<admin::ApproveImportRequest>,
 ) -> Result<admin::ApproveImportResponse, Refusal> {
     let body = &ask.body;
-    let unsigned = admin::ApproveImportRequest {
-        approval: None,
-        ..body.clone()
-    };
-    let key = ask.key_of(&body.request_id, &unsigned, edge.keyring())?;
+    let call = approval_request!(edge, ask, false)?;
     let digest = |bytes: &Vec<u8>| bytes.as_slice().try_into().map(Digest);
     let parts: Result<Vec<Digest>, _> = body.part_digests.iter().map(digest).collect();
     let terms = Terms {
         participants: body.participant_count,
         accounts: body.account_count,
         parts: parts
-            .map_err(|_| Refusal::malformed(Field::Other("part_digests"), "of 32 bytes each"))?,
+            .map_err(|_| Refusal::malformed(Field::Other("part_digests"), "32 bytes each"))?,
     };
     let import = terms.id();
     let command = domain::directory::account::Command::ApproveImport { terms };
-    let (line, state) = edge.fresh(&ask).await?;
     let command = domain::Command::Account(command);
-    let command = approvals::signed(edge, &ask, &state, body.approval.as_ref(), command)?;
-    let settled = edge.propose(&ask, &line, Some(key), command).await?;
-    let Answer::Approved { have, need } = settled.answer else {
-        return Err(edge::unexpected(&settled.answer));
-    };
+    let (have, need) = approvals::approve(edge, &ask, call, command).await?;
     Ok(admin::ApproveImportResponse {
         import_digest: import.to_string(),
         approval_count: have,
@@ -302,14 +289,14 @@ async fn approve(
 
 async fn import(
     edge: &Edge,
-    ask: Ask<admin::ImportAccountsRequest>,
+    ask: RpcCall<admin::ImportAccountsRequest>,
 ) -> Result<admin::ImportAccountsResponse, Refusal> {
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
     let mut rows = Rows::default();
     let count = body.participants.len().saturating_add(body.accounts.len());
     if count > IMPORT_ROWS_MAX {
-        let text = format!("{count} rows; send at most {IMPORT_ROWS_MAX} a call");
+        let text = format!("{count} rows; send at most {IMPORT_ROWS_MAX} per call");
         rows.wrong(0, "", text);
         return Err(refusal(rows.problems));
     }
@@ -319,7 +306,7 @@ async fn import(
     for row in &body.accounts {
         rows.account(row);
     }
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     for (_, verifier) in rows.accounts.iter().filter_map(|row| row.card.as_ref()) {
         factor::require_verifiable(edge, &state, verifier)?;
     }
@@ -330,7 +317,11 @@ async fn import(
         let participants = participants.count();
         // What is there already is told, so that it is a read.
         let looked_up = rows.participants.len().saturating_add(rows.accounts.len());
-        edge.note_read(&ask, &state, Read::of("dry run".to_owned(), looked_up))?;
+        edge.reads().record(
+            &ask,
+            &state,
+            ReadRecord::new("dry run".to_owned(), looked_up),
+        )?;
         return Ok(admin::ImportAccountsResponse {
             participant_count: u32::try_from(participants).unwrap_or(u32::MAX),
             account_count: u32::try_from(rows.accounts.len()).unwrap_or(u32::MAX),
@@ -393,7 +384,7 @@ fn sealed(edge: &Edge, row: Row) -> Result<Imported, Refusal> {
         None => None,
         Some((number, verifier)) => {
             let associated = Associated::verifier(&row.id, Method::Smartcard);
-            let sealed = factor::seal(edge, verifier.as_bytes(), &associated)?;
+            let sealed = factor::encrypt(edge, verifier.as_bytes(), &associated)?;
             Some((number, sealed))
         }
     };

@@ -1,87 +1,39 @@
-//! The migration as operators drive it: go-live and methods (R1, R2). Each says the change; the
-//! line carries it out once enough have said the same (S34).
+//! Go-live and login method switches, each approved by several operators (R1, R2, S34).
 
 use domain::UnixMs;
 use domain::auth::factor::Method;
 use domain::auth::migration::{Change, Command, Methods, Proposal, Subject, Switch, Topic};
 use domain::schedule::calendar::Day;
-use prost::Message;
 use proto::account::v1 as account;
 use proto::admin::v1 as admin;
-use proto::approval::v1 as wired;
 
-use super::account::reason;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::approvals::{self, Call};
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
-use crate::edge::{Edge, Validity};
-use crate::transport::identity::Caller;
+use crate::edge::Edge;
+use crate::edge::approvals::{self, ApprovalRequest, approval_request};
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
+use crate::rpc::fields::read_optional_time;
 
-/// How many operators have said it, and how many it takes.
-struct Said {
-    have: u32,
-    need: u32,
-}
+/// Other callers are refused before the proposal, so that they leave no audit record.
+pub(super) const OPERATORS_ONLY: &str =
+    "only operators can manage the migration; use the operator listener";
 
-/// Only an operator's call gets as far as the line: others would leave records there.
-pub(super) fn operators_alone<B>(ask: &Ask<B>) -> Result<(), Refusal> {
-    match ask.caller {
-        // Scripts read; what they would change, the gate refuses.
-        Caller::Operator(_) | Caller::Script(_) => Ok(()),
-        Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) => Err(Refusal::NotAllowed {
-            why: "the migration is for operators, on their own listener".to_owned(),
-        }),
-    }
-}
-
-/// What every change of the migration is asked with.
-struct Words<'a, B> {
-    request_id: &'a str,
-    reason: &'a str,
-    approval: Option<&'a wired::Approval>,
-    validate_only: bool,
-    /// The message without the approval.
-    unsigned: B,
-}
-
-/// The words of a message.
-macro_rules! words {
-    ($body:expr) => {{
-        let mut unsigned = $body.clone();
-        unsigned.approval = None;
-        Words {
-            request_id: &$body.request_id,
-            reason: &$body.reason,
-            approval: $body.approval.as_ref(),
-            validate_only: $body.validate_only,
-            unsigned,
-        }
-    }};
-}
-
-async fn say<B: Message>(
+async fn approve_change<B>(
     edge: &Edge,
-    ask: &Ask<B>,
-    words: Words<'_, B>,
+    ask: &RpcCall<B>,
+    call: ApprovalRequest<'_>,
     change: Change,
-) -> Result<Said, Refusal> {
-    let key = ask.key_of(words.request_id, &words.unsigned, edge.keyring())?;
-    let reason = reason(ask, words.reason)?;
+    reason: &str,
+) -> Result<(u32, u32), Refusal> {
+    let reason = ask.reason(reason)?;
     let command = domain::Command::Migration(Command::Say { change, reason });
-    let call = Call {
-        key,
-        approval: words.approval,
-        validity: Validity::of(words.validate_only),
-    };
-    let (have, need) = approvals::approve(edge, ask, call, command).await?;
-    Ok(Said { have, need })
+    approvals::approve(edge, ask, call, command).await
 }
 
 fn read_day(text: &str) -> Result<Day, Refusal> {
     text.parse()
-        .map_err(|_| Refusal::malformed(Field::Other("date"), "a date as 2023-06-12"))
+        .map_err(|_| Refusal::malformed(Field::Other("date"), "a date such as 2023-06-12"))
 }
 
 fn read_subject(name: &str) -> Result<Subject, Refusal> {
@@ -99,12 +51,7 @@ fn read_subject(name: &str) -> Result<Subject, Refusal> {
 }
 
 fn read_switch(asked: &admin::SetLoginMethodsRequest) -> Result<Switch, Refusal> {
-    let from = match &asked.effective_time {
-        None => None,
-        Some(at) => Some(convert::read_time(at).ok_or_else(|| {
-            Refusal::malformed(Field::Other("effective_time"), "a time after 1970")
-        })?),
-    };
+    let from = read_optional_time(asked.effective_time.as_ref(), "effective_time")?;
     match (asked.state(), from) {
         (account::MethodState::On, None) => Ok(Switch::On),
         (account::MethodState::On, Some(from)) => Ok(Switch::OnFrom(from)),
@@ -119,90 +66,122 @@ fn read_switch(asked: &admin::SetLoginMethodsRequest) -> Result<Switch, Refusal>
 
 pub(super) async fn set_methods(
     edge: &Edge,
-    ask: Ask<admin::SetLoginMethodsRequest>,
+    ask: RpcCall<admin::SetLoginMethodsRequest>,
 ) -> Result<admin::SetLoginMethodsResponse, Refusal> {
-    operators_alone(&ask)?;
+    ask.require_operator(OPERATORS_ONLY)?;
     let body = &ask.body;
-    let method = convert::read_method(body.method)?.ok_or_else(|| {
-        let should_be = "METHOD_SMARTCARD or METHOD_OTP";
-        Refusal::malformed(Field::Required("method"), should_be)
-    })?;
+    let method = convert::required_method(body.method, "method")?;
     let of = read_subject(&body.name)?;
     let switch = read_switch(body)?;
     let change = Change::Switch { of, method, switch };
-    let said = say(edge, &ask, words!(body), change).await?;
+    let (approval_count, needed_count) = approve_change(
+        edge,
+        &ask,
+        approval_request!(edge, ask)?,
+        change,
+        &body.reason,
+    )
+    .await?;
     Ok(admin::SetLoginMethodsResponse {
-        approval_count: said.have,
-        needed_count: said.need,
+        approval_count,
+        needed_count,
     })
 }
 
 pub(super) async fn schedule(
     edge: &Edge,
-    ask: Ask<admin::ScheduleGoLiveRequest>,
+    ask: RpcCall<admin::ScheduleGoLiveRequest>,
 ) -> Result<admin::ScheduleGoLiveResponse, Refusal> {
-    operators_alone(&ask)?;
+    ask.require_operator(OPERATORS_ONLY)?;
     let body = &ask.body;
     let date = read_day(&body.date)?;
     let change = Change::Schedule { date };
-    let said = say(edge, &ask, words!(body), change).await?;
+    let (approval_count, needed_count) = approve_change(
+        edge,
+        &ask,
+        approval_request!(edge, ask)?,
+        change,
+        &body.reason,
+    )
+    .await?;
     Ok(admin::ScheduleGoLiveResponse {
-        approval_count: said.have,
-        needed_count: said.need,
+        approval_count,
+        needed_count,
     })
 }
 
 pub(super) async fn approve(
     edge: &Edge,
-    ask: Ask<admin::ApproveGoLiveRequest>,
+    ask: RpcCall<admin::ApproveGoLiveRequest>,
 ) -> Result<admin::ApproveGoLiveResponse, Refusal> {
-    operators_alone(&ask)?;
+    ask.require_operator(OPERATORS_ONLY)?;
     let body = &ask.body;
     let change = Change::Approve {
         date: read_day(&body.date)?,
         reference: body.reference.clone(),
     };
-    let said = say(edge, &ask, words!(body), change).await?;
+    let (approval_count, needed_count) = approve_change(
+        edge,
+        &ask,
+        approval_request!(edge, ask)?,
+        change,
+        &body.reason,
+    )
+    .await?;
     Ok(admin::ApproveGoLiveResponse {
-        approval_count: said.have,
-        needed_count: said.need,
+        approval_count,
+        needed_count,
     })
 }
 
 pub(super) async fn postpone(
     edge: &Edge,
-    ask: Ask<admin::PostponeGoLiveRequest>,
+    ask: RpcCall<admin::PostponeGoLiveRequest>,
 ) -> Result<admin::PostponeGoLiveResponse, Refusal> {
-    operators_alone(&ask)?;
+    ask.require_operator(OPERATORS_ONLY)?;
     let body = &ask.body;
     let date = read_day(&body.date)?;
     let change = Change::Postpone { date };
-    let said = say(edge, &ask, words!(body), change).await?;
+    let (approval_count, needed_count) = approve_change(
+        edge,
+        &ask,
+        approval_request!(edge, ask)?,
+        change,
+        &body.reason,
+    )
+    .await?;
     Ok(admin::PostponeGoLiveResponse {
-        approval_count: said.have,
-        needed_count: said.need,
+        approval_count,
+        needed_count,
     })
 }
 
 pub(super) async fn withdraw(
     edge: &Edge,
-    ask: Ask<admin::WithdrawGoLiveRequest>,
+    ask: RpcCall<admin::WithdrawGoLiveRequest>,
 ) -> Result<admin::WithdrawGoLiveResponse, Refusal> {
-    operators_alone(&ask)?;
+    ask.require_operator(OPERATORS_ONLY)?;
     let body = &ask.body;
-    let said = say(edge, &ask, words!(body), Change::Withdraw).await?;
+    let (approval_count, needed_count) = approve_change(
+        edge,
+        &ask,
+        approval_request!(edge, ask)?,
+        Change::Withdraw,
+        &body.reason,
+    )
+    .await?;
     Ok(admin::WithdrawGoLiveResponse {
-        approval_count: said.have,
-        needed_count: said.need,
+        approval_count,
+        needed_count,
     })
 }
 
 pub(super) async fn get(
     edge: &Edge,
-    ask: Ask<admin::GetMigrationRequest>,
+    ask: RpcCall<admin::GetMigrationRequest>,
 ) -> Result<admin::GetMigrationResponse, Refusal> {
-    operators_alone(&ask)?;
-    let (_, state) = edge.fresh(&ask).await?;
+    ask.require_operator(OPERATORS_ONLY)?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let migration = state.migration();
     let live = migration.off(Method::Smartcard, now).is_some();
@@ -216,8 +195,8 @@ pub(super) async fn get(
         ..Methods::default()
     };
     let proposals: Vec<_> = state.proposals(now).map(proposal).collect();
-    let read = Read::of("proposals".to_owned(), proposals.len());
-    edge.note_read(&ask, &state, read)?;
+    let read = ReadRecord::new("proposals".to_owned(), proposals.len());
+    edge.reads().record(&ask, &state, read)?;
     Ok(admin::GetMigrationResponse {
         go_live,
         method_switches: convert::method_switches(&of_service),

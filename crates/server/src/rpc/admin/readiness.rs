@@ -1,5 +1,4 @@
-//! `ReadinessService`: how far each participant's accounts have come (R8, R10). What operators do
-//! about it is in `migration`.
+//! `ReadinessService`: each participant's progress towards two-factor login (R8, R10).
 
 use std::collections::BTreeMap;
 
@@ -9,84 +8,35 @@ use domain::directory::participant::lets_in;
 use domain::primitives::id::ParticipantId;
 use proto::admin::v1 as admin;
 use proto::admin::v1::readiness_service_server::ReadinessService;
-use tonic::{Request, Response, Status};
 
-use super::account::{Scope, accounts, read_page_token};
 use super::{migration, participant, remind};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
-use crate::rpc::answered;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
+use crate::rpc::paging;
+use crate::rpc::scope::{AdminScope, accounts};
+use crate::rpc::service;
 
-const PAGE_DEFAULT: usize = 50;
-const PAGE_MAX: usize = 500;
-
-#[tonic::async_trait]
-impl ReadinessService for Edge {
-    async fn get_readiness_report(
-        &self,
-        request: Request<admin::GetReadinessReportRequest>,
-    ) -> Result<Response<admin::GetReadinessReportResponse>, Status> {
-        answered!(self, request, report)
-    }
-
-    async fn list_unready_accounts(
-        &self,
-        request: Request<admin::ListUnreadyAccountsRequest>,
-    ) -> Result<Response<admin::ListUnreadyAccountsResponse>, Status> {
-        answered!(self, request, unready)
-    }
-
-    async fn send_reminders(
-        &self,
-        request: Request<admin::SendRemindersRequest>,
-    ) -> Result<Response<admin::SendRemindersResponse>, Status> {
-        answered!(self, request, remind::send)
-    }
-
-    async fn get_migration(
-        &self,
-        request: Request<admin::GetMigrationRequest>,
-    ) -> Result<Response<admin::GetMigrationResponse>, Status> {
-        answered!(self, request, migration::get)
-    }
-
-    async fn set_login_methods(
-        &self,
-        request: Request<admin::SetLoginMethodsRequest>,
-    ) -> Result<Response<admin::SetLoginMethodsResponse>, Status> {
-        answered!(self, request, migration::set_methods)
-    }
-
-    async fn schedule_go_live(
-        &self,
-        request: Request<admin::ScheduleGoLiveRequest>,
-    ) -> Result<Response<admin::ScheduleGoLiveResponse>, Status> {
-        answered!(self, request, migration::schedule)
-    }
-
-    async fn approve_go_live(
-        &self,
-        request: Request<admin::ApproveGoLiveRequest>,
-    ) -> Result<Response<admin::ApproveGoLiveResponse>, Status> {
-        answered!(self, request, migration::approve)
-    }
-
-    async fn postpone_go_live(
-        &self,
-        request: Request<admin::PostponeGoLiveRequest>,
-    ) -> Result<Response<admin::PostponeGoLiveResponse>, Status> {
-        answered!(self, request, migration::postpone)
-    }
-
-    async fn withdraw_go_live(
-        &self,
-        request: Request<admin::WithdrawGoLiveRequest>,
-    ) -> Result<Response<admin::WithdrawGoLiveResponse>, Status> {
-        answered!(self, request, migration::withdraw)
-    }
+service! {
+    impl ReadinessService;
+    fn get_readiness_report(admin::GetReadinessReportRequest)
+        -> admin::GetReadinessReportResponse = report;
+    fn list_unready_accounts(admin::ListUnreadyAccountsRequest)
+        -> admin::ListUnreadyAccountsResponse = unready;
+    fn send_reminders(admin::SendRemindersRequest) -> admin::SendRemindersResponse = remind::send;
+    fn get_migration(admin::GetMigrationRequest) -> admin::GetMigrationResponse = migration::get;
+    fn set_login_methods(admin::SetLoginMethodsRequest)
+        -> admin::SetLoginMethodsResponse = migration::set_methods;
+    fn schedule_go_live(admin::ScheduleGoLiveRequest)
+        -> admin::ScheduleGoLiveResponse = migration::schedule;
+    fn approve_go_live(admin::ApproveGoLiveRequest)
+        -> admin::ApproveGoLiveResponse = migration::approve;
+    fn postpone_go_live(admin::PostponeGoLiveRequest)
+        -> admin::PostponeGoLiveResponse = migration::postpone;
+    fn withdraw_go_live(admin::WithdrawGoLiveRequest)
+        -> admin::WithdrawGoLiveResponse = migration::withdraw;
 }
 
 /// Why the account cannot be initiated; nothing if it can or was.
@@ -107,11 +57,11 @@ fn state_of(state: &State, firm: &ParticipantId) -> admin::ParticipantState {
 
 async fn report(
     edge: &Edge,
-    ask: Ask<admin::GetReadinessReportRequest>,
+    ask: RpcCall<admin::GetReadinessReportRequest>,
 ) -> Result<admin::GetReadinessReportResponse, Refusal> {
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
-    let scope = Scope::of(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&ask, &state, now)?;
     let participant = scope.participant(&ask.body.parent, now)?;
     let mut firms: BTreeMap<ParticipantId, admin::ParticipantReadiness> = BTreeMap::new();
     for account in accounts(&state, &scope, participant.as_ref(), None) {
@@ -136,7 +86,11 @@ async fn report(
             firm.suspended_count += 1;
         }
     }
-    edge.note_read(&ask, &state, Read::of(ask.body.parent.clone(), firms.len()))?;
+    edge.reads().record(
+        &ask,
+        &state,
+        ReadRecord::new(ask.body.parent.clone(), firms.len()),
+    )?;
     Ok(admin::GetReadinessReportResponse {
         participants: firms.into_values().collect(),
     })
@@ -144,22 +98,22 @@ async fn report(
 
 async fn unready(
     edge: &Edge,
-    ask: Ask<admin::ListUnreadyAccountsRequest>,
+    ask: RpcCall<admin::ListUnreadyAccountsRequest>,
 ) -> Result<admin::ListUnreadyAccountsResponse, Refusal> {
-    let size = convert::page_size(ask.body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
-    let after = read_page_token(&ask.body.page_token)?;
-    let (_, state) = edge.fresh(&ask).await?;
+    let size = paging::read_size(ask.body.page_size)?;
+    let after: Option<domain::AccountId> = paging::read_token(&ask.body.page_token)?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
-    let scope = Scope::of(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&ask, &state, now)?;
     let participant = scope.participant(&ask.body.parent, now)?;
-    let mut found = accounts(&state, &scope, participant.as_ref(), after.as_ref())
+    let found = accounts(&state, &scope, participant.as_ref(), after.as_ref())
         .filter_map(|account| Some((account, unready_reason(&state, account)?)));
-    let page: Vec<_> = found.by_ref().take(size).collect();
-    let next = page
-        .last()
-        .filter(|_| found.next().is_some())
-        .map(|(account, _)| account.id.to_string());
-    edge.note_read(&ask, &state, Read::of(ask.body.parent.clone(), page.len()))?;
+    let (page, next_page_token) = paging::take(found, size, |(account, _)| account.id.to_string());
+    edge.reads().record(
+        &ask,
+        &state,
+        ReadRecord::new(ask.body.parent.clone(), page.len()),
+    )?;
     Ok(admin::ListUnreadyAccountsResponse {
         accounts: page
             .into_iter()
@@ -168,6 +122,6 @@ async fn unready(
                 reason: reason.into(),
             })
             .collect(),
-        next_page_token: next.unwrap_or_default(),
+        next_page_token,
     })
 }

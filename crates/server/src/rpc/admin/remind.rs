@@ -1,5 +1,4 @@
-//! Reminders: which people the next entry names (R1, R8). The line judges each again; the mail
-//! leaves from its outbox.
+//! Selects the accounts that get a reminder mail (R1, R8).
 
 use domain::directory::notice::{self, Command, REMINDED_MAX};
 use domain::directory::participant::lets_in;
@@ -7,13 +6,14 @@ use domain::primitives::id::{AccountId, ParticipantId};
 use domain::{Answer, State, UnixMs};
 use proto::admin::v1 as admin;
 
-use super::account::{Scope, accounts, read_page_token, reason};
-use super::migration::operators_alone;
+use super::migration::OPERATORS_ONLY;
 use crate::convert;
 use crate::convert::status::Refusal;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
+use crate::rpc::paging;
+use crate::rpc::scope::{AdminScope, accounts};
 
 /// Somebody to remind: the user id and the resource name.
 struct Person {
@@ -29,7 +29,7 @@ fn due(
     now: UnixMs,
     most: usize,
 ) -> Vec<Person> {
-    accounts(state, &Scope::All, participant, after)
+    accounts(state, &AdminScope::All, participant, after)
         .filter(|account| notice::is_to_be_reminded(account) && lets_in(state, account))
         .filter(|account| !state.outbox().was_reminded(&account.id, now))
         .take(most)
@@ -42,15 +42,15 @@ fn due(
 
 pub(super) async fn send(
     edge: &Edge,
-    ask: Ask<admin::SendRemindersRequest>,
+    ask: RpcCall<admin::SendRemindersRequest>,
 ) -> Result<admin::SendRemindersResponse, Refusal> {
-    operators_alone(&ask)?;
+    ask.require_operator(OPERATORS_ONLY)?;
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
     let size = convert::page_size(body.page_size, REMINDED_MAX, REMINDED_MAX)?;
-    let after = read_page_token(&body.page_token)?;
+    let after: Option<AccountId> = paging::read_token(&body.page_token)?;
     let participant = convert::read_parent(&body.parent)?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     if let Some(id) = &participant
         && state.participant(id).is_none()
     {
@@ -69,7 +69,11 @@ pub(super) async fn send(
         last.map(ToString::to_string).unwrap_or_default()
     };
     if body.dry_run {
-        edge.note_read(&ask, &state, Read::of(body.parent.clone(), page.len()))?;
+        edge.reads().record(
+            &ask,
+            &state,
+            ReadRecord::new(body.parent.clone(), page.len()),
+        )?;
         return Ok(admin::SendRemindersResponse {
             reminded_count: u32::try_from(page.len()).unwrap_or(u32::MAX),
             next_page_token: token(page.last().map(|one| &one.id), more),
@@ -78,7 +82,7 @@ pub(super) async fn send(
     }
     let command = domain::Command::Notice(Command::Remind {
         accounts: page.into_iter().map(|one| one.id).collect(),
-        reason: reason(&ask, &body.reason)?,
+        reason: ask.reason(&body.reason)?,
     });
     let settled = edge.propose(&ask, &line, Some(key), command).await?;
     let Answer::Reminded { count, through } = settled.answer else {

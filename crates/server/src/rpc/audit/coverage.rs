@@ -10,7 +10,7 @@ use proto::audit::v1::{self as wired, AuditGap, AuditGapKind};
 use super::{Source, operators_only, unavailable};
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::request::Ask;
+use crate::edge::request::RpcCall;
 
 const MAIN: &str = "main";
 
@@ -162,7 +162,7 @@ async fn ends_properly(edge: &Edge, stored: &StoredTrail) -> bool {
 /// Answers `ListAuditTrails`. It names no person, so the read is not recorded.
 pub(super) async fn list_trails(
     edge: &Edge,
-    ask: Ask<wired::ListAuditTrailsRequest>,
+    ask: RpcCall<wired::ListAuditTrailsRequest>,
 ) -> Result<wired::ListAuditTrailsResponse, Refusal> {
     operators_only(&ask)?;
     let catalog = TrailCatalog::new(edge.node());

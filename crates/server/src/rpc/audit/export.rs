@@ -1,5 +1,4 @@
-//! A trail as a file that anybody can check who has the public key, and the signature of a
-//! trail's end as of now. The form is `credential::evidence::export`'s.
+//! Exports an audit trail as a signed file, and signs a trail's current head.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -17,8 +16,8 @@ use super::{Parts, ROWS_AT_ONCE, Source, coverage, named, operators_only, page, 
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::read_log::{Read, Watch};
-use crate::edge::request::Ask;
+use crate::edge::read_log::{ReadRecord, WatchRecord};
+use crate::edge::request::RpcCall;
 use crate::tasks::checkpoints;
 
 /// Rows in one part of an export.
@@ -41,9 +40,11 @@ pub(super) fn sign(
         at,
         claim,
     };
-    edge.keyring()
-        .sign_checkpoint(seen)
-        .ok_or_else(|| Refusal::Internal("no key signs checkpoints".to_owned()))
+    edge.keyring().sign_checkpoint(seen).ok_or_else(|| {
+        Refusal::Internal(
+            "the key file has no key for signing checkpoints; run tidemark key list".to_owned(),
+        )
+    })
 }
 
 fn now(edge: &Edge) -> UnixMs {
@@ -52,7 +53,7 @@ fn now(edge: &Edge) -> UnixMs {
 
 fn signed_trail(edge: &Edge, name: &str) -> Result<Trail, Refusal> {
     match name {
-        place::READS => Ok(edge.parts().reads.trail()),
+        place::READS => Ok(edge.reads().trail()),
         name => named(edge, name).map(Trail::Line),
     }
 }
@@ -60,14 +61,14 @@ fn signed_trail(edge: &Edge, name: &str) -> Result<Trail, Refusal> {
 async fn durable_head(edge: &Edge, trail: &Trail) -> Result<Head, Refusal> {
     match trail {
         Trail::Line(line) => edge.node().durable_audit(line).await.map_err(unavailable),
-        Trail::Reads { .. } => Ok(edge.parts().reads.head()),
+        Trail::Reads { .. } => Ok(edge.reads().head()),
     }
 }
 
 /// The end of a trail here, signed.
 pub(super) async fn checkpoint(
     edge: &Edge,
-    ask: Ask<wired::GetCheckpointRequest>,
+    ask: RpcCall<wired::GetCheckpointRequest>,
 ) -> Result<wired::GetCheckpointResponse, Refusal> {
     operators_only(&ask)?;
     let trail = signed_trail(edge, &ask.body.line)?;
@@ -78,8 +79,9 @@ pub(super) async fn checkpoint(
         .checkpoint_keys()
         .find(|(id, _)| *id == signed.key)
         .map(|(_, key)| key.to_string());
-    let read = Read::of(format!("line={}", ask.body.line), 1);
-    edge.note_read(&ask, &edge.serving_line().state(), read)?;
+    let read = ReadRecord::new(format!("line={}", ask.body.line), 1);
+    edge.reads()
+        .record(&ask, &edge.router().serving_line().state(), read)?;
     Ok(wired::GetCheckpointResponse {
         line: match &trail {
             Trail::Line(line) => Some(convert::line_reference(line)),
@@ -143,7 +145,7 @@ impl Section {
     async fn rows(&self, edge: &Edge, from: u64) -> Result<Vec<Row>, Refusal> {
         let mut rows = match &self.trail {
             Trail::Line(line) => page(edge, line, from, ROWS_AT_ONCE).await?,
-            Trail::Reads { .. } => edge.parts().reads.page(from, ROWS_AT_ONCE).await?,
+            Trail::Reads { .. } => edge.reads().page(from, ROWS_AT_ONCE).await?,
         };
         rows.retain(|row| row.sequence < self.end);
         Ok(rows)
@@ -159,7 +161,7 @@ struct ExportPlan {
 }
 
 impl ExportPlan {
-    async fn new(edge: &Edge, ask: &Ask<wired::ExportAuditRequest>) -> Result<Self, Refusal> {
+    async fn new(edge: &Edge, ask: &RpcCall<wired::ExportAuditRequest>) -> Result<Self, Refusal> {
         let name = &ask.body.line;
         let source = Source::named(edge, name)?;
         if source.is_main() {
@@ -184,7 +186,10 @@ impl ExportPlan {
         })
     }
 
-    async fn main_line(edge: &Edge, ask: &Ask<wired::ExportAuditRequest>) -> Result<Self, Refusal> {
+    async fn main_line(
+        edge: &Edge,
+        ask: &RpcCall<wired::ExportAuditRequest>,
+    ) -> Result<Self, Refusal> {
         let history = TrailCatalog::new(edge.node()).main_history().await;
         let mut history = history.map_err(unavailable)?;
         if !ask.body.all_epochs {
@@ -199,7 +204,9 @@ impl ExportPlan {
         let mut current = Section::open(edge, trail, history.current_start).await?;
         // Fails if the epoch has a hole, which a hash chain cannot skip.
         let durable = durable_head(edge, &current.trail).await?;
-        current.end = durable.sequence.min(edge.look(ask).await.records());
+        current.end = durable
+            .sequence
+            .min(edge.router().view_main(ask).await.records());
         sections.push_back(current);
         let mut gaps = coverage::main_gaps(edge, &history);
         if !ask.body.all_epochs {
@@ -226,13 +233,13 @@ struct Export {
     head: Head,
     done: bool,
     /// Its end is noted when the export is dropped, told to its end or not.
-    watch: Watch,
+    watch: WatchRecord,
 }
 
 /// The whole trail as it is here, which ends with a signature over its end.
 pub(super) async fn export(
     edge: &Edge,
-    ask: Ask<wired::ExportAuditRequest>,
+    ask: RpcCall<wired::ExportAuditRequest>,
 ) -> Result<Parts<wired::ExportAuditResponse>, Refusal> {
     operators_only(&ask)?;
     let mut plan = ExportPlan::new(edge, &ask).await?;
@@ -244,15 +251,18 @@ pub(super) async fn export(
         coverage: Some(wired::AuditCoverage { gaps: plan.gaps }),
     };
     let section = plan.sections.pop_front();
-    let state = edge.serving_line().state();
+    let state = edge.router().serving_line().state();
     let export = Export {
-        section: section.ok_or_else(|| Refusal::Internal("an empty export".to_owned()))?,
+        section: section
+            .ok_or_else(|| Refusal::Internal("the export has no sections".to_owned()))?,
         later_sections: plan.sections,
         start: plan.start,
         first: None,
         head: Head::default(),
         done: false,
-        watch: edge.note_watch(&ask, &state, format!("line={}", ask.body.line))?,
+        watch: edge
+            .reads()
+            .record_watch(&ask, &state, format!("line={}", ask.body.line))?,
         edge: edge.clone(),
     };
     let parts = stream::unfold(export, |mut export| async move {
@@ -315,7 +325,7 @@ impl Export {
         for row in rows {
             match self.first {
                 Some(_) if !row.follows(&self.head) => {
-                    return Err(self.damaged("records are missing or of another chain"));
+                    return Err(self.damaged("records are missing or belong to another hash chain"));
                 }
                 Some(_) => {}
                 None if self.start.is_some_and(|start| !row.follows(&start)) => {
@@ -332,11 +342,11 @@ impl Export {
                     break;
                 }
                 if !self.is_ours(signed) {
-                    return Err(self.damaged("a signature of it is damaged"));
+                    return Err(self.damaged("a checkpoint signature is invalid"));
                 }
                 if seen.head.sequence == self.head.sequence {
                     if seen.head.hash != self.head.hash {
-                        return Err(self.damaged("other records were signed"));
+                        return Err(self.damaged("the records differ from those that were signed"));
                     }
                     part.extend_from_slice(&form::checkpoint(signed));
                 }
@@ -349,7 +359,7 @@ impl Export {
     /// Signs the end of an earlier epoch, or the end of the export.
     fn end_section(&mut self) -> Result<Vec<u8>, Refusal> {
         if !self.section.signed.is_empty() {
-            return Err(self.damaged("more records were signed than there are"));
+            return Err(self.damaged("signed records are missing from its end"));
         }
         let trail = self.section.trail.clone();
         let claim = match self.later_sections.pop_front() {

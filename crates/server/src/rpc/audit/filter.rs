@@ -1,4 +1,4 @@
-//! Which events a caller wants, and which of them it may read.
+//! Filters audit events by the request and by what the caller may read.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +9,11 @@ use domain::{State, UnixMs};
 use proto::audit::v1 as wired;
 
 use super::{Source, not_allowed};
-use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::request::Ask;
-use crate::rpc::admin::account::Scope;
+use crate::edge::request::RpcCall;
+use crate::rpc::fields::read_optional_time;
+use crate::rpc::scope::AdminScope;
 
 /// Most kinds in one filter.
 const KINDS_MAX: usize = 64;
@@ -36,17 +36,17 @@ impl Filter {
     /// administrator what is about its own participant.
     pub(super) fn read<B>(
         edge: &Edge,
-        ask: &Ask<B>,
+        ask: &RpcCall<B>,
         state: &State,
         source: &Source,
         asked: Option<&wired::AuditFilter>,
     ) -> Result<Self, Refusal> {
-        let own = match Scope::of(ask, state, edge.now(state))? {
-            Scope::All => None,
-            Scope::UsersOf(_) if *source == Source::Reads => {
+        let own = match AdminScope::of_caller(ask, state, edge.now(state))? {
+            AdminScope::All => None,
+            AdminScope::UsersOf(_) if *source == Source::Reads => {
                 return Err(not_allowed(edge, state));
             }
-            Scope::UsersOf(participant) => Some(participant),
+            AdminScope::UsersOf(participant) => Some(participant),
         };
         let none = wired::AuditFilter::default();
         let asked = asked.unwrap_or(&none);
@@ -68,8 +68,8 @@ impl Filter {
                 .iter()
                 .map(|kind| read_kind(kind))
                 .collect::<Result<_, _>>()?,
-            from: time(asked.from_time.as_ref(), "filter.from_time")?,
-            until: time(asked.until_time.as_ref(), "filter.until_time")?,
+            from: read_optional_time(asked.from_time.as_ref(), "filter.from_time")?,
+            until: read_optional_time(asked.until_time.as_ref(), "filter.until_time")?,
             session: optional(&asked.session, "filter.session", SessionId::parse)?,
             own,
         })
@@ -126,17 +126,5 @@ fn optional<T, E: std::fmt::Display>(
 
 fn read_kind(name: &str) -> Result<Kind, Refusal> {
     serde_json::from_value(serde_json::Value::String(name.to_owned()))
-        .map_err(|_| Refusal::malformed(Field::Other("filter.kinds"), "names of kinds of events"))
-}
-
-fn time(
-    at: Option<&prost_types::Timestamp>,
-    field: &'static str,
-) -> Result<Option<UnixMs>, Refusal> {
-    match at {
-        None => Ok(None),
-        Some(at) => convert::read_time(at)
-            .map(Some)
-            .ok_or_else(|| Refusal::malformed(Field::Other(field), "a time since 1970")),
-    }
+        .map_err(|_| Refusal::malformed(Field::Other("filter.kinds"), "names of event kinds"))
 }

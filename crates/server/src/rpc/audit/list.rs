@@ -1,4 +1,4 @@
-//! Events by the page.
+//! Lists audit events page by page.
 
 use consensus::audit::TrailCatalog;
 use consensus::place;
@@ -8,10 +8,11 @@ use proto::audit::v1 as wired;
 use super::filter::Filter;
 use super::{ROWS_AT_ONCE, Source, coverage, event, operators_only, unavailable};
 use crate::convert;
-use crate::convert::status::{Field, Refusal};
+use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
+use crate::rpc::paging;
 
 const PAGE_DEFAULT: usize = 100;
 const PAGE_MAX: usize = 1_000;
@@ -21,22 +22,17 @@ const LOOKS_MAX: usize = 16;
 /// A page of what is wanted. Where few rows fit, it may be short.
 pub(super) async fn list(
     edge: &Edge,
-    ask: Ask<wired::ListAuditEventsRequest>,
+    ask: RpcCall<wired::ListAuditEventsRequest>,
 ) -> Result<wired::ListAuditEventsResponse, Refusal> {
     let body = &ask.body;
     let size = convert::page_size(body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
-    let mut from: u64 = match body.page_token.as_str() {
-        "" => 0,
-        text => text.parse().map_err(|_| {
-            Refusal::malformed(Field::Other("page_token"), "one that was answered before")
-        })?,
-    };
+    let mut from: u64 = paging::read_token(&body.page_token)?.unwrap_or(0);
     let source = source(edge, &ask).await?;
     let records = match source.is_main() {
-        true => edge.look(&ask).await.records(),
+        true => edge.router().view_main(&ask).await.records(),
         false => u64::MAX,
     };
-    let state = edge.serving_line().state();
+    let state = edge.router().serving_line().state();
     let filter = Filter::read(edge, &ask, &state, &source, body.filter.as_ref())?;
     // Before the rows: a gap that is filled meanwhile may still have been skipped.
     let mut gaps = coverage::gaps(edge, &source, &body.line).await?;
@@ -65,8 +61,8 @@ pub(super) async fn list(
         next = Some(from);
     }
     let about = format!("line={} {filter}", body.line);
-    let read = Read::of(about, events.len()).about(filter.account());
-    edge.note_read(&ask, &state, read)?;
+    let read = ReadRecord::new(about, events.len()).about(filter.account());
+    edge.reads().record(&ask, &state, read)?;
     Ok(wired::ListAuditEventsResponse {
         events,
         next_page_token: next.map(|at| at.to_string()).unwrap_or_default(),
@@ -75,7 +71,10 @@ pub(super) async fn list(
 }
 
 /// The trail that the request names. Lists also reach trails that no line in the state refers to.
-async fn source(edge: &Edge, ask: &Ask<wired::ListAuditEventsRequest>) -> Result<Source, Refusal> {
+async fn source(
+    edge: &Edge,
+    ask: &RpcCall<wired::ListAuditEventsRequest>,
+) -> Result<Source, Refusal> {
     let name = &ask.body.line;
     if place::is_dropped(name) {
         operators_only(ask)?;

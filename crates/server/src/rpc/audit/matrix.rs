@@ -1,4 +1,4 @@
-//! Who tried and passed what, from the records alone (R51, R56).
+//! Computes from the audit trail who attempted and completed each login method (R51, R56).
 
 use std::collections::BTreeMap;
 
@@ -12,18 +12,18 @@ use super::{ROWS_AT_ONCE, Source, branch, coverage, operators_only};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
 
 type Cell = (SessionId, ParticipantId, AccountId, Class, Method);
 
 /// The cells that are not empty.
 pub(super) async fn matrix(
     edge: &Edge,
-    ask: Ask<wired::GetCompletionMatrixRequest>,
+    ask: RpcCall<wired::GetCompletionMatrixRequest>,
 ) -> Result<wired::GetCompletionMatrixResponse, Refusal> {
     operators_only(&ask)?;
-    let look = edge.look(&ask).await;
+    let look = edge.router().view_main(&ask).await;
     let (records, state) = (look.records(), look.state);
     let wanted = &ask.body.sessions;
     let main = Source::Line(edge.node().main().reference());
@@ -52,8 +52,8 @@ pub(super) async fn matrix(
             }
         }
     }
-    let read = Read::of(format!("sessions={}", wanted.join(",")), cells.len());
-    edge.note_read(&ask, &state, read)?;
+    let read = ReadRecord::new(format!("sessions={}", wanted.join(",")), cells.len());
+    edge.reads().record(&ask, &state, read)?;
     Ok(wired::GetCompletionMatrixResponse {
         completions: cells.into_values().collect(),
         coverage: Some(wired::AuditCoverage { gaps }),

@@ -1,5 +1,4 @@
-//! `AuditService`: the trails of all lines as they are on disk, branches' too, and this node's own
-//! trail of what was read here. Who reads is noted there, once a call.
+//! `AuditService`: reads the audit trails of all lines, and this node's read log.
 
 use std::pin::Pin;
 
@@ -11,14 +10,13 @@ use domain::{LineId, LineRef, Rejection, State};
 use futures::Stream;
 use proto::audit::v1 as wired;
 use proto::audit::v1::audit_service_server::AuditService;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
-use super::answered;
+use super::service;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::request::Ask;
-use crate::transport::identity::Caller;
+use crate::edge::request::RpcCall;
 
 mod coverage;
 mod export;
@@ -32,52 +30,21 @@ const ROWS_AT_ONCE: u32 = 4_096;
 
 type Parts<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-#[tonic::async_trait]
-impl AuditService for Edge {
+service! {
+    impl AuditService;
     type ExportAuditStream = Parts<wired::ExportAuditResponse>;
     type WatchAuditEventsStream = Parts<wired::WatchAuditEventsResponse>;
-
-    async fn list_audit_events(
-        &self,
-        request: Request<wired::ListAuditEventsRequest>,
-    ) -> Result<Response<wired::ListAuditEventsResponse>, Status> {
-        answered!(self, request, list::list)
-    }
-
-    async fn watch_audit_events(
-        &self,
-        request: Request<wired::WatchAuditEventsRequest>,
-    ) -> Result<Response<Self::WatchAuditEventsStream>, Status> {
-        answered!(self, request, watch::watch)
-    }
-
-    async fn get_checkpoint(
-        &self,
-        request: Request<wired::GetCheckpointRequest>,
-    ) -> Result<Response<wired::GetCheckpointResponse>, Status> {
-        answered!(self, request, export::checkpoint)
-    }
-
-    async fn export_audit(
-        &self,
-        request: Request<wired::ExportAuditRequest>,
-    ) -> Result<Response<Self::ExportAuditStream>, Status> {
-        answered!(self, request, export::export)
-    }
-
-    async fn list_audit_trails(
-        &self,
-        request: Request<wired::ListAuditTrailsRequest>,
-    ) -> Result<Response<wired::ListAuditTrailsResponse>, Status> {
-        answered!(self, request, coverage::list_trails)
-    }
-
-    async fn get_completion_matrix(
-        &self,
-        request: Request<wired::GetCompletionMatrixRequest>,
-    ) -> Result<Response<wired::GetCompletionMatrixResponse>, Status> {
-        answered!(self, request, matrix::matrix)
-    }
+    fn list_audit_events(wired::ListAuditEventsRequest)
+        -> wired::ListAuditEventsResponse = list::list;
+    fn watch_audit_events(wired::WatchAuditEventsRequest)
+        -> Self::WatchAuditEventsStream = watch::watch;
+    fn get_checkpoint(wired::GetCheckpointRequest)
+        -> wired::GetCheckpointResponse = export::checkpoint;
+    fn export_audit(wired::ExportAuditRequest) -> Self::ExportAuditStream = export::export;
+    fn list_audit_trails(wired::ListAuditTrailsRequest)
+        -> wired::ListAuditTrailsResponse = coverage::list_trails;
+    fn get_completion_matrix(wired::GetCompletionMatrixRequest)
+        -> wired::GetCompletionMatrixResponse = matrix::matrix;
 }
 
 /// A trail that is read.
@@ -122,7 +89,7 @@ impl Source {
                 let rows = catalog.stored_rows(name, from, rows_max as usize).await;
                 rows.map_err(unavailable)
             }
-            Self::Reads => edge.parts().reads.page(from, rows_max).await,
+            Self::Reads => edge.reads().page(from, rows_max).await,
         }
     }
 }
@@ -139,13 +106,8 @@ fn unavailable(why: impl std::fmt::Display) -> Refusal {
 }
 
 /// Only operators may: whoever else reaches the service reads what is about one participant.
-fn operators_only<B>(ask: &Ask<B>) -> Result<(), Refusal> {
-    match &ask.caller {
-        Caller::Operator(_) | Caller::Script(_) => Ok(()),
-        Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) => Err(Refusal::NotAllowed {
-            why: "whole trails are read by operators alone".to_owned(),
-        }),
-    }
+fn operators_only<B>(ask: &RpcCall<B>) -> Result<(), Refusal> {
+    ask.require_operator("only operators can read whole audit trails")
 }
 
 /// At most `rows_max` rows of one line and epoch from a sequence number on, as this node has them.
@@ -167,7 +129,7 @@ pub(super) fn named(edge: &Edge, name: &str) -> Result<LineRef, Refusal> {
         return Ok(main.reference());
     }
     let absent = || Refusal::NotFound {
-        what: format!("line {name:?}: say main, or the id of a session at the secondary"),
+        what: format!("line {name:?}: use main, or the id of a session at the secondary"),
     };
     let session = SessionId::parse(name)
         .map_err(|_| Refusal::malformed(Field::Other("line"), "main, or a session's id"))?;

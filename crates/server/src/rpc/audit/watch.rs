@@ -1,7 +1,6 @@
-//! Events as they are applied here, from a position on, with the lines that begin and end.
+//! Streams audit events from a position, with the start and end of each line.
 //!
-//! A watch reads the trails on disk and no queue, so that a slow reader loses nothing and holds
-//! nobody up.
+//! It reads the trails on disk, so a slow client loses nothing and delays nobody.
 
 use std::time::Duration;
 
@@ -18,11 +17,10 @@ use super::filter::Filter;
 use super::{Parts, Source, coverage, event, named, unavailable};
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::operator_read::Word;
-use crate::edge::read_log::Watch;
-use crate::edge::request::Ask;
-use crate::rpc::token;
-use crate::transport::identity::Caller;
+use crate::edge::read_log::WatchRecord;
+use crate::edge::request::RpcCall;
+use crate::identity::Caller;
+use crate::transport::gate::ReadConsistency;
 
 /// Rows of one trail that are read at once.
 const ROWS_AT_ONCE: u32 = 256;
@@ -72,15 +70,15 @@ enum Progress {
 type Messages = Vec<wired::WatchAuditEventsResponse>;
 
 /// A watch.
-struct Watching {
+struct AuditWatch {
     edge: Edge,
-    ask: Ask<()>,
+    ask: RpcCall<()>,
     filter: Filter,
     cursors: Vec<Cursor>,
     /// Whether branches that begin are told too.
     all: bool,
     ended: bool,
-    watch: Watch,
+    watch: WatchRecord,
 }
 
 /// A position holds the epoch, because a promotion can reuse the latest sequence numbers.
@@ -103,7 +101,7 @@ fn read_position(edge: &Edge, text: &str) -> Result<Vec<Cursor>, Refusal> {
     let malformed = || {
         Refusal::malformed(
             Field::Other("position"),
-            "one that a watch told, of lines that are still here, or empty",
+            "empty, or a position returned by an earlier watch for lines that this node still has",
         )
     };
     let parts: Vec<_> = text.split(',').collect();
@@ -144,7 +142,7 @@ fn running(edge: &Edge) -> Option<(SessionId, Source)> {
 fn length(edge: &Edge, source: &Source) -> Option<u64> {
     match source {
         Source::Folder(_) => None,
-        Source::Reads => Some(edge.parts().reads.head().sequence),
+        Source::Reads => Some(edge.reads().head().sequence),
         Source::Line(line) => {
             let line = edge.node().line(line).ok()?;
             Some(line.state().header().audit.sequence)
@@ -165,10 +163,10 @@ fn cursor(edge: &Edge, name: &str, from_start: bool) -> Result<Cursor, Refusal> 
 /// Tells what happens.
 pub(super) async fn watch(
     edge: &Edge,
-    ask: Ask<wired::WatchAuditEventsRequest>,
+    ask: RpcCall<wired::WatchAuditEventsRequest>,
 ) -> Result<Parts<wired::WatchAuditEventsResponse>, Refusal> {
     let body = &ask.body;
-    let state = edge.serving_line().state();
+    let state = edge.router().serving_line().state();
     let all = body.line.is_empty();
     let cursors = if !body.position.is_empty() {
         read_position(edge, &body.position)?
@@ -190,9 +188,9 @@ pub(super) async fn watch(
     }
     let names: Vec<_> = cursors.iter().map(|at| at.name.as_str()).collect();
     let about = format!("line={} {filter}", names.join(","));
-    let watch = edge.note_watch(&ask, &state, about)?;
+    let watch = edge.reads().record_watch(&ask, &state, about)?;
     let mut stopping = edge.parts().stopping.clone();
-    let watching = Watching {
+    let watching = AuditWatch {
         edge: edge.clone(),
         ask: ask.map(()),
         filter,
@@ -228,11 +226,11 @@ fn named_or_reads(edge: &Edge, name: &str) -> Result<(), Refusal> {
     }
 }
 
-impl Watching {
+impl AuditWatch {
     /// Waits until there is something to tell.
     async fn next(&mut self) -> Result<Vec<wired::WatchAuditEventsResponse>, Refusal> {
         loop {
-            let line = self.edge.serving_line();
+            let line = self.edge.router().serving_line();
             let mut applied = line.applied();
             applied.mark_unchanged();
             self.may_go_on(&line.state())?;
@@ -252,7 +250,7 @@ impl Watching {
         match &self.ask.caller {
             Caller::FrontEnd(..) => {
                 let now = self.edge.now(state);
-                token::shown(state, &self.ask.caller, &self.ask.token()?, now).map(drop)
+                self.ask.live_token(state, now).map(drop)
             }
             Caller::Operator(_) | Caller::BackEnd(_) | Caller::Node(_) | Caller::Script(_) => {
                 let main = self.edge.node().main().state();
@@ -360,8 +358,8 @@ impl Watching {
             None => {}
         }
         let (records, unconfirmed) = if is_main {
-            let look = self.edge.look_now().await;
-            (look.records(), look.word == Word::AsHere)
+            let look = self.edge.router().view_main_unflagged().await;
+            (look.records(), look.consistency == ReadConsistency::Local)
         } else {
             (u64::MAX, false)
         };

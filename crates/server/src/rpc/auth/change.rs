@@ -1,5 +1,4 @@
-//! What people change about themselves: the password of their method, and the channel after a
-//! step-up (LOGIN.md, S19).
+//! Self-service changes: the password, and the OTP channel after a step-up (S19).
 
 use credential::keys::associated::Associated;
 use credential::otp::code::Code;
@@ -23,7 +22,6 @@ use crate::edge::factor;
 use crate::edge::request::Ask;
 use crate::mail::Letter;
 use crate::rpc::admin::change_request;
-use crate::rpc::token::shown;
 
 /// The person behind the call's token.
 struct Person<'a> {
@@ -32,7 +30,7 @@ struct Person<'a> {
 }
 
 fn person<'a, B>(ask: &Ask<B>, state: &'a State, now: UnixMs) -> Result<Person<'a>, Refusal> {
-    let token = shown(state, &ask.caller, &ask.token()?, now)?;
+    let token = ask.live_token(state, now)?;
     let account = state.account(&token.account).ok_or(Refusal::TokenExpired)?;
     Ok(Person { token, account })
 }
@@ -78,7 +76,7 @@ fn read_act(body: &auth::BeginStepUpRequest) -> Result<Act, Refusal> {
         auth::StepUpAct::ReplaceChannel if resource.is_empty() => Ok(Act::ReplaceChannel),
         auth::StepUpAct::ReplaceChannel => Err(Refusal::malformed(
             Field::Other("resource"),
-            "empty for one's own channel",
+            "empty when replacing your own channel",
         )),
         auth::StepUpAct::ApproveChangeRequest => {
             change_request::read_name(resource).map(Act::ApproveChange)

@@ -1,4 +1,4 @@
-//! Logins (LOGIN.md, "Login"): a challenge for everybody, and every rejection from the factor.
+//! Login. Every user id gets a challenge, and every rejection comes at the second factor.
 
 use std::net::IpAddr;
 
@@ -37,7 +37,7 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
     let option = LandingOption::from_id(&body.option)
-        .ok_or_else(|| Refusal::malformed(Field::Option, "one that ListLandingOptions lists"))?;
+        .ok_or_else(|| Refusal::malformed(Field::Option, "an option returned by ListLandingOptions"))?;
     let address = rate_limit::address(&ask, &body.client_address)?;
     let password = factor::typed(&body.password, Field::Password)?;
     let (line, state) = edge.fresh(&ask).await?;

@@ -1,5 +1,4 @@
-//! `AuthService`: what people do through a front end. Logins, initiations and changes have files
-//! of their own; here are the landing page and a person's own tokens.
+//! `AuthService`: the method table, the landing page, and a person's own tokens.
 
 pub(crate) mod change;
 pub(crate) mod initiation;
@@ -301,7 +300,7 @@ async fn own_tokens(
     let shown = ask.token()?;
     let (_, state) = edge.fresh(&ask).await?;
     let now = edge.now(&state);
-    let current = super::token::shown(&state, &ask.caller, &shown, now)?;
+    let current = ask.live_token(&state, now)?;
     let after = match ask.body.page_token.as_str() {
         "" => None,
         text => Some(convert::read_digest(text, "page_token")?),
@@ -340,7 +339,7 @@ async fn end_own_tokens(
         text => {
             let id = convert::read_digest(text, "token_id");
             Which::One(id.map_err(|_| {
-                Refusal::malformed(Field::Other("token_id"), "one that ListOwnTokens lists")
+                Refusal::malformed(Field::Other("token_id"), "an id returned by ListOwnTokens")
             })?)
         }
     };

@@ -1,7 +1,7 @@
-//! A password that is kept at less than today's cost is kept anew once it was right (S21).
+//! Rehashes a correct password whose stored hash is cheaper than the current setting (S21).
 //!
-//! It is done after the login's own answer and beside it: how long a login takes must not tell
-//! that its password was right (S23). What fails is tried again at the next login.
+//! It runs in the background, so that the login's duration does not reveal a correct password
+//! (S23). After a failure the next login tries again.
 
 use consensus::{Line, Proposal};
 use credential::keys::associated::Associated;
@@ -35,7 +35,7 @@ pub(super) fn later(
     tokio::spawn(async move {
         let Ok(verifier) = anew.await else { return };
         if let Err(why) = propose(&edge, &line, actor, judged, &verifier).await {
-            tracing::info!(why, "a password was not kept anew");
+            tracing::info!(why, "cannot store a rehashed password; the next login will retry");
         }
     });
 }

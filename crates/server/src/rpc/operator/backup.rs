@@ -1,7 +1,6 @@
-//! `BackupService`: the main line's state, sealed and streamed while the line goes on.
+//! `BackupService`: streams an encrypted backup of the main line while it keeps running.
 //!
-//! The state is a clone that costs nothing. It is encoded and sealed on a thread of its own, no
-//! faster than the caller takes it: a few pieces are all that waits in memory.
+//! A blocking thread encodes a cheap clone of the state, no faster than the client reads it.
 
 use std::io::{self, Write};
 use std::pin::Pin;
@@ -17,14 +16,13 @@ use proto::operator::v1 as operator;
 use proto::operator::v1::backup_service_server::BackupService;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 use crate::convert::status::Refusal;
-use crate::edge::request::Ask;
-use crate::edge::{Edge, Validity};
-use crate::rpc::admin::account::reason;
-use crate::rpc::answered;
-use crate::transport::identity::Caller;
+use crate::edge::request::RpcCall;
+use crate::edge::{Edge, WriteMode};
+use crate::identity::Caller;
+use crate::rpc::service;
 
 /// Pieces that may wait for the caller.
 const PIECES_WAITING_MAX: usize = 4;
@@ -37,37 +35,31 @@ static STREAMED: Semaphore = Semaphore::const_new(AT_ONCE);
 
 type Parts = Pin<Box<dyn Stream<Item = Result<operator::TakeBackupResponse, Status>> + Send>>;
 
-#[tonic::async_trait]
-impl BackupService for Edge {
+service! {
+    impl BackupService;
     type TakeBackupStream = Parts;
-
-    async fn take_backup(
-        &self,
-        request: Request<operator::TakeBackupRequest>,
-    ) -> Result<Response<Self::TakeBackupStream>, Status> {
-        answered!(self, request, take)
-    }
+    fn take_backup(operator::TakeBackupRequest) -> Self::TakeBackupStream = take;
 }
 
-async fn take(edge: &Edge, ask: Ask<operator::TakeBackupRequest>) -> Result<Parts, Refusal> {
+async fn take(edge: &Edge, ask: RpcCall<operator::TakeBackupRequest>) -> Result<Parts, Refusal> {
     let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let validity = Validity::of(ask.body.validate_only);
-    let reason = reason(&ask, &ask.body.reason)?;
+    let validity = WriteMode::from_flag(ask.body.validate_only);
+    let reason = ask.reason(&ask.body.reason)?;
     let by = match &ask.caller {
         Caller::Operator(id) => id.clone(),
         Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) | Caller::Script(_) => {
-            let why = "backups are taken by operators alone".to_owned();
+            let why = "only operators can take backups".to_owned();
             return Err(Refusal::NotAllowed { why });
         }
     };
-    let (line, _) = edge.fresh(&ask).await?;
+    let (line, _) = edge.router().read_latest(&ask).await?;
     let turn = STREAMED.acquire().await;
     let turn = turn.map_err(|closed| Refusal::Internal(closed.to_string()))?;
     let id = BackupId(edge.derived("backup", &key));
     let command = domain::Command::Cluster(cluster::Command::BackUp { id, reason });
-    edge.propose_or_judge(&ask, &line, (Some(key), validity), command)
+    edge.propose_or_validate(&ask, &line, (Some(key), validity), command)
         .await?;
-    if validity == Validity::ValidateOnly {
+    if validity == WriteMode::ValidateOnly {
         return Ok(stream::empty().boxed());
     }
     // As every read: nothing is told of that the secondary could still lose. The note is in it.
@@ -79,7 +71,8 @@ async fn take(edge: &Edge, ask: Ask<operator::TakeBackupRequest>) -> Result<Part
         by,
     };
     let backup = Backup::of(&state, taken, edge.keyring().sealing_key());
-    let backup = backup.ok_or_else(|| Refusal::Internal("there is no cluster yet".to_owned()))?;
+    let backup =
+        backup.ok_or_else(|| Refusal::Internal("the cluster is not initialised yet".to_owned()))?;
     let (to, from) = mpsc::channel(PIECES_WAITING_MAX);
     let header = image::Header {
         format: image::FORMAT,
@@ -93,7 +86,7 @@ async fn take(edge: &Edge, ask: Ask<operator::TakeBackupRequest>) -> Result<Part
     tokio::task::spawn_blocking(move || {
         let failed = to.clone();
         if let Err(error) = write(&writer, backup, (&header, &state), to) {
-            tracing::warn!(%error, "a backup was not streamed to its end");
+            tracing::warn!(%error, "backup stream ended early; take the backup again");
             // One that went away hears nothing any more.
             let _gone = failed.try_send(Err(Status::internal(error.to_string())));
         }
@@ -141,8 +134,8 @@ fn send(to: &mpsc::Sender<Result<Vec<u8>, Status>>, bytes: Vec<u8>) -> io::Resul
     let sent = tokio::time::timeout(STALLED, to.send(Ok(bytes)));
     match Handle::current().block_on(sent) {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(_)) => Err(io::Error::other("its caller went away")),
-        Err(_) => Err(io::Error::other("its caller takes nothing any more")),
+        Ok(Err(_)) => Err(io::Error::other("the client disconnected")),
+        Err(_) => Err(io::Error::other("the client stopped reading")),
     }
 }
 
@@ -178,7 +171,7 @@ fn until_stopped(edge: &Edge, from: mpsc::Receiver<Result<Vec<u8>, Status>>) -> 
         };
         let next = tokio::select! {
             next = from.recv() => next?,
-            () = stopped => Err(Status::unavailable("the node stops: take the backup at another")),
+            () = stopped => Err(Status::unavailable("the node is shutting down; take the backup from another node")),
         };
         let next = next.map(|chunk| operator::TakeBackupResponse { chunk });
         let open = next.is_ok().then_some((from, stopping));

@@ -1,46 +1,28 @@
-//! `CalendarService`: the business calendar, and the timetable as operators write it.
+//! `CalendarService`: reads, validates and sets the timetable and holidays.
 
 use domain::schedule::calendar::{self, Calendar, SessionChange, Severity, Timetable, Which};
 use domain::{State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::calendar_service_server::CalendarService;
-use tonic::{Request, Response, Status};
 
 use super::centre::read_centre;
 use super::session;
 use crate::convert::plan;
 use crate::convert::status::Refusal;
-use crate::edge::request::Ask;
-use crate::edge::{Edge, Validity};
-use crate::rpc::answered;
+use crate::edge::request::RpcCall;
+use crate::edge::{Edge, WriteMode};
+use crate::rpc::service;
 
 /// How far ahead sessions are shown, in milliseconds.
 const SHOWN_MS: u64 = 35 * 24 * 3_600_000;
 /// How far back.
 const SHOWN_BEFORE_MS: u64 = 7 * 24 * 3_600_000;
 
-#[tonic::async_trait]
-impl CalendarService for Edge {
-    async fn get_calendar(
-        &self,
-        request: Request<operator::GetCalendarRequest>,
-    ) -> Result<Response<operator::GetCalendarResponse>, Status> {
-        answered!(self, request, get)
-    }
-
-    async fn set_timetable(
-        &self,
-        request: Request<operator::SetTimetableRequest>,
-    ) -> Result<Response<operator::SetTimetableResponse>, Status> {
-        answered!(self, request, set)
-    }
-
-    async fn lint_calendar(
-        &self,
-        request: Request<operator::LintCalendarRequest>,
-    ) -> Result<Response<operator::LintCalendarResponse>, Status> {
-        answered!(self, request, lint)
-    }
+service! {
+    impl CalendarService;
+    fn get_calendar(operator::GetCalendarRequest) -> operator::GetCalendarResponse = get;
+    fn set_timetable(operator::SetTimetableRequest) -> operator::SetTimetableResponse = set;
+    fn lint_calendar(operator::LintCalendarRequest) -> operator::LintCalendarResponse = lint;
 }
 
 fn sessions(
@@ -98,9 +80,9 @@ fn changes(
 
 async fn get(
     edge: &Edge,
-    ask: Ask<operator::GetCalendarRequest>,
+    ask: RpcCall<operator::GetCalendarRequest>,
 ) -> Result<operator::GetCalendarResponse, Refusal> {
-    let state = edge.look(&ask).await.state;
+    let state = edge.router().view_main(&ask).await.state;
     let now = edge.now(&state);
     let calendar = state.calendar();
     let day = state.header().business_day;
@@ -192,10 +174,10 @@ fn calendar_problems(of: &mut Result<Calendar, Vec<calendar::Problem>>) -> Vec<c
 
 async fn set(
     edge: &Edge,
-    ask: Ask<operator::SetTimetableRequest>,
+    ask: RpcCall<operator::SetTimetableRequest>,
 ) -> Result<operator::SetTimetableResponse, Refusal> {
     let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let calendar = asked(&state, &ask.body).map_err(|problems| Refusal::Problems {
         reason: "BAD_TIMETABLE",
         problems: problems
@@ -206,8 +188,8 @@ async fn set(
     let now = edge.now(&state);
     let calendar = moved(&state, calendar, ask.body.centre_move.as_ref(), now)?;
     let command = domain::Command::SetCalendar(Box::new(calendar.clone()));
-    let validity = Validity::of(ask.body.dry_run);
-    edge.propose_or_judge(&ask, &line, (Some(key), validity), command)
+    let validity = WriteMode::from_flag(ask.body.dry_run);
+    edge.propose_or_validate(&ask, &line, (Some(key), validity), command)
         .await?;
     Ok(operator::SetTimetableResponse {
         changes: changes(edge, &calendar, &state, now),
@@ -218,9 +200,9 @@ async fn set(
 
 async fn lint(
     edge: &Edge,
-    ask: Ask<operator::LintCalendarRequest>,
+    ask: RpcCall<operator::LintCalendarRequest>,
 ) -> Result<operator::LintCalendarResponse, Refusal> {
-    let state = edge.look(&ask).await.state;
+    let state = edge.router().view_main(&ask).await.state;
     let now = edge.now(&state);
     let calendar = match ask.body.timetable_toml.as_str() {
         "" => Ok(state.calendar().clone()),

@@ -6,45 +6,27 @@ use domain::topology::cluster::Command;
 use domain::{LineId, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::clock_service_server::ClockService;
-use tonic::{Request, Response, Status};
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::request::{Ask, REASON_BYTES_MAX, check_shown};
-use crate::edge::{Edge, Validity};
-use crate::rpc::answered;
+use crate::edge::request::{REASON_BYTES_MAX, RpcCall, check_shown};
+use crate::edge::{Edge, WriteMode};
+use crate::rpc::service;
 
 /// Audit records per read, and the most reads, in the search for the start of the wrong time.
 const PAGE_ROWS: usize = 1_000;
 const PAGES_MAX: usize = 200;
 
-#[tonic::async_trait]
-impl ClockService for Edge {
-    async fn get_clock(
-        &self,
-        request: Request<operator::GetClockRequest>,
-    ) -> Result<Response<operator::GetClockResponse>, Status> {
-        answered!(self, request, clock)
-    }
-
-    async fn advance_clock(
-        &self,
-        request: Request<operator::AdvanceClockRequest>,
-    ) -> Result<Response<operator::AdvanceClockResponse>, Status> {
-        answered!(self, request, advance)
-    }
-
-    async fn repair_clock(
-        &self,
-        request: Request<operator::RepairClockRequest>,
-    ) -> Result<Response<operator::RepairClockResponse>, Status> {
-        answered!(self, request, repair)
-    }
+service! {
+    impl ClockService;
+    fn get_clock(operator::GetClockRequest) -> operator::GetClockResponse = clock;
+    fn advance_clock(operator::AdvanceClockRequest) -> operator::AdvanceClockResponse = advance;
+    fn repair_clock(operator::RepairClockRequest) -> operator::RepairClockResponse = repair;
 }
 
 async fn clock(
     edge: &Edge,
-    _ask: Ask<operator::GetClockRequest>,
+    _ask: RpcCall<operator::GetClockRequest>,
 ) -> Result<operator::GetClockResponse, Refusal> {
     Ok(operator::GetClockResponse {
         clock_time: Some(convert::time(edge.node().time())),
@@ -56,17 +38,17 @@ async fn clock(
 /// branch that runs here, which refuses jumps that it was not told of.
 async fn advance(
     edge: &Edge,
-    ask: Ask<operator::AdvanceClockRequest>,
+    ask: RpcCall<operator::AdvanceClockRequest>,
 ) -> Result<operator::AdvanceClockResponse, Refusal> {
     let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let malformed = || Refusal::malformed(Field::Required("clock_time"), "a time to come");
+    let malformed = || Refusal::malformed(Field::Required("clock_time"), "a time in the future");
     let to = ask
         .body
         .clock_time
         .as_ref()
         .and_then(convert::read_time)
         .ok_or_else(malformed)?;
-    let line = edge.line(&ask)?;
+    let line = edge.router().line(&ask)?;
     let base = edge.node().base_time();
     let ahead = i64::try_from(to.since(base)).map_err(|_| malformed())?;
     let behind = i64::try_from(base.since(to)).map_err(|_| malformed())?;
@@ -92,7 +74,7 @@ async fn advance(
 
 async fn repair(
     edge: &Edge,
-    ask: Ask<operator::RepairClockRequest>,
+    ask: RpcCall<operator::RepairClockRequest>,
 ) -> Result<operator::RepairClockResponse, Refusal> {
     check_shown("reason", &ask.body.reason)?;
     if ask.body.reason.len() > REASON_BYTES_MAX {
@@ -110,7 +92,7 @@ async fn repair(
 
 async fn repair_line(
     edge: &Edge,
-    ask: &Ask<operator::RepairClockRequest>,
+    ask: &RpcCall<operator::RepairClockRequest>,
     line: &Line,
 ) -> Result<Option<operator::ClockRepair>, Refusal> {
     // A node whose own clock is behind must not set the line back.
@@ -129,8 +111,8 @@ async fn repair_line(
         wrong_from,
         reason: ask.body.reason.clone(),
     }));
-    let validity = Validity::of(ask.body.dry_run);
-    edge.propose_or_judge(ask, line, (None, validity), command)
+    let validity = WriteMode::from_flag(ask.body.dry_run);
+    edge.propose_or_validate(ask, line, (None, validity), command)
         .await?;
     Ok(Some(operator::ClockRepair {
         line: match line.reference().line {

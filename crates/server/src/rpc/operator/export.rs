@@ -1,4 +1,4 @@
-//! A line's log as a file, for a third party to replay (I4).
+//! Exports a line's log as a file that a third party can replay (I4).
 
 use std::path::Path;
 use std::pin::Pin;
@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::cluster::running;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::request::Ask;
+use crate::edge::request::RpcCall;
 
 /// Bytes in one part.
 const PART_BYTES: usize = 256 * 1024;
@@ -26,14 +26,16 @@ type Exported = Pin<Box<dyn Stream<Item = Result<operator::ExportLogResponse, St
 /// Writes the log up to the last entry applied here to a file, and streams that.
 pub(super) async fn log(
     edge: &Edge,
-    ask: Ask<operator::ExportLogRequest>,
+    ask: RpcCall<operator::ExportLogRequest>,
 ) -> Result<Exported, Refusal> {
     let line = running(edge, &ask.body.line)?;
     // Its end is noted when the export is dropped, told to its end or not.
-    let watch = edge.note_watch(&ask, &line.state(), format!("line={}", ask.body.line))?;
+    let watch =
+        edge.reads()
+            .record_watch(&ask, &line.state(), format!("line={}", ask.body.line))?;
     let file = unnamed(edge.node(), &line)
         .await
-        .map_err(|error| Refusal::Internal(format!("export: {error}")))?;
+        .map_err(|error| Refusal::Internal(format!("cannot export the log: {error}")))?;
     let parts = stream::unfold(Some((file, watch)), |export| async move {
         let (mut file, mut watch) = export?;
         let mut chunk = vec![0; PART_BYTES];

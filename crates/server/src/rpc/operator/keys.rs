@@ -1,7 +1,7 @@
-//! `KeyService`: the keys of the key files, announced, used and retired by operators.
+//! `KeyService`: announces, activates and retires keys.
 //!
-//! What a node said of itself is checked here, by a node that holds the key; the line compares
-//! only that nothing else was said since.
+//! This node verifies the other nodes' proofs that they hold a key. The line only checks that the
+//! proofs have not changed since.
 
 use std::collections::BTreeMap;
 
@@ -10,53 +10,29 @@ use domain::access::keys::{Command, Key, Purpose, Stage};
 use domain::{Digest, NodeId, Rejection, State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::key_service_server::KeyService;
-use tonic::{Request, Response, Status};
 
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::request::Ask;
-use crate::rpc::answered;
+use crate::edge::request::RpcCall;
+use crate::rpc::service;
 
-#[tonic::async_trait]
-impl KeyService for Edge {
-    async fn list_keys(
-        &self,
-        request: Request<operator::ListKeysRequest>,
-    ) -> Result<Response<operator::ListKeysResponse>, Status> {
-        answered!(self, request, list)
-    }
-
-    async fn announce_key(
-        &self,
-        request: Request<operator::AnnounceKeyRequest>,
-    ) -> Result<Response<operator::AnnounceKeyResponse>, Status> {
-        answered!(self, request, announce)
-    }
-
-    async fn use_key(
-        &self,
-        request: Request<operator::UseKeyRequest>,
-    ) -> Result<Response<operator::UseKeyResponse>, Status> {
-        answered!(self, request, use_key)
-    }
-
-    async fn retire_key(
-        &self,
-        request: Request<operator::RetireKeyRequest>,
-    ) -> Result<Response<operator::RetireKeyResponse>, Status> {
-        answered!(self, request, retire)
-    }
+service! {
+    impl KeyService;
+    fn list_keys(operator::ListKeysRequest) -> operator::ListKeysResponse = list;
+    fn announce_key(operator::AnnounceKeyRequest) -> operator::AnnounceKeyResponse = announce;
+    fn use_key(operator::UseKeyRequest) -> operator::UseKeyResponse = use_key;
+    fn retire_key(operator::RetireKeyRequest) -> operator::RetireKeyResponse = retire;
 }
 
 /// Who of the registered nodes holds an announced key, as far as this node can tell.
-struct Proved {
+struct KeyHolders {
     proved: Vec<NodeId>,
     missing: Vec<NodeId>,
     refuted: Vec<NodeId>,
 }
 
-impl Proved {
+impl KeyHolders {
     fn of(edge: &Edge, state: &State, key: &Key) -> Self {
         let (mut proved, mut missing, mut refuted) = (Vec::new(), Vec::new(), Vec::new());
         for node in state.key_holders() {
@@ -93,7 +69,7 @@ fn fits(edge: &Edge, key: &Key, node: NodeId, code: &Digest) -> Option<bool> {
 }
 
 fn shown(edge: &Edge, state: &State, key: &Key) -> operator::Key {
-    let of = Proved::of(edge, state, key);
+    let of = KeyHolders::of(edge, state, key);
     let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
     let cluster = edge.node().cluster();
     let purpose = match key.purpose {
@@ -131,9 +107,9 @@ fn shown(edge: &Edge, state: &State, key: &Key) -> operator::Key {
 
 async fn list(
     edge: &Edge,
-    ask: Ask<operator::ListKeysRequest>,
+    ask: RpcCall<operator::ListKeysRequest>,
 ) -> Result<operator::ListKeysResponse, Refusal> {
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let edge = edge.clone();
     // Every value is looked at: not where calls are answered.
     let counted = tokio::task::spawn_blocking(move || {
@@ -167,16 +143,16 @@ fn rejected(edge: &Edge, state: &State, rejection: Rejection) -> Refusal {
 
 async fn announce(
     edge: &Edge,
-    ask: Ask<operator::AnnounceKeyRequest>,
+    ask: RpcCall<operator::AnnounceKeyRequest>,
 ) -> Result<operator::AnnounceKeyResponse, Refusal> {
     let id = ask.body.key_id;
     let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let held = edge.keyring().proof(edge.node().cluster(), id);
     let held = held.ok_or_else(|| Refusal::NotFound {
         what: format!(
-            "key {id} in the key file of node {}: add it with tidemark key add, and bring the \
-             file there",
+            "key {id} in the key file of node {}: add it with tidemark key add, and copy the \
+             file to that node",
             edge.node().id()
         ),
     })?;
@@ -195,11 +171,11 @@ async fn announce(
 
 async fn use_key(
     edge: &Edge,
-    ask: Ask<operator::UseKeyRequest>,
+    ask: RpcCall<operator::UseKeyRequest>,
 ) -> Result<operator::UseKeyResponse, Refusal> {
     let id = ask.body.key_id;
     let request = ask.key(&ask.body.request_id, edge.keyring())?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let checked = match state.key(id) {
         Some(key) if key.stage == Stage::Announced => checked(edge, &state, key)?,
         // What else is wrong, or that it is a repeat, the line says.
@@ -223,7 +199,7 @@ async fn use_key(
 /// The nodes' codes, each of which is of this key.
 fn checked(edge: &Edge, state: &State, key: &Key) -> Result<BTreeMap<NodeId, Digest>, Refusal> {
     let here = edge.node().id();
-    let of = Proved::of(edge, state, key);
+    let of = KeyHolders::of(edge, state, key);
     let held = edge.keyring().proof(edge.node().cluster(), key.id) == Some(key.reference());
     let mut nodes = of.missing;
     // A node that lacks the key cannot tell whether the others hold it.
@@ -239,11 +215,11 @@ fn checked(edge: &Edge, state: &State, key: &Key) -> Result<BTreeMap<NodeId, Dig
 
 async fn retire(
     edge: &Edge,
-    ask: Ask<operator::RetireKeyRequest>,
+    ask: RpcCall<operator::RetireKeyRequest>,
 ) -> Result<operator::RetireKeyResponse, Refusal> {
     let id = ask.body.key_id;
     let request = ask.key(&ask.body.request_id, edge.keyring())?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     if ask.body.dry_run {
         let may = state.may_retire_key(id, edge.now(&state));
         may.map_err(|rejection| rejected(edge, &state, rejection))?;

@@ -1,32 +1,20 @@
-//! `PolicyService`: the numbers and choices that operators set, as one TOML text.
+//! `PolicyService`: reads and sets the cluster's policy as TOML.
 
 use domain::access::policy::Policy;
 use proto::operator::v1 as operator;
 use proto::operator::v1::policy_service_server::PolicyService;
-use tonic::{Request, Response, Status};
 
 use crate::convert;
 use crate::convert::status::Refusal;
-use crate::edge::approvals::{self, Call};
-use crate::edge::request::{Ask, check_shown};
-use crate::edge::{Edge, Validity};
-use crate::rpc::answered;
+use crate::edge::Edge;
+use crate::edge::approvals::{self, approval_request};
+use crate::edge::request::{RpcCall, check_shown};
+use crate::rpc::service;
 
-#[tonic::async_trait]
-impl PolicyService for Edge {
-    async fn get_policy(
-        &self,
-        request: Request<operator::GetPolicyRequest>,
-    ) -> Result<Response<operator::GetPolicyResponse>, Status> {
-        answered!(self, request, get)
-    }
-
-    async fn set_policy(
-        &self,
-        request: Request<operator::SetPolicyRequest>,
-    ) -> Result<Response<operator::SetPolicyResponse>, Status> {
-        answered!(self, request, set)
-    }
+service! {
+    impl PolicyService;
+    fn get_policy(operator::GetPolicyRequest) -> operator::GetPolicyResponse = get;
+    fn set_policy(operator::SetPolicyRequest) -> operator::SetPolicyResponse = set;
 }
 
 fn text(policy: &Policy) -> Result<String, Refusal> {
@@ -35,9 +23,9 @@ fn text(policy: &Policy) -> Result<String, Refusal> {
 
 async fn get(
     edge: &Edge,
-    ask: Ask<operator::GetPolicyRequest>,
+    ask: RpcCall<operator::GetPolicyRequest>,
 ) -> Result<operator::GetPolicyResponse, Refusal> {
-    let state = edge.look(&ask).await.state;
+    let state = edge.router().view_main(&ask).await.state;
     let policy_toml = text(state.policy())?;
     Ok(operator::GetPolicyResponse {
         etag: state.policy().digest().to_string(),
@@ -47,14 +35,10 @@ async fn get(
 
 async fn set(
     edge: &Edge,
-    ask: Ask<operator::SetPolicyRequest>,
+    ask: RpcCall<operator::SetPolicyRequest>,
 ) -> Result<operator::SetPolicyResponse, Refusal> {
     let body = &ask.body;
-    let unsigned = operator::SetPolicyRequest {
-        approval: None,
-        ..body.clone()
-    };
-    let key = ask.key_of(&body.request_id, &unsigned, edge.keyring())?;
+    let call = approval_request!(edge, ask, body.dry_run)?;
     let seen = convert::read_etag(&body.etag)?;
     let problems = |problems: Vec<String>| Refusal::Problems {
         reason: "BAD_POLICY",
@@ -74,11 +58,6 @@ async fn set(
     let policy_toml = text(&policy)?;
     // The line compares, once it knows that the call is no repeat of one that was carried out.
     let command = domain::Command::SetPolicy { policy, seen };
-    let call = Call {
-        key,
-        approval: body.approval.as_ref(),
-        validity: Validity::of(body.dry_run),
-    };
     let (have, need) = approvals::approve(edge, &ask, call, command).await?;
     Ok(operator::SetPolicyResponse {
         policy_toml,

@@ -1,4 +1,4 @@
-//! `RegistrationService`: who may call, by which key (LOGIN.md, "Who calls").
+//! `RegistrationService`: registers, retires and deletes callers and their keys.
 
 use domain::access::approval;
 use domain::access::approval::Act;
@@ -7,132 +7,54 @@ use domain::auth::portal::Portal;
 use domain::primitives::id::{BackEndId, FrontEndId, OperatorId, ScriptId};
 use domain::topology::cluster::KeyPin;
 use domain::{Answer, Rejection, State};
-use prost::Message;
-use proto::approval::v1 as wired;
 use proto::operator::v1 as operator;
 use proto::operator::v1::registration_service_server::RegistrationService;
-use tonic::{Request, Response, Status};
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::approvals::{self, Call};
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
-use crate::edge::{self, Edge, Validity};
-use crate::rpc::admin::account::{PAGE_DEFAULT, PAGE_MAX, reason};
-use crate::rpc::answered;
+use crate::edge::approvals::{self, ApprovalRequest, approval_request};
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
+use crate::edge::{self, Edge, WriteMode};
+use crate::rpc::paging;
+use crate::rpc::service;
 
-type Answered<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl RegistrationService for Edge {
-    async fn list_registrations(
-        &self,
-        request: Request<operator::ListRegistrationsRequest>,
-    ) -> Answered<operator::ListRegistrationsResponse> {
-        answered!(self, request, list)
-    }
-
-    async fn get_registration(
-        &self,
-        request: Request<operator::GetRegistrationRequest>,
-    ) -> Answered<operator::GetRegistrationResponse> {
-        answered!(self, request, get)
-    }
-
-    async fn register_operator(
-        &self,
-        request: Request<operator::RegisterOperatorRequest>,
-    ) -> Answered<operator::RegisterOperatorResponse> {
-        answered!(self, request, register_operator)
-    }
-
-    async fn register_front_end(
-        &self,
-        request: Request<operator::RegisterFrontEndRequest>,
-    ) -> Answered<operator::RegisterFrontEndResponse> {
-        answered!(self, request, register_front_end)
-    }
-
-    async fn register_back_end(
-        &self,
-        request: Request<operator::RegisterBackEndRequest>,
-    ) -> Answered<operator::RegisterBackEndResponse> {
-        answered!(self, request, register_back_end)
-    }
-
-    async fn register_script(
-        &self,
-        request: Request<operator::RegisterScriptRequest>,
-    ) -> Answered<operator::RegisterScriptResponse> {
-        answered!(self, request, register_script)
-    }
-
-    async fn retire_caller(
-        &self,
-        request: Request<operator::RetireCallerRequest>,
-    ) -> Answered<operator::RetireCallerResponse> {
-        answered!(self, request, retire)
-    }
-
-    async fn delete_caller(
-        &self,
-        request: Request<operator::DeleteCallerRequest>,
-    ) -> Answered<operator::DeleteCallerResponse> {
-        answered!(self, request, delete)
-    }
-}
-
-/// What every registration is asked with.
-struct Words<'a, B> {
-    request_id: &'a str,
-    reason: &'a str,
-    key: &'a str,
-    approval: Option<&'a wired::Approval>,
-    validate_only: bool,
-    /// The message without the approval.
-    unsigned: B,
-}
-
-/// The words of a message.
-macro_rules! words {
-    ($body:expr) => {{
-        let mut unsigned = $body.clone();
-        unsigned.approval = None;
-        Words {
-            request_id: &$body.request_id,
-            reason: &$body.reason,
-            key: &$body.key,
-            approval: $body.approval.as_ref(),
-            validate_only: $body.validate_only,
-            unsigned,
-        }
-    }};
+service! {
+    impl RegistrationService;
+    fn list_registrations(operator::ListRegistrationsRequest)
+        -> operator::ListRegistrationsResponse = list;
+    fn get_registration(operator::GetRegistrationRequest)
+        -> operator::GetRegistrationResponse = get;
+    fn register_operator(operator::RegisterOperatorRequest)
+        -> operator::RegisterOperatorResponse = register_operator;
+    fn register_front_end(operator::RegisterFrontEndRequest)
+        -> operator::RegisterFrontEndResponse = register_front_end;
+    fn register_back_end(operator::RegisterBackEndRequest)
+        -> operator::RegisterBackEndResponse = register_back_end;
+    fn register_script(operator::RegisterScriptRequest)
+        -> operator::RegisterScriptResponse = register_script;
+    fn retire_caller(operator::RetireCallerRequest) -> operator::RetireCallerResponse = retire;
+    fn delete_caller(operator::DeleteCallerRequest) -> operator::DeleteCallerResponse = delete;
 }
 
 /// Approves a registration: how many have, and how many it takes.
-async fn register<B: Message>(
+async fn register<B>(
     edge: &Edge,
-    ask: &Ask<B>,
-    words: Words<'_, B>,
+    ask: &RpcCall<B>,
+    call: ApprovalRequest<'_>,
+    [key, reason]: [&str; 2],
     (holder, portals): (Holder, Vec<Portal>),
 ) -> Result<(u32, u32), Refusal> {
-    let key = ask.key_of(words.request_id, &words.unsigned, edge.keyring())?;
     let registering = Registering {
         holder,
-        key: KeyPin(convert::read_digest(words.key, "key")?.0),
+        key: KeyPin(convert::read_digest(key, "key")?.0),
         portals,
     };
-    let reason = reason(ask, words.reason)?;
+    let reason = ask.reason(reason)?;
     let command = domain::Command::Registration(Command::Register {
         registering,
         reason,
     });
-    let call = Call {
-        key,
-        approval: words.approval,
-        validity: Validity::of(words.validate_only),
-    };
     approvals::approve(edge, ask, call, command).await
 }
 
@@ -146,11 +68,13 @@ where
 
 async fn register_operator(
     edge: &Edge,
-    ask: Ask<operator::RegisterOperatorRequest>,
+    ask: RpcCall<operator::RegisterOperatorRequest>,
 ) -> Result<operator::RegisterOperatorResponse, Refusal> {
     let id: OperatorId = read_id(&ask.body.operator, "operator")?;
     let who = (Holder::Operator(id), Vec::new());
-    let (approval_count, needed_count) = register(edge, &ask, words!(ask.body), who).await?;
+    let call = approval_request!(edge, ask)?;
+    let fields = [&*ask.body.key, &ask.body.reason];
+    let (approval_count, needed_count) = register(edge, &ask, call, fields, who).await?;
     Ok(operator::RegisterOperatorResponse {
         approval_count,
         needed_count,
@@ -159,7 +83,7 @@ async fn register_operator(
 
 async fn register_front_end(
     edge: &Edge,
-    ask: Ask<operator::RegisterFrontEndRequest>,
+    ask: RpcCall<operator::RegisterFrontEndRequest>,
 ) -> Result<operator::RegisterFrontEndResponse, Refusal> {
     let id: FrontEndId = read_id(&ask.body.front_end, "front_end")?;
     let portals = ask.body.portals.iter();
@@ -169,7 +93,9 @@ async fn register_front_end(
     portals.sort_unstable();
     portals.dedup();
     let who = (Holder::FrontEnd(id), portals);
-    let (approval_count, needed_count) = register(edge, &ask, words!(ask.body), who).await?;
+    let call = approval_request!(edge, ask)?;
+    let fields = [&*ask.body.key, &ask.body.reason];
+    let (approval_count, needed_count) = register(edge, &ask, call, fields, who).await?;
     Ok(operator::RegisterFrontEndResponse {
         approval_count,
         needed_count,
@@ -178,11 +104,13 @@ async fn register_front_end(
 
 async fn register_back_end(
     edge: &Edge,
-    ask: Ask<operator::RegisterBackEndRequest>,
+    ask: RpcCall<operator::RegisterBackEndRequest>,
 ) -> Result<operator::RegisterBackEndResponse, Refusal> {
     let id: BackEndId = read_id(&ask.body.back_end, "back_end")?;
     let who = (Holder::BackEnd(id), Vec::new());
-    let (approval_count, needed_count) = register(edge, &ask, words!(ask.body), who).await?;
+    let call = approval_request!(edge, ask)?;
+    let fields = [&*ask.body.key, &ask.body.reason];
+    let (approval_count, needed_count) = register(edge, &ask, call, fields, who).await?;
     Ok(operator::RegisterBackEndResponse {
         approval_count,
         needed_count,
@@ -191,11 +119,13 @@ async fn register_back_end(
 
 async fn register_script(
     edge: &Edge,
-    ask: Ask<operator::RegisterScriptRequest>,
+    ask: RpcCall<operator::RegisterScriptRequest>,
 ) -> Result<operator::RegisterScriptResponse, Refusal> {
     let id: ScriptId = read_id(&ask.body.script, "script")?;
     let who = (Holder::Script(id), Vec::new());
-    let (approval_count, needed_count) = register(edge, &ask, words!(ask.body), who).await?;
+    let call = approval_request!(edge, ask)?;
+    let fields = [&*ask.body.key, &ask.body.reason];
+    let (approval_count, needed_count) = register(edge, &ask, call, fields, who).await?;
     Ok(operator::RegisterScriptResponse {
         approval_count,
         needed_count,
@@ -212,16 +142,18 @@ fn read_holder(text: &str) -> Result<Holder, Refusal> {
 
 async fn retire(
     edge: &Edge,
-    ask: Ask<operator::RetireCallerRequest>,
+    ask: RpcCall<operator::RetireCallerRequest>,
 ) -> Result<operator::RetireCallerResponse, Refusal> {
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
     let holder = read_holder(&body.caller)?;
-    let reason = reason(&ask, &body.reason)?;
-    let line = edge.line(&ask)?;
+    let reason = ask.reason(&body.reason)?;
+    let line = edge.router().line(&ask)?;
     let command = domain::Command::Registration(Command::Retire { holder, reason });
-    let request = (Some(key), Validity::of(body.validate_only));
-    let settled = edge.propose_or_judge(&ask, &line, request, command).await?;
+    let request = (Some(key), WriteMode::from_flag(body.validate_only));
+    let settled = edge
+        .propose_or_validate(&ask, &line, request, command)
+        .await?;
     let Answer::TokensEnded { count } = settled.answer else {
         return Err(edge::unexpected(&settled.answer));
     };
@@ -233,21 +165,13 @@ async fn retire(
 /// Approves that a retired caller's id be used up.
 async fn delete(
     edge: &Edge,
-    ask: Ask<operator::DeleteCallerRequest>,
+    ask: RpcCall<operator::DeleteCallerRequest>,
 ) -> Result<operator::DeleteCallerResponse, Refusal> {
     let body = &ask.body;
-    let unsigned = operator::DeleteCallerRequest {
-        approval: None,
-        ..body.clone()
-    };
-    let call = Call {
-        key: ask.key_of(&body.request_id, &unsigned, edge.keyring())?,
-        approval: body.approval.as_ref(),
-        validity: Validity::of(body.validate_only),
-    };
+    let call = approval_request!(edge, ask)?;
     let command = domain::Command::Registration(Command::Delete {
         holder: read_holder(&body.caller)?,
-        reason: reason(&ask, &body.reason)?,
+        reason: ask.reason(&body.reason)?,
     });
     let (approval_count, needed_count) = approvals::approve(edge, &ask, call, command).await?;
     Ok(operator::DeleteCallerResponse {
@@ -258,10 +182,10 @@ async fn delete(
 
 async fn get(
     edge: &Edge,
-    ask: Ask<operator::GetRegistrationRequest>,
+    ask: RpcCall<operator::GetRegistrationRequest>,
 ) -> Result<operator::GetRegistrationResponse, Refusal> {
     let holder = read_holder(&ask.body.caller)?;
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let known = state.registrations().find(|known| known.holder == holder);
     let known = known.ok_or(Refusal::Rejected {
@@ -274,7 +198,8 @@ async fn get(
         let waiting = state.pending(now).find(|waiting| waiting.about == about);
         registration.delete_approvers = waiting.map(|of| names(&of.by)).unwrap_or_default();
     }
-    edge.note_read(&ask, &state, Read::of(holder.to_string(), 1))?;
+    edge.reads()
+        .record(&ask, &state, ReadRecord::new(holder.to_string(), 1))?;
     Ok(operator::GetRegistrationResponse {
         registration: Some(registration),
         needed_count: state.policy().approvals,
@@ -318,7 +243,7 @@ fn shown(of: &Registration) -> operator::Registration {
     }
 }
 
-fn waiting(edge: &Edge, state: &State, wanted: &Wanted) -> Vec<operator::Registration> {
+fn waiting(edge: &Edge, state: &State, wanted: &RegistrationFilter) -> Vec<operator::Registration> {
     let pending = state.pending(edge.now(state));
     pending
         .filter_map(|pending| match &pending.act {
@@ -341,7 +266,7 @@ fn waiting(edge: &Edge, state: &State, wanted: &Wanted) -> Vec<operator::Registr
             | Act::Promotion(_)
             | Act::Nodes(_) => None,
         })
-        .take(PAGE_MAX)
+        .take(paging::PAGE_MAX)
         .collect()
 }
 
@@ -356,12 +281,12 @@ fn role(of: &Holder) -> &'static str {
 }
 
 /// Which callers a list is to show.
-struct Wanted {
+struct RegistrationFilter {
     role: Option<&'static str>,
     omit_retired: bool,
 }
 
-impl Wanted {
+impl RegistrationFilter {
     fn read(asked: &operator::ListRegistrationsRequest) -> Result<Self, Refusal> {
         let roles = ["operator", "front-end", "back-end", "script"];
         let role = roles.into_iter().find(|role| *role == asked.role);
@@ -395,31 +320,23 @@ impl Wanted {
 
 async fn list(
     edge: &Edge,
-    ask: Ask<operator::ListRegistrationsRequest>,
+    ask: RpcCall<operator::ListRegistrationsRequest>,
 ) -> Result<operator::ListRegistrationsResponse, Refusal> {
-    let size = convert::page_size(ask.body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
-    let after = match ask.body.page_token.as_str() {
-        "" => None,
-        text => Some(read_holder(text).map_err(|_| {
-            Refusal::malformed(Field::Other("page_token"), "one that was answered before")
-        })?),
-    };
-    let wanted = Wanted::read(&ask.body)?;
-    let (_, state) = edge.fresh(&ask).await?;
-    let mut page: Vec<&Registration> = state
+    let size = paging::read_size(ask.body.page_size)?;
+    let after: Option<Holder> = paging::read_token(&ask.body.page_token)?;
+    let wanted = RegistrationFilter::read(&ask.body)?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
+    let matching = state
         .registrations()
         .filter(|known| after.as_ref().is_none_or(|after| known.holder > *after))
-        .filter(|known| wanted.fits(known))
-        .take(size.saturating_add(1))
-        .collect();
-    let more = page.len() > size;
-    page.truncate(size);
-    let next = page.last().filter(|_| more);
-    edge.note_read(&ask, &state, Read::of(wanted.said(), page.len()))?;
+        .filter(|known| wanted.fits(known));
+    let (page, next_page_token) = paging::take(matching, size, |known| known.holder.to_string());
+    edge.reads()
+        .record(&ask, &state, ReadRecord::new(wanted.said(), page.len()))?;
     Ok(operator::ListRegistrationsResponse {
         registrations: page.iter().map(|known| shown(known)).collect(),
         waiting: waiting(edge, &state, &wanted),
         needed_count: state.policy().approvals,
-        next_page_token: next.map(|last| last.holder.to_string()).unwrap_or_default(),
+        next_page_token,
     })
 }

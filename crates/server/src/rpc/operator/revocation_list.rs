@@ -6,39 +6,24 @@ use domain::auth::revocation::List;
 use domain::{Carry, LineId, Rejection, State};
 use proto::operator::v1 as operator;
 use proto::operator::v1::revocation_list_service_server::RevocationListService;
-use tonic::{Request, Response, Status};
 
 use crate::convert;
 use crate::convert::status::Refusal;
-use crate::edge::request::Ask;
-use crate::edge::{Edge, Validity};
-use crate::rpc::answered;
+use crate::edge::request::RpcCall;
+use crate::edge::{Edge, WriteMode};
+use crate::rpc::service;
 
 /// Largest request to this service: a list, and room for the other fields.
 pub(crate) const REQUEST_BYTES_MAX: usize = LIST_BYTES_MAX + 1024;
 
-#[tonic::async_trait]
-impl RevocationListService for Edge {
-    async fn get_revocation_list(
-        &self,
-        request: Request<operator::GetRevocationListRequest>,
-    ) -> Result<Response<operator::GetRevocationListResponse>, Status> {
-        answered!(self, request, get)
-    }
-
-    async fn set_revocation_list(
-        &self,
-        request: Request<operator::SetRevocationListRequest>,
-    ) -> Result<Response<operator::SetRevocationListResponse>, Status> {
-        answered!(self, request, set)
-    }
-
-    async fn set_revocation_list_on_branch(
-        &self,
-        request: Request<operator::SetRevocationListOnBranchRequest>,
-    ) -> Result<Response<operator::SetRevocationListOnBranchResponse>, Status> {
-        answered!(self, request, set_on_branch)
-    }
+service! {
+    impl RevocationListService;
+    fn get_revocation_list(operator::GetRevocationListRequest)
+        -> operator::GetRevocationListResponse = get;
+    fn set_revocation_list(operator::SetRevocationListRequest)
+        -> operator::SetRevocationListResponse = set;
+    fn set_revocation_list_on_branch(operator::SetRevocationListOnBranchRequest)
+        -> operator::SetRevocationListOnBranchResponse = set_on_branch;
 }
 
 fn shown(edge: &Edge, list: &List, state: &State) -> operator::RevocationList {
@@ -59,9 +44,9 @@ fn shown(edge: &Edge, list: &List, state: &State) -> operator::RevocationList {
 
 async fn get(
     edge: &Edge,
-    ask: Ask<operator::GetRevocationListRequest>,
+    ask: RpcCall<operator::GetRevocationListRequest>,
 ) -> Result<operator::GetRevocationListResponse, Refusal> {
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let policy = state.policy();
     let all = state.revocations();
     let anchors = edge.parts().anchors.get();
@@ -89,21 +74,21 @@ async fn read(edge: &Edge, file: &[u8]) -> Result<List, Refusal> {
 }
 
 /// What a call says, whichever line it speaks to.
-struct Said<'a> {
+struct SetListFields<'a> {
     request_id: &'a str,
     list: &'a [u8],
-    validity: Validity,
+    validity: WriteMode,
 }
 
 /// Sets the list on the line that the call speaks to, once that line is known to be right.
 async fn set_on<B: prost::Message>(
     edge: &Edge,
-    ask: &Ask<B>,
-    said: Said<'_>,
+    ask: &RpcCall<B>,
+    said: SetListFields<'_>,
     is_right: impl Fn(&LineId) -> Result<(), Rejection>,
 ) -> Result<(operator::RevocationList, Carry), Refusal> {
     let key = ask.key(said.request_id, edge.keyring())?;
-    let (line, state) = edge.fresh(ask).await?;
+    let (line, state) = edge.router().read_latest(ask).await?;
     is_right(&state.header().line).map_err(|rejection| Refusal::Rejected {
         rejection,
         clock: edge.now(&state),
@@ -111,19 +96,19 @@ async fn set_on<B: prost::Message>(
     let list = read(edge, said.list).await?;
     let answer = shown(edge, &list, &state);
     let command = domain::Command::SetRevocationList(Box::new(list));
-    edge.propose_or_judge(ask, &line, (Some(key), said.validity), command)
+    edge.propose_or_validate(ask, &line, (Some(key), said.validity), command)
         .await?;
     Ok((answer, state.header().line.carry()))
 }
 
 async fn set(
     edge: &Edge,
-    ask: Ask<operator::SetRevocationListRequest>,
+    ask: RpcCall<operator::SetRevocationListRequest>,
 ) -> Result<operator::SetRevocationListResponse, Refusal> {
-    let said = Said {
+    let said = SetListFields {
         request_id: &ask.body.request_id,
         list: &ask.body.list,
-        validity: Validity::of(ask.body.dry_run),
+        validity: WriteMode::from_flag(ask.body.dry_run),
     };
     let (list, _) = set_on(edge, &ask, said, |_| Ok(())).await?;
     Ok(operator::SetRevocationListResponse {
@@ -133,12 +118,12 @@ async fn set(
 
 async fn set_on_branch(
     edge: &Edge,
-    ask: Ask<operator::SetRevocationListOnBranchRequest>,
+    ask: RpcCall<operator::SetRevocationListOnBranchRequest>,
 ) -> Result<operator::SetRevocationListOnBranchResponse, Refusal> {
-    let said = Said {
+    let said = SetListFields {
         request_id: &ask.body.request_id,
         list: &ask.body.list,
-        validity: Validity::of(ask.body.dry_run),
+        validity: WriteMode::from_flag(ask.body.dry_run),
     };
     let on_branch = |line: &LineId| match line {
         LineId::Branch { .. } => Ok(()),

@@ -1,4 +1,4 @@
-//! `ScriptService`: what scripts may do (LOGIN.md, "Administration").
+//! `ScriptService`: grants that let a script run session operations.
 
 use std::collections::BTreeSet;
 
@@ -9,45 +9,25 @@ use domain::primitives::id::{ScriptId, SessionId};
 use domain::{State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::script_service_server::ScriptService;
-use tonic::{Request, Response, Status};
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::approvals::{self, Call};
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
-use crate::edge::{Edge, Validity};
-use crate::rpc::admin::account::{PAGE_DEFAULT, PAGE_MAX, reason};
-use crate::rpc::answered;
+use crate::edge::approvals::{self, approval_request};
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
+use crate::edge::{Edge, WriteMode};
+use crate::rpc::paging;
+use crate::rpc::service;
 
-type Answered<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl ScriptService for Edge {
-    async fn list_grants(
-        &self,
-        request: Request<operator::ListGrantsRequest>,
-    ) -> Answered<operator::ListGrantsResponse> {
-        answered!(self, request, list)
-    }
-
-    async fn approve_grant(
-        &self,
-        request: Request<operator::ApproveGrantRequest>,
-    ) -> Answered<operator::ApproveGrantResponse> {
-        answered!(self, request, approve)
-    }
-
-    async fn withdraw_grant(
-        &self,
-        request: Request<operator::WithdrawGrantRequest>,
-    ) -> Answered<operator::WithdrawGrantResponse> {
-        answered!(self, request, withdraw)
-    }
+service! {
+    impl ScriptService;
+    fn list_grants(operator::ListGrantsRequest) -> operator::ListGrantsResponse = list;
+    fn approve_grant(operator::ApproveGrantRequest) -> operator::ApproveGrantResponse = approve;
+    fn withdraw_grant(operator::WithdrawGrantRequest) -> operator::WithdrawGrantResponse = withdraw;
 }
 
 fn read_terms(terms: Option<&operator::GrantTerms>) -> Result<Terms, Refusal> {
-    let terms = terms.ok_or_else(|| Refusal::malformed(Field::Required("terms"), "said"))?;
+    let terms = terms.ok_or_else(|| Refusal::malformed(Field::Required("terms"), "set"))?;
     let malformed = |field, should_be: &str| Refusal::malformed(Field::Other(field), should_be);
     let deeds = terms
         .acts
@@ -81,23 +61,14 @@ fn read_terms(terms: Option<&operator::GrantTerms>) -> Result<Terms, Refusal> {
 
 async fn approve(
     edge: &Edge,
-    ask: Ask<operator::ApproveGrantRequest>,
+    ask: RpcCall<operator::ApproveGrantRequest>,
 ) -> Result<operator::ApproveGrantResponse, Refusal> {
     let body = &ask.body;
-    let unsigned = operator::ApproveGrantRequest {
-        approval: None,
-        ..body.clone()
-    };
-    let key = ask.key_of(&body.request_id, &unsigned, edge.keyring())?;
+    let call = approval_request!(edge, ask)?;
     let terms = read_terms(body.terms.as_ref())?;
     let id = terms.id();
-    let reason = reason(&ask, &body.reason)?;
+    let reason = ask.reason(&body.reason)?;
     let command = domain::Command::Script(Command::Grant { terms, reason });
-    let call = Call {
-        key,
-        approval: body.approval.as_ref(),
-        validity: Validity::of(body.validate_only),
-    };
     let (approval_count, needed_count) = approvals::approve(edge, &ask, call, command).await?;
     Ok(operator::ApproveGrantResponse {
         grant: id.to_string(),
@@ -108,16 +79,17 @@ async fn approve(
 
 async fn withdraw(
     edge: &Edge,
-    ask: Ask<operator::WithdrawGrantRequest>,
+    ask: RpcCall<operator::WithdrawGrantRequest>,
 ) -> Result<operator::WithdrawGrantResponse, Refusal> {
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
     let grant = convert::read_digest(&body.grant, "grant")?;
-    let reason = reason(&ask, &body.reason)?;
-    let line = edge.line(&ask)?;
+    let reason = ask.reason(&body.reason)?;
+    let line = edge.router().line(&ask)?;
     let command = domain::Command::Script(Command::Withdraw { grant, reason });
-    let request = (Some(key), Validity::of(body.validate_only));
-    edge.propose_or_judge(&ask, &line, request, command).await?;
+    let request = (Some(key), WriteMode::from_flag(body.validate_only));
+    edge.propose_or_validate(&ask, &line, request, command)
+        .await?;
     Ok(operator::WithdrawGrantResponse {})
 }
 
@@ -174,17 +146,12 @@ fn shown(of: &Grant, state: &State, now: UnixMs) -> operator::Grant {
 
 async fn list(
     edge: &Edge,
-    ask: Ask<operator::ListGrantsRequest>,
+    ask: RpcCall<operator::ListGrantsRequest>,
 ) -> Result<operator::ListGrantsResponse, Refusal> {
     let body = &ask.body;
-    let size = convert::page_size(body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
-    let after: usize = match body.page_token.as_str() {
-        "" => 0,
-        text => text.parse().map_err(|_| {
-            Refusal::malformed(Field::Other("page_token"), "one that was answered before")
-        })?,
-    };
-    let (_, state) = edge.fresh(&ask).await?;
+    let size = paging::read_size(body.page_size)?;
+    let after: usize = paging::read_token(&body.page_token)?.unwrap_or(0);
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let waiting = state.pending(now).filter_map(|pending| match &pending.act {
         Act::Grant(asked) => Some(operator::Grant {
@@ -218,8 +185,8 @@ async fn list(
         .collect();
     let more = page.len() > size;
     page.truncate(size);
-    let read = Read::of(format!("script={}", body.script), page.len());
-    edge.note_read(&ask, &state, read)?;
+    let read = ReadRecord::new(format!("script={}", body.script), page.len());
+    edge.reads().record(&ask, &state, read)?;
     Ok(operator::ListGrantsResponse {
         grants: page,
         needed_count: state.policy().approvals,

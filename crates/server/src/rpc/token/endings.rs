@@ -1,8 +1,8 @@
-//! Which tokens ended, told as it happens: to back ends, and to operators.
+//! Streams token revocations to back ends and operators.
 //!
-//! Whoever listens goes on honouring what it was not told of, so that silence must mean nothing: a
-//! watch says each second how far it is, resting on what the line's leader confirmed, and ends
-//! with a refusal once that is over a second old (S32). Any other node goes on from its position.
+//! A client honours a token until it hears otherwise, so silence is unsafe. The stream sends a
+//! heartbeat every second, and fails once the leader's last confirmation is over a second old
+//! (S32). Any node can resume it from its position.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -19,7 +19,7 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::read_log;
-use crate::edge::request::Ask;
+use crate::edge::request::RpcCall;
 
 /// How often a watch looks again when nothing was applied: a branch may have come or gone.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -43,7 +43,7 @@ pub(in crate::rpc) enum Ended {
 }
 
 /// A position, and what ended just before it; nothing where it only says how far the watch is.
-pub(in crate::rpc) type Told = (String, Option<Ended>);
+pub(in crate::rpc) type WatchEvent = (String, Option<Ended>);
 
 /// Where a watch is: on which line, in which generation of short-lived things, and how many
 /// endings it has told.
@@ -85,7 +85,7 @@ impl Position {
 }
 
 /// How new the state here is known to be.
-struct Fresh {
+struct FreshnessCheck {
     /// The line that this is about.
     line: String,
     /// Whether the line has confirmed anything yet.
@@ -97,7 +97,7 @@ struct Fresh {
     asked: Pin<Box<dyn Future<Output = Result<Instant, line::Error>> + Send>>,
 }
 
-impl Fresh {
+impl FreshnessCheck {
     fn of(line: &Line, position: &Position) -> Self {
         Self {
             line: position.line.clone(),
@@ -121,10 +121,10 @@ impl Fresh {
 
 struct Watch {
     edge: Edge,
-    ask: Ask<()>,
+    ask: RpcCall<()>,
     position: Position,
-    noted: read_log::Watch,
-    fresh: Fresh,
+    noted: read_log::WatchRecord,
+    fresh: FreshnessCheck,
     beat: Option<Instant>,
 }
 
@@ -135,22 +135,25 @@ struct Watch {
 /// cannot be noted.
 pub(in crate::rpc) fn endings(
     edge: &Edge,
-    ask: Ask<()>,
+    ask: RpcCall<()>,
     position: &str,
-) -> Result<impl Stream<Item = Result<Told, Refusal>> + Send + use<>, Refusal> {
+) -> Result<impl Stream<Item = Result<WatchEvent, Refusal>> + Send + use<>, Refusal> {
     let read = match position {
         "" => None,
         text => Some(Position::parse(text).ok_or_else(|| {
-            Refusal::malformed(Field::Other("position"), "one that a watch told, or empty")
+            Refusal::malformed(
+                Field::Other("position"),
+                "empty, or a position returned by an earlier watch",
+            )
         })?),
     };
-    let line = edge.line(&ask)?;
+    let line = edge.router().line(&ask)?;
     let state = line.state();
     let here = Position::of(&line, &state);
-    let fresh = Fresh::of(&line, &here);
+    let fresh = FreshnessCheck::of(&line, &here);
     let position = read.unwrap_or(here);
     let watch = Watch {
-        noted: edge.note_watch(&ask, &state, position.text())?,
+        noted: edge.reads().record_watch(&ask, &state, position.text())?,
         fresh,
         edge: edge.clone(),
         ask,
@@ -175,24 +178,24 @@ pub(in crate::rpc) fn endings(
 
 impl Watch {
     /// Waits until something ended, or it is time to say that nothing did.
-    async fn next(&mut self) -> Result<Vec<Told>, Refusal> {
+    async fn next(&mut self) -> Result<Vec<WatchEvent>, Refusal> {
         loop {
-            let line = self.edge.serving_line();
+            let line = self.edge.router().serving_line();
             let mut applied = line.applied();
             applied.mark_unchanged();
             let state = line.state();
             let now = Position::of(&line, &state);
             if now.line != self.fresh.line {
-                self.fresh = Fresh::of(&line, &now);
+                self.fresh = FreshnessCheck::of(&line, &now);
             }
             // Before the first answer this node may be behind the one that told the position.
             if now != self.position && self.fresh.confirmed {
                 return Ok(self.advance(&line, &state, now));
             }
             // Where tokens are not checked nothing is known of those that end.
-            self.edge.line(&self.ask)?;
+            self.edge.router().line(&self.ask)?;
             if self.fresh.since.elapsed() > AGE_MAX {
-                return Err(self.edge.of_line(&line, line::Error::NoLeader));
+                return Err(self.edge.router().line_error(&line, line::Error::NoLeader));
             }
             let is_due = self.beat.is_none_or(|beat| beat.elapsed() >= BEAT_EVERY);
             if self.fresh.confirmed && is_due {
@@ -205,7 +208,7 @@ impl Watch {
                         self.fresh.since = asked;
                         self.fresh.confirmed = true;
                     }
-                    self.fresh.asked = Fresh::ask(line, CONFIRM_EVERY);
+                    self.fresh.asked = FreshnessCheck::ask(line, CONFIRM_EVERY);
                 }
                 // Either something is applied, or it is time to see whether the line is another.
                 _either = tokio::time::timeout(LOOK_EVERY, applied.changed()) => {}
@@ -214,7 +217,7 @@ impl Watch {
     }
 
     /// Tells what ended up to a position, which is the watch's from now.
-    fn advance(&mut self, line: &Line, state: &State, to: Position) -> Vec<Told> {
+    fn advance(&mut self, line: &Line, state: &State, to: Position) -> Vec<WatchEvent> {
         let told = events(line, state, &self.position, &to);
         self.position = to;
         self.noted.count(told.len());

@@ -1,4 +1,4 @@
-//! `TokenService`: whether a token that a person showed is good, as of now (LOGIN.md, "Login").
+//! `TokenService`: token introspection for back ends.
 
 use std::pin::Pin;
 
@@ -7,79 +7,41 @@ use credential::secret;
 use domain::access::registration::Holder;
 use domain::apply::outcome::Functions;
 use domain::auth::portal::{Portal, Scope};
-use domain::auth::token::{ACTIVITY_MS_MIN, Command, Token, TokenId};
+use domain::auth::token::{ACTIVITY_MS_MIN, Command, Token};
 use domain::primitives::id::FrontEndId;
 use domain::{Rejection, State, UnixMs};
 use futures::{Stream, StreamExt};
 use proto::token::v1::token_service_server::TokenService;
 use proto::token::v1::watch_revocations_response::Event;
 use proto::token::v1::{self as wired, Freshness};
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 use self::endings::{Ended, endings};
-use super::answered;
+use super::service;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::request::Ask;
-use crate::transport::identity::Caller;
+use crate::edge::request::RpcCall;
 
 pub(super) mod endings;
 
 /// Most tokens in one call.
 const BATCH_MAX: usize = 500;
 
-/// The live token that the call carries, if it was issued through this front end.
-///
-/// # Errors
-/// `TokenExpired`, whatever is wrong with it.
-pub(crate) fn shown<'a>(
-    state: &'a State,
-    caller: &Caller,
-    token: &TokenId,
-    now: UnixMs,
-) -> Result<&'a Token, Refusal> {
-    state
-        .tokens()
-        .get(token, now)
-        .filter(|token| now < token.idle_until)
-        .filter(|token| match caller {
-            Caller::FrontEnd(id, _) => token.front_end == *id,
-            Caller::BackEnd(_) | Caller::Operator(_) | Caller::Node(_) | Caller::Script(_) => false,
-        })
-        .ok_or(Refusal::TokenExpired)
-}
-
-#[tonic::async_trait]
-impl TokenService for Edge {
+service! {
+    impl TokenService;
     type WatchRevocationsStream =
         Pin<Box<dyn Stream<Item = Result<wired::WatchRevocationsResponse, Status>> + Send>>;
-
-    async fn introspect_token(
-        &self,
-        request: Request<wired::IntrospectTokenRequest>,
-    ) -> Result<Response<wired::IntrospectTokenResponse>, Status> {
-        answered!(self, request, introspect)
-    }
-
-    async fn batch_introspect_tokens(
-        &self,
-        request: Request<wired::BatchIntrospectTokensRequest>,
-    ) -> Result<Response<wired::BatchIntrospectTokensResponse>, Status> {
-        answered!(self, request, introspect_batch)
-    }
-
-    async fn watch_revocations(
-        &self,
-        request: Request<wired::WatchRevocationsRequest>,
-    ) -> Result<Response<Self::WatchRevocationsStream>, Status> {
-        answered!(self, request, watch)
-    }
+    fn introspect_token(wired::IntrospectTokenRequest)
+        -> wired::IntrospectTokenResponse = introspect;
+    fn batch_introspect_tokens(wired::BatchIntrospectTokensRequest)
+        -> wired::BatchIntrospectTokensResponse = introspect_batch;
+    fn watch_revocations(wired::WatchRevocationsRequest) -> Self::WatchRevocationsStream = watch;
 }
 
 async fn introspect(
     edge: &Edge,
-    ask: Ask<wired::IntrospectTokenRequest>,
+    ask: RpcCall<wired::IntrospectTokenRequest>,
 ) -> Result<wired::IntrospectTokenResponse, Refusal> {
     let asked = std::slice::from_ref(&ask.body);
     let introspections = introspections(edge, &ask, asked, ask.body.freshness).await?;
@@ -90,7 +52,7 @@ async fn introspect(
 
 async fn introspect_batch(
     edge: &Edge,
-    ask: Ask<wired::BatchIntrospectTokensRequest>,
+    ask: RpcCall<wired::BatchIntrospectTokensRequest>,
 ) -> Result<wired::BatchIntrospectTokensResponse, Refusal> {
     if ask.body.requests.len() > BATCH_MAX {
         let should_be = format!("at most {BATCH_MAX}");
@@ -105,14 +67,14 @@ async fn introspect_batch(
 /// What tokens are, as new as the caller wants it.
 async fn introspections<B>(
     edge: &Edge,
-    ask: &Ask<B>,
+    ask: &RpcCall<B>,
     requests: &[wired::IntrospectTokenRequest],
     freshness: i32,
 ) -> Result<Vec<wired::Introspection>, Refusal> {
     let local = is_local(freshness)?;
     let (line, state) = match local {
-        true => edge.recent(ask, endings::AGE_MAX).await?,
-        false => edge.fresh(ask).await?,
+        true => edge.router().read_recent(ask, endings::AGE_MAX).await?,
+        false => edge.router().read_latest(ask).await?,
     };
     let mut found = Vec::with_capacity(requests.len());
     for request in requests {
@@ -120,7 +82,7 @@ async fn introspections<B>(
     }
     if local && found.iter().any(|one| !one.active) {
         // Who logged in just now is not in what was read before.
-        let (line, state) = edge.fresh(ask).await?;
+        let (line, state) = edge.router().read_latest(ask).await?;
         for (one, request) in found.iter_mut().zip(requests) {
             if !one.active {
                 *one = introspection(edge, ask, &line, &state, request).await?;
@@ -144,7 +106,7 @@ fn is_local(freshness: i32) -> Result<bool, Refusal> {
 /// What a token is. Whatever is wrong with it, the answer is that it is not active.
 async fn introspection<B>(
     edge: &Edge,
-    ask: &Ask<B>,
+    ask: &RpcCall<B>,
     line: &Line,
     state: &State,
     request: &wired::IntrospectTokenRequest,
@@ -208,7 +170,7 @@ fn registered(edge: &Edge, front_end: &FrontEndId) -> bool {
 /// Notes activity, at most once a minute. False if the token ended in the meantime.
 async fn touch<B>(
     edge: &Edge,
-    ask: &Ask<B>,
+    ask: &RpcCall<B>,
     line: &Line,
     state: &State,
     token: &Token,
@@ -235,7 +197,10 @@ async fn touch<B>(
 
 type Watched = Pin<Box<dyn Stream<Item = Result<wired::WatchRevocationsResponse, Status>> + Send>>;
 
-async fn watch(edge: &Edge, ask: Ask<wired::WatchRevocationsRequest>) -> Result<Watched, Refusal> {
+async fn watch(
+    edge: &Edge,
+    ask: RpcCall<wired::WatchRevocationsRequest>,
+) -> Result<Watched, Refusal> {
     let position = ask.body.position.clone();
     let told = endings(edge, ask.map(()), &position)?;
     let edge = edge.clone();

@@ -90,7 +90,7 @@ impl Acceptor {
             }
             let cap = self.cap;
             let Some((started, task)) = oldest else {
-                self.warn(&format!("at its cap of {cap} connections: refusing more"));
+                self.warn(&format!("at its cap of {cap} connections: refusing new ones; check for a flood, or raise the limit on open files"));
                 return None;
             };
             let permits = Arc::clone(&self.permits);

@@ -20,8 +20,8 @@ use zeroize::Zeroizing;
 use super::{Error, expiries};
 use crate::config::Config;
 use crate::config::input_file::InputFile;
-use crate::peer_name;
-use crate::transport::identity::Listener;
+use crate::config::peer_name;
+use crate::identity::Listener;
 
 /// The TLS configurations of one node.
 pub(crate) struct Credentials {

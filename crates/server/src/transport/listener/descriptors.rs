@@ -5,7 +5,7 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::transport::identity::Listener;
+use crate::identity::Listener;
 
 /// The soft limit that a node asks for.
 const LIMIT_WANTED: u64 = 65_536;

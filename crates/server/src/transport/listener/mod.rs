@@ -1,5 +1,6 @@
-//! The four listeners: bound first, so that the addresses are known and a taken port is found
-//! before anything starts; then served with mutual TLS, each with its own anchors.
+//! The four gRPC listeners, each with mutual TLS and its own trust anchors.
+//!
+//! All are bound before anything else starts, so that a port in use fails early.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -17,9 +18,9 @@ use tonic::transport::Server;
 use tonic_web::GrpcWebLayer;
 
 use crate::config::reloadable::Reloadable;
+use crate::config::web::WebOrigins;
+use crate::identity::Listener;
 use crate::transport::gate::Gate;
-use crate::transport::grpc_web::Pages;
-use crate::transport::identity::Listener;
 use crate::transport::plain_http;
 
 mod acceptor;
@@ -32,8 +33,6 @@ use connection::TlsConnection;
 pub(crate) use credentials::Credentials;
 pub(crate) use descriptors::DescriptorBudget;
 
-/// Largest message that a listener takes from a caller, in bytes; an import is the largest.
-pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 /// Most calls under way on one connection.
 const CALLS_A_CONNECTION_MAX: usize = 256;
 /// Connections that have completed their handshake and wait for the gRPC server.
@@ -47,7 +46,9 @@ const GRACE: Duration = Duration::from_secs(3);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The address cannot be bound.
-    #[error("cannot listen at {address} for {listener}: {source}")]
+    #[error(
+        "cannot listen at {address} (listen.{listener}): {source}; free the port or change node.toml"
+    )]
     Bind {
         /// Which listener.
         listener: Listener,
@@ -65,7 +66,9 @@ pub enum Error {
         source: std::io::Error,
     },
     /// The address for load balancers cannot be bound.
-    #[error("cannot listen at {address} for load balancers (listen.health): {source}")]
+    #[error(
+        "cannot listen at {address} (listen.health or listen.metrics): {source}; free the port or change node.toml"
+    )]
     BindHealth {
         /// Where.
         address: SocketAddr,
@@ -149,12 +152,12 @@ impl Bound {
 
 /// The listeners that are being served.
 #[derive(Debug)]
-pub struct Serving {
+pub struct ListenerSet {
     tasks: TaskSet,
     stop: watch::Sender<bool>,
 }
 
-impl Default for Serving {
+impl Default for ListenerSet {
     fn default() -> Self {
         Self {
             tasks: TaskSet::default(),
@@ -163,7 +166,7 @@ impl Default for Serving {
     }
 }
 
-impl Serving {
+impl ListenerSet {
     /// Tells streams that never end by themselves that they must.
     #[must_use]
     pub fn stopping(&self) -> watch::Receiver<bool> {
@@ -178,7 +181,7 @@ impl Serving {
         credentials: Reloadable<Credentials>,
         gate: Gate,
         routes: Routes,
-        web: &Pages,
+        web: &WebOrigins,
     ) {
         let listener = bound.listener;
         let mut server = Server::builder()
@@ -206,7 +209,7 @@ impl Serving {
                 served.serve_with_incoming_shutdown(incoming, stop).await
             };
             if let Err(error) = ended {
-                tracing::error!(%listener, %error, "a listener failed");
+                tracing::error!(%listener, %error, "gRPC listener failed");
             }
         });
     }
@@ -247,7 +250,7 @@ impl Serving {
     }
 
     /// Answers with one page at a bound listener until `stop`.
-    pub fn add_page(&mut self, bound: plain_http::Bound, page: plain_http::Page) {
+    pub fn add_page(&mut self, bound: plain_http::Bound, page: axum::Router) {
         self.tasks.spawn(
             "HTTP listener",
             plain_http::serve(bound, page, self.stop.subscribe()),

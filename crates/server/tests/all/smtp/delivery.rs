@@ -10,7 +10,7 @@ use domain::{ClusterId, LogId, NodeId, State, UnixMs};
 use futures::future::join_all;
 use prometheus_client::registry::Registry;
 use server::config::SmtpSecurity::{self, Starttls, Tls};
-use server::config::{Mail, Smtp, Way};
+use server::config::{Mail, MailTransport, Smtp};
 use server::mail::{
     About, DeliveryError, DeliveryStep as Step, FailureCause, Letter, Outbox, PENDING_CODES_MAX,
 };
@@ -88,7 +88,7 @@ impl Fixture {
 fn open(smtp: Smtp) -> Result<Outbox, server::mail::Error> {
     Outbox::open(&Mail {
         from: "結算所 <no-reply@clearing.example>".to_owned(),
-        way: Way::Smtp(smtp),
+        way: MailTransport::Smtp(smtp),
     })
 }
 

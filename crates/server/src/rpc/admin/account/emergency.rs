@@ -1,42 +1,27 @@
-//! `EmergencyService`: what operators take away on the main line, even while a branch is open.
+//! `EmergencyService`: removes access on the main line, even while a branch is open.
 
 use domain::Carry;
 use domain::directory::account::Command;
 use proto::operator::v1 as operator;
 use proto::operator::v1::emergency_service_server::EmergencyService;
-use tonic::Request;
 
-use super::{Answered, named, reason};
+use super::named;
 use crate::convert;
-use crate::convert::carry_forward;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::request::Ask;
+use crate::edge::request::RpcCall;
 use crate::rpc::admin::participant;
-use crate::rpc::answered;
+use crate::rpc::carry_forward;
+use crate::rpc::service;
 
-#[tonic::async_trait]
-impl EmergencyService for Edge {
-    async fn suspend_on_main_line(
-        &self,
-        request: Request<operator::SuspendOnMainLineRequest>,
-    ) -> Answered<operator::SuspendOnMainLineResponse> {
-        answered!(self, request, suspend_on_main)
-    }
-
-    async fn suspend_participant_on_main_line(
-        &self,
-        request: Request<operator::SuspendParticipantOnMainLineRequest>,
-    ) -> Answered<operator::SuspendParticipantOnMainLineResponse> {
-        answered!(self, request, suspend_participant_on_main)
-    }
-
-    async fn revoke_factor_on_main_line(
-        &self,
-        request: Request<operator::RevokeFactorOnMainLineRequest>,
-    ) -> Answered<operator::RevokeFactorOnMainLineResponse> {
-        answered!(self, request, revoke_on_main)
-    }
+service! {
+    impl EmergencyService;
+    fn suspend_on_main_line(operator::SuspendOnMainLineRequest)
+        -> operator::SuspendOnMainLineResponse = suspend_on_main;
+    fn suspend_participant_on_main_line(operator::SuspendParticipantOnMainLineRequest)
+        -> operator::SuspendParticipantOnMainLineResponse = suspend_participant_on_main;
+    fn revoke_factor_on_main_line(operator::RevokeFactorOnMainLineRequest)
+        -> operator::RevokeFactorOnMainLineResponse = revoke_on_main;
 }
 
 /// What an operator is told after an act on the main line, and is to do where people log in on
@@ -53,16 +38,16 @@ fn main_line_notice(edge: &Edge, there: &str) -> String {
 
 async fn suspend_on_main(
     edge: &Edge,
-    ask: Ask<operator::SuspendOnMainLineRequest>,
+    ask: RpcCall<operator::SuspendOnMainLineRequest>,
 ) -> Result<operator::SuspendOnMainLineResponse, Refusal> {
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let account = named(&ask, &state, &body.name, edge.now(&state))?;
     let command = Command::Suspend {
         account: account.id.clone(),
         token: None,
-        reason: reason(&ask, &body.reason)?,
+        reason: ask.reason(&body.reason)?,
     };
     let request = (key, body.validate_only);
     let command = domain::Command::Account(command);
@@ -75,7 +60,7 @@ async fn suspend_on_main(
 
 async fn suspend_participant_on_main(
     edge: &Edge,
-    ask: Ask<operator::SuspendParticipantOnMainLineRequest>,
+    ask: RpcCall<operator::SuspendParticipantOnMainLineRequest>,
 ) -> Result<operator::SuspendParticipantOnMainLineResponse, Refusal> {
     let body = &ask.body;
     let request = (body.request_id.as_str(), body.validate_only);
@@ -89,15 +74,15 @@ async fn suspend_participant_on_main(
 
 async fn revoke_on_main(
     edge: &Edge,
-    ask: Ask<operator::RevokeFactorOnMainLineRequest>,
+    ask: RpcCall<operator::RevokeFactorOnMainLineRequest>,
 ) -> Result<operator::RevokeFactorOnMainLineResponse, Refusal> {
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let account = named(&ask, &state, &body.name, edge.now(&state))?;
     let command = Command::RevokeOtp {
         account: account.id.clone(),
-        reason: reason(&ask, &body.reason)?,
+        reason: ask.reason(&body.reason)?,
     };
     let request = (key, body.validate_only);
     let command = domain::Command::Account(command);

@@ -1,5 +1,4 @@
-//! Other people's live tokens, as their administrators and operators see them: by their digests,
-//! never by what could be used as one. Ending them is in `account`.
+//! Lists and watches other people's tokens, identified by their digests only.
 
 use std::pin::Pin;
 
@@ -10,14 +9,15 @@ use proto::admin::v1 as admin;
 use proto::admin::v1::watch_account_tokens_response::Event;
 use tonic::Status;
 
-use super::{Scope, named};
+use super::named;
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
+use crate::identity::Caller;
+use crate::rpc::scope::AdminScope;
 use crate::rpc::token::endings::{Ended, endings};
-use crate::transport::identity::Caller;
 
 pub(in crate::rpc) type Watched =
     Pin<Box<dyn Stream<Item = Result<admin::WatchAccountTokensResponse, Status>> + Send>>;
@@ -41,9 +41,9 @@ fn shown(token: &Token) -> admin::AccountToken {
 
 pub(super) async fn list(
     edge: &Edge,
-    ask: Ask<admin::ListAccountTokensRequest>,
+    ask: RpcCall<admin::ListAccountTokensRequest>,
 ) -> Result<admin::ListAccountTokensResponse, Refusal> {
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let account = named(&ask, &state, &ask.body.name, now)?;
     let tokens: Vec<_> = state
@@ -52,19 +52,19 @@ pub(super) async fn list(
         .filter(|token| now < token.idle_until)
         .map(shown)
         .collect();
-    let read = Read::of(ask.body.name.clone(), tokens.len()).about(Some(account.id));
-    edge.note_read(&ask, &state, read)?;
+    let read = ReadRecord::new(ask.body.name.clone(), tokens.len()).about(Some(account.id));
+    edge.reads().record(&ask, &state, read)?;
     Ok(admin::ListAccountTokensResponse { tokens })
 }
 
 pub(super) async fn get(
     edge: &Edge,
-    ask: Ask<admin::GetAccountTokenRequest>,
+    ask: RpcCall<admin::GetAccountTokenRequest>,
 ) -> Result<admin::GetAccountTokenResponse, Refusal> {
     let id = convert::read_digest(&ask.body.token_id, "token_id")?;
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
-    let scope = Scope::of(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&ask, &state, now)?;
     // One of another firm is as one that is not there.
     let token = live(&state, &id, now)
         .filter(|token| {
@@ -74,8 +74,8 @@ pub(super) async fn get(
         .ok_or_else(|| Refusal::NotFound {
             what: format!("live token {id}"),
         })?;
-    let read = Read::of(id.to_string(), 1).about(Some(token.account.clone()));
-    edge.note_read(&ask, &state, read)?;
+    let read = ReadRecord::new(id.to_string(), 1).about(Some(token.account.clone()));
+    edge.reads().record(&ask, &state, read)?;
     Ok(admin::GetAccountTokenResponse {
         token: Some(shown(token)),
     })
@@ -90,7 +90,7 @@ fn live<'a>(state: &'a State, id: &domain::auth::token::TokenId, now: UnixMs) ->
 /// those of its own firm alone.
 pub(super) async fn watch(
     edge: &Edge,
-    ask: Ask<admin::WatchAccountTokensRequest>,
+    ask: RpcCall<admin::WatchAccountTokensRequest>,
 ) -> Result<Watched, Refusal> {
     match ask.caller {
         Caller::Operator(_) => {}

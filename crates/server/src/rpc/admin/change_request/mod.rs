@@ -1,10 +1,11 @@
-//! `ChangeRequestService`: what gives access, made by one person and checked by another (S34).
+//! `ChangeRequestService`: changes that grant access, requested by one person and approved by
+//! another (S34).
 
 use credential::keys::associated::Associated;
 use credential::password::Verifier;
 use domain::auth::change::Reason;
 use domain::auth::factor::{Method, Sealed};
-use domain::directory::account::{By, Class, Imported, TITLE_BYTES_MAX};
+use domain::directory::account::{By, Class, Imported};
 use domain::directory::change_request::{Act, ChangeRequest, Command, Decision, verifier_digest};
 use domain::primitives::id::{CardNumber, ChangeRequestId, ParticipantId};
 use domain::{Carry, Rejection, UnixMs};
@@ -13,83 +14,41 @@ use proto::account::v1::ChangeReason;
 use proto::admin::v1 as admin;
 use proto::admin::v1::change_act::Act as Asked;
 use proto::admin::v1::change_request_service_server::ChangeRequestService;
-use tonic::{Request, Response, Status};
 
-use super::account::{PAGE_DEFAULT, PAGE_MAX, Scope, reason, token_of};
-use crate::convert::carry_forward;
 use crate::convert::status::{Field, Refusal};
 use crate::convert::{self, Name};
 use crate::edge::Edge;
-use crate::edge::approvals;
+use crate::edge::approvals::{self, approval_request};
 use crate::edge::factor;
-use crate::edge::read_log::Read;
-use crate::edge::request::{Ask, check_shown};
-use crate::rpc::answered;
-use crate::transport::identity::Caller;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
+use crate::identity::Caller;
+use crate::rpc::carry_forward;
+use crate::rpc::fields::read_title;
+use crate::rpc::paging;
+use crate::rpc::scope::AdminScope;
+use crate::rpc::service;
 
 mod review;
 
 const NAME: &str = "changeRequests/";
 
-type Answered<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl ChangeRequestService for Edge {
-    async fn create_change_request(
-        &self,
-        request: Request<admin::CreateChangeRequestRequest>,
-    ) -> Answered<admin::CreateChangeRequestResponse> {
-        answered!(self, request, create)
-    }
-
-    async fn get_change_request(
-        &self,
-        request: Request<admin::GetChangeRequestRequest>,
-    ) -> Answered<admin::GetChangeRequestResponse> {
-        answered!(self, request, get)
-    }
-
-    async fn list_change_requests(
-        &self,
-        request: Request<admin::ListChangeRequestsRequest>,
-    ) -> Answered<admin::ListChangeRequestsResponse> {
-        answered!(self, request, list)
-    }
-
-    async fn approve_change_request(
-        &self,
-        request: Request<admin::ApproveChangeRequestRequest>,
-    ) -> Answered<admin::ApproveChangeRequestResponse> {
-        answered!(self, request, approve)
-    }
-
-    async fn reject_change_request(
-        &self,
-        request: Request<admin::RejectChangeRequestRequest>,
-    ) -> Answered<admin::RejectChangeRequestResponse> {
-        answered!(self, request, reject)
-    }
-
-    async fn withdraw_change_request(
-        &self,
-        request: Request<admin::WithdrawChangeRequestRequest>,
-    ) -> Answered<admin::WithdrawChangeRequestResponse> {
-        answered!(self, request, withdraw)
-    }
-
-    async fn list_act_reviews(
-        &self,
-        request: Request<admin::ListActReviewsRequest>,
-    ) -> Answered<admin::ListActReviewsResponse> {
-        answered!(self, request, review::list)
-    }
-
-    async fn review_act(
-        &self,
-        request: Request<admin::ReviewActRequest>,
-    ) -> Answered<admin::ReviewActResponse> {
-        answered!(self, request, review::review)
-    }
+service! {
+    impl ChangeRequestService;
+    fn create_change_request(admin::CreateChangeRequestRequest)
+        -> admin::CreateChangeRequestResponse = create;
+    fn get_change_request(admin::GetChangeRequestRequest) -> admin::GetChangeRequestResponse = get;
+    fn list_change_requests(admin::ListChangeRequestsRequest)
+        -> admin::ListChangeRequestsResponse = list;
+    fn approve_change_request(admin::ApproveChangeRequestRequest)
+        -> admin::ApproveChangeRequestResponse = approve;
+    fn reject_change_request(admin::RejectChangeRequestRequest)
+        -> admin::RejectChangeRequestResponse = reject;
+    fn withdraw_change_request(admin::WithdrawChangeRequestRequest)
+        -> admin::WithdrawChangeRequestResponse = withdraw;
+    fn list_act_reviews(admin::ListActReviewsRequest)
+        -> admin::ListActReviewsResponse = review::list;
+    fn review_act(admin::ReviewActRequest) -> admin::ReviewActResponse = review::review;
 }
 
 fn name_of(id: ChangeRequestId) -> String {
@@ -105,38 +64,37 @@ pub(crate) fn read_name(text: &str) -> Result<ChangeRequestId, Refusal> {
 /// Proposes a decision of the caller's; what becomes of it.
 async fn decide<B: prost::Message>(
     edge: &Edge,
-    ask: &Ask<B>,
+    ask: &RpcCall<B>,
     (request_id, client_address, validate_only): (&str, &str, bool),
     command: domain::Command,
 ) -> Result<Carry, Refusal> {
     let key = ask.key(request_id, edge.keyring())?;
-    edge.hear_holder(ask, client_address)?;
-    let (line, _) = edge.fresh(ask).await?;
+    edge.admit_token_holder(ask, client_address)?;
+    let (line, _) = edge.router().read_latest(ask).await?;
     carry_forward::propose(edge, ask, &line, (key, validate_only), command).await
 }
 
 async fn create(
     edge: &Edge,
-    ask: Ask<admin::CreateChangeRequestRequest>,
+    ask: RpcCall<admin::CreateChangeRequestRequest>,
 ) -> Result<admin::CreateChangeRequestResponse, Refusal> {
     let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
-    edge.hear_holder(&ask, &body.client_address)?;
+    let (key, _) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
     let name = convert::read_account_name(&body.account)?;
     let seen = convert::read_etag(&body.etag)?;
-    let token = token_of(&ask)?;
-    let reason = reason(&ask, &body.reason)?;
+    let token = ask.admin_token()?;
+    let reason = ask.reason(&body.reason)?;
     if reason.is_empty() {
-        return Err(Refusal::malformed(Field::Other("reason"), "said"));
+        return Err(Refusal::malformed(Field::Other("reason"), "set"));
     }
     let asked = body
         .act
         .as_ref()
         .and_then(|act| act.act.as_ref())
-        .ok_or_else(|| Refusal::malformed(Field::Required("act"), "said"))?;
-    let (line, state) = edge.fresh(&ask).await?;
+        .ok_or_else(|| Refusal::malformed(Field::Required("act"), "set"))?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
-    let scope = Scope::of(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&ask, &state, now)?;
     // A name that is not the account's own names nobody, before anything is hashed for it.
     let there = state.account(&name.id);
     let fits = there.is_none_or(|account| name.is_of(account)) && scope.may_name(&name);
@@ -144,9 +102,9 @@ async fn create(
         return Err(scope.absent(now));
     }
     // Who could choose a verifier could choose the password (S25).
-    if card(asked).is_some() && matches!(scope, Scope::UsersOf(_)) {
+    if card(asked).is_some() && matches!(scope, AdminScope::UsersOf(_)) {
         return Err(Refusal::NotAllowed {
-            why: "operators alone register cards".to_owned(),
+            why: "only operators can register cards".to_owned(),
         });
     }
     if let Some(Ok(verifier)) = card(asked).map(|card| Verifier::parse(&card.verifier)) {
@@ -234,17 +192,6 @@ fn read_act(edge: &Edge, asked: &Asked, name: &Name) -> Result<Act, Refusal> {
     })
 }
 
-/// A person's or firm's name.
-pub(super) fn read_title(title: &str) -> Result<String, Refusal> {
-    let title = title.trim();
-    if title.is_empty() || title.len() > TITLE_BYTES_MAX {
-        let should_be = format!("1 to {TITLE_BYTES_MAX} bytes");
-        return Err(Refusal::malformed(Field::Other("title"), &should_be));
-    }
-    check_shown("title", title)?;
-    Ok(title.to_owned())
-}
-
 fn read_email(address: &str) -> Result<String, Refusal> {
     if let Err(error) = crate::mail::address::validate(address) {
         let expected = format!("an e-mail address that can receive mail: {error}");
@@ -267,18 +214,18 @@ fn read_card(
     let associated = Associated::verifier(&name.id, Method::Smartcard);
     Ok((
         number,
-        factor::seal(edge, verifier.as_bytes(), &associated)?,
+        factor::encrypt(edge, verifier.as_bytes(), &associated)?,
     ))
 }
 
 async fn get(
     edge: &Edge,
-    ask: Ask<admin::GetChangeRequestRequest>,
+    ask: RpcCall<admin::GetChangeRequestRequest>,
 ) -> Result<admin::GetChangeRequestResponse, Refusal> {
     let id = read_name(&ask.body.name)?;
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
-    let scope = Scope::of(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&ask, &state, now)?;
     let found = state
         .change_requests()
         .get(&id, now)
@@ -287,55 +234,48 @@ async fn get(
             rejection: Rejection::NoSuchChangeRequest,
             clock: now,
         })?;
-    let read = Read::of(ask.body.name.clone(), 1).about(Some(found.account.clone()));
-    edge.note_read(&ask, &state, read)?;
+    let read = ReadRecord::new(ask.body.name.clone(), 1).about(Some(found.account.clone()));
+    edge.reads().record(&ask, &state, read)?;
     Ok(admin::GetChangeRequestResponse {
         change_request: Some(shown(found, now)),
     })
 }
 
 /// Whether the caller may see the request: a delegated administrator those about its firm's users.
-fn sees(scope: &Scope, request: &ChangeRequest) -> bool {
+fn sees(scope: &AdminScope, request: &ChangeRequest) -> bool {
     match scope {
-        Scope::All => true,
-        Scope::UsersOf(firm) => request.participant == *firm && request.class == Class::User,
+        AdminScope::All => true,
+        AdminScope::UsersOf(firm) => request.participant == *firm && request.class == Class::User,
     }
 }
 
 async fn list(
     edge: &Edge,
-    ask: Ask<admin::ListChangeRequestsRequest>,
+    ask: RpcCall<admin::ListChangeRequestsRequest>,
 ) -> Result<admin::ListChangeRequestsResponse, Refusal> {
     let body = &ask.body;
-    let size = convert::page_size(body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
-    let malformed = || Refusal::malformed(Field::Other("page_token"), "one that was answered");
-    let after: Option<ChangeRequestId> = match body.page_token.as_str() {
-        "" => None,
-        text => Some(text.parse().map_err(|_| malformed())?),
-    };
+    let size = paging::read_size(body.page_size)?;
+    let after: Option<ChangeRequestId> = paging::read_token(&body.page_token)?;
     let wanted = admin::ChangeRequestState::try_from(body.state)
         .map_err(|_| Refusal::malformed(Field::Other("state"), "a CHANGE_REQUEST_STATE"))?;
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
-    let scope = Scope::of(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&ask, &state, now)?;
     let participant = scope.participant(&body.parent, now)?;
     let from = after.unwrap_or(ChangeRequestId([0; 16]));
-    let mut page = requests(&state, participant.as_ref(), from, now)
+    let matching = requests(&state, participant.as_ref(), from, now)
         .filter(|request| after != Some(request.id) && sees(&scope, request))
         .map(|request| (request.id, shown(request, now)))
         .filter(|(_, shown)| {
             wanted == admin::ChangeRequestState::Unspecified || shown.state() == wanted
-        })
-        .take(size.saturating_add(1))
-        .collect::<Vec<_>>();
-    let more = page.len() > size;
-    page.truncate(size);
-    let next = page.last().filter(|_| more).map(|(id, _)| id.to_string());
+        });
+    let (page, next_page_token) = paging::take(matching, size, |(id, _)| id.to_string());
     let about = format!("{} {}", body.parent, wanted.as_str_name());
-    edge.note_read(&ask, &state, Read::of(about, page.len()))?;
+    edge.reads()
+        .record(&ask, &state, ReadRecord::new(about, page.len()))?;
     Ok(admin::ListChangeRequestsResponse {
         change_requests: page.into_iter().map(|(_, shown)| shown).collect(),
-        next_page_token: next.unwrap_or_default(),
+        next_page_token,
     })
 }
 
@@ -426,25 +366,21 @@ fn shown_act(act: &Act) -> Asked {
 
 async fn approve(
     edge: &Edge,
-    ask: Ask<admin::ApproveChangeRequestRequest>,
+    ask: RpcCall<admin::ApproveChangeRequestRequest>,
 ) -> Result<admin::ApproveChangeRequestResponse, Refusal> {
     let body = &ask.body;
-    let without = admin::ApproveChangeRequestRequest {
-        approval: None,
-        ..body.clone()
-    };
-    let key = ask.key_of(&body.request_id, &without, edge.keyring())?;
-    let unsigned = body.validate_only && body.approval.is_none();
-    edge.hear_holder(&ask, &body.client_address)?;
+    let call = approval_request!(edge, ask)?;
+    let (key, unsigned) = (call.key, call.is_unsigned_dry_run());
+    edge.admit_token_holder(&ask, &body.client_address)?;
     let id = read_name(&body.name)?;
-    let token = token_of(&ask)?;
+    let token = ask.admin_token()?;
     let command = domain::Command::ChangeRequest(Command::Approve { id, token });
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let command = match (&ask.caller, &body.approval) {
         // A delegated administrator's approval rests on its token and a step-up, which the line knows.
         (Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_), None) => command,
         (Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_), Some(_)) => {
-            let should_be = "absent: an operator alone signs";
+            let should_be = "omitted: only operators sign approvals";
             return Err(Refusal::malformed(Field::Other("approval"), should_be));
         }
         (Caller::Operator(_) | Caller::Script(_), approval) => {
@@ -479,13 +415,13 @@ async fn approve(
 
 async fn reject(
     edge: &Edge,
-    ask: Ask<admin::RejectChangeRequestRequest>,
+    ask: RpcCall<admin::RejectChangeRequestRequest>,
 ) -> Result<admin::RejectChangeRequestResponse, Refusal> {
     let body = &ask.body;
     let command = Command::Reject {
         id: read_name(&body.name)?,
-        reason: reason(&ask, &body.reason)?,
-        token: token_of(&ask)?,
+        reason: ask.reason(&body.reason)?,
+        token: ask.admin_token()?,
     };
     let call = (
         body.request_id.as_str(),
@@ -502,12 +438,12 @@ async fn reject(
 
 async fn withdraw(
     edge: &Edge,
-    ask: Ask<admin::WithdrawChangeRequestRequest>,
+    ask: RpcCall<admin::WithdrawChangeRequestRequest>,
 ) -> Result<admin::WithdrawChangeRequestResponse, Refusal> {
     let body = &ask.body;
     let command = Command::Withdraw {
         id: read_name(&body.name)?,
-        token: token_of(&ask)?,
+        token: ask.admin_token()?,
     };
     let call = (
         body.request_id.as_str(),

@@ -1,4 +1,4 @@
-//! What one person took away at once, for a second one to look at (LOGIN.md, "Administration").
+//! A second person's review of operations that removed access without approval.
 
 use domain::directory::account::Command;
 use domain::directory::account::review::{Review, ReviewId};
@@ -9,9 +9,10 @@ use super::{by, decide};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
-use crate::rpc::admin::account::{PAGE_DEFAULT, PAGE_MAX, Scope, token_of};
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
+use crate::rpc::paging;
+use crate::rpc::scope::AdminScope;
 
 const NAME: &str = "actReviews/";
 
@@ -22,45 +23,40 @@ fn read_name(text: &str) -> Result<ReviewId, Refusal> {
 }
 
 /// Whether the caller may see the act: a delegated administrator those about its firm's users.
-fn sees(scope: &Scope, review: &Review) -> bool {
+fn sees(scope: &AdminScope, review: &Review) -> bool {
     match scope {
-        Scope::All => true,
-        Scope::UsersOf(firm) => review.is_of_user_of(firm),
+        AdminScope::All => true,
+        AdminScope::UsersOf(firm) => review.is_of_user_of(firm),
     }
 }
 
 pub(super) async fn list(
     edge: &Edge,
-    ask: Ask<admin::ListActReviewsRequest>,
+    ask: RpcCall<admin::ListActReviewsRequest>,
 ) -> Result<admin::ListActReviewsResponse, Refusal> {
     let body = &ask.body;
-    let size = convert::page_size(body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
-    let malformed = || Refusal::malformed(Field::Other("page_token"), "one that was answered");
-    let after: Option<ReviewId> = match body.page_token.as_str() {
-        "" => None,
-        text => Some(text.parse().map_err(|_| malformed())?),
-    };
+    let size = paging::read_size(body.page_size)?;
+    let after: Option<ReviewId> = paging::read_token(&body.page_token)?;
     let wanted = admin::ActReviewState::try_from(body.state)
         .map_err(|_| Refusal::malformed(Field::Other("state"), "an ACT_REVIEW_STATE"))?;
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
-    let scope = Scope::of(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&ask, &state, now)?;
     let participant = scope.participant(&body.parent, now)?;
-    let mut page: Vec<_> = state
+    let matching = state
         .reviews(now)
         .filter(|review| after.is_none_or(|after| review.id > after) && sees(&scope, review))
         .filter(|review| participant.is_none() || review.participant == participant)
-        .filter(|review| wanted == admin::ActReviewState::Unspecified || wanted == progress(review))
-        .take(size.saturating_add(1))
-        .collect();
-    let more = page.len() > size;
-    page.truncate(size);
-    let next = page.last().filter(|_| more).map(|last| last.id.to_string());
+        .filter(|review| {
+            wanted == admin::ActReviewState::Unspecified || wanted == progress(review)
+        });
+    let (page, next_page_token) = paging::take(matching, size, |review| review.id.to_string());
     let about = format!("{} {}", body.parent, wanted.as_str_name());
-    edge.note_read(&ask, &state, Read::of(about, page.len()))?;
+    edge.reads()
+        .record(&ask, &state, ReadRecord::new(about, page.len()))?;
     Ok(admin::ListActReviewsResponse {
         act_reviews: page.into_iter().map(shown).collect(),
-        next_page_token: next.unwrap_or_default(),
+        next_page_token,
     })
 }
 
@@ -95,12 +91,12 @@ fn shown(review: &Review) -> admin::ActReview {
 
 pub(super) async fn review(
     edge: &Edge,
-    ask: Ask<admin::ReviewActRequest>,
+    ask: RpcCall<admin::ReviewActRequest>,
 ) -> Result<admin::ReviewActResponse, Refusal> {
     let body = &ask.body;
     let command = Command::Review {
         act: read_name(&body.name)?,
-        token: token_of(&ask)?,
+        token: ask.admin_token()?,
     };
     let call = (
         body.request_id.as_str(),

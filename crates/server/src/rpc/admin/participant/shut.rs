@@ -1,40 +1,36 @@
-//! Shutting a participant as a whole, and opening it again: suspended by one operator at once,
-//! resumed or deleted by two (S34).
+//! Suspends a participant (one operator), and resumes or deletes it (two operators, S34).
 
 use domain::Carry;
 use domain::directory::participant::{Act, Command, Wanted};
 use domain::primitives::id::ParticipantId;
-use prost::Message;
 use proto::admin::v1 as admin;
-use proto::approval::v1 as wired;
 
 use super::{read_name, shown};
 use crate::convert;
-use crate::convert::carry_forward;
 use crate::convert::status::Refusal;
-use crate::edge::approvals::{self, Call};
-use crate::edge::request::Ask;
-use crate::edge::{Edge, Validity};
-use crate::rpc::admin::account::reason;
+use crate::edge::Edge;
+use crate::edge::approvals::{self, ApprovalRequest, approval_request};
+use crate::edge::request::RpcCall;
+use crate::rpc::carry_forward;
 
 /// Suspends the participant of this name on the line that the rpc speaks to, for a reason; says
 /// what becomes of it.
 pub(in crate::rpc) async fn suspended<B>(
     edge: &Edge,
-    ask: &Ask<B>,
+    ask: &RpcCall<B>,
     (request_id, validate_only): (&str, bool),
     (name, why): (&str, &str),
 ) -> Result<(Carry, Option<admin::Participant>), Refusal>
 where
-    B: Message,
+    B: prost::Message,
 {
     let key = ask.key(request_id, edge.keyring())?;
     let id = read_name(name)?;
     let command = Command::Suspend {
         participant: id.clone(),
-        reason: reason(ask, why)?,
+        reason: ask.reason(why)?,
     };
-    let (line, _) = edge.fresh(ask).await?;
+    let (line, _) = edge.router().read_latest(ask).await?;
     let command = domain::Command::Participant(command);
     let carry = carry_forward::propose(edge, ask, &line, (key, validate_only), command).await?;
     Ok((carry, of(&line.state(), &id)))
@@ -47,7 +43,7 @@ fn of(state: &domain::State, id: &ParticipantId) -> Option<admin::Participant> {
 
 pub(super) async fn suspend(
     edge: &Edge,
-    ask: Ask<admin::SuspendParticipantRequest>,
+    ask: RpcCall<admin::SuspendParticipantRequest>,
 ) -> Result<admin::SuspendParticipantResponse, Refusal> {
     let body = &ask.body;
     let request = (body.request_id.as_str(), body.validate_only);
@@ -60,91 +56,52 @@ pub(super) async fn suspend(
     })
 }
 
-/// What an operator says of a participant.
-struct Words<'a, B> {
-    request_id: &'a str,
-    name: &'a str,
-    etag: &'a str,
-    reason: &'a str,
-    approval: Option<&'a wired::Approval>,
-    validate_only: bool,
-    /// The message without the approval.
-    unsigned: B,
-}
-
-/// The words of a message.
-macro_rules! words {
-    ($body:expr) => {{
-        let mut unsigned = $body.clone();
-        unsigned.approval = None;
-        Words {
-            request_id: &$body.request_id,
-            name: &$body.name,
-            etag: &$body.etag,
-            reason: &$body.reason,
-            approval: $body.approval.as_ref(),
-            validate_only: $body.validate_only,
-            unsigned,
-        }
-    }};
-}
-
-/// How many operators have said it, how many it takes, and the participant after it.
-struct Said {
-    have: u32,
-    need: u32,
-    participant: Option<admin::Participant>,
-}
-
-async fn say<B: Message>(
+/// Approves resuming or deleting a participant. Returns the approval counts and the participant.
+async fn approve<B>(
     edge: &Edge,
-    ask: &Ask<B>,
-    words: Words<'_, B>,
+    ask: &RpcCall<B>,
+    call: ApprovalRequest<'_>,
+    [name, etag, reason]: [&str; 3],
     wanted: Wanted,
-) -> Result<Said, Refusal> {
-    let key = ask.key_of(words.request_id, &words.unsigned, edge.keyring())?;
+) -> Result<((u32, u32), Option<admin::Participant>), Refusal> {
+    let id = read_name(name)?;
     let act = Act {
-        participant: read_name(words.name)?,
+        participant: id.clone(),
         wanted,
-        seen: convert::read_etag(words.etag)?,
+        seen: convert::read_etag(etag)?,
     };
-    let id = act.participant.clone();
-    let reason = reason(ask, words.reason)?;
+    let reason = ask.reason(reason)?;
     let command = domain::Command::Participant(Command::Say { act, reason });
-    let call = Call {
-        key,
-        approval: words.approval,
-        validity: Validity::of(words.validate_only),
-    };
-    let (have, need) = approvals::approve(edge, ask, call, command).await?;
-    let line = edge.line(ask)?;
-    Ok(Said {
-        have,
-        need,
-        participant: of(&line.state(), &id),
-    })
+    let counts = approvals::approve(edge, ask, call, command).await?;
+    Ok((counts, of(&edge.router().line(ask)?.state(), &id)))
 }
 
 pub(super) async fn resume(
     edge: &Edge,
-    ask: Ask<admin::ResumeParticipantRequest>,
+    ask: RpcCall<admin::ResumeParticipantRequest>,
 ) -> Result<admin::ResumeParticipantResponse, Refusal> {
-    let said = say(edge, &ask, words!(ask.body), Wanted::Resume).await?;
+    let call = approval_request!(edge, ask)?;
+    let fields = [&*ask.body.name, &ask.body.etag, &ask.body.reason];
+    let ((approval_count, needed_count), participant) =
+        approve(edge, &ask, call, fields, Wanted::Resume).await?;
     Ok(admin::ResumeParticipantResponse {
-        participant: said.participant,
-        approval_count: said.have,
-        needed_count: said.need,
+        participant,
+        approval_count,
+        needed_count,
     })
 }
 
 pub(super) async fn delete(
     edge: &Edge,
-    ask: Ask<admin::DeleteParticipantRequest>,
+    ask: RpcCall<admin::DeleteParticipantRequest>,
 ) -> Result<admin::DeleteParticipantResponse, Refusal> {
-    let said = say(edge, &ask, words!(ask.body), Wanted::Delete).await?;
+    let call = approval_request!(edge, ask)?;
+    let fields = [&*ask.body.name, &ask.body.etag, &ask.body.reason];
+    let ((approval_count, needed_count), participant) =
+        approve(edge, &ask, call, fields, Wanted::Delete).await?;
     Ok(admin::DeleteParticipantResponse {
-        participant: said.participant,
-        approval_count: said.have,
-        needed_count: said.need,
+        participant,
+        approval_count,
+        needed_count,
     })
 }

@@ -1,5 +1,4 @@
-//! Initiation (LOGIN.md, "Initiation"): the mailed code, what goes with it, and one atomic change
-//! of password and channel at the end (R30).
+//! Initiation: verifies the activation code, then sets password and channel atomically (R30).
 
 use credential::keys::associated::{ActivationHalf, Associated};
 use credential::otp::code::{Code, Half};
@@ -299,7 +298,7 @@ pub(super) async fn confirm(
         // Whoever names nothing that was begun costs no hashing.
         (None, _, _) | (Some(_), Some(SetUp::Channel), "") => None,
         (Some(_), Some(SetUp::Channel), _) => {
-            let should_be = "left out: only the channel is set up";
+            let should_be = "omitted, because only the channel is being set up";
             return Err(Refusal::malformed(Field::NewPassword, should_be));
         }
         (Some(account), Some(SetUp::Both | SetUp::Password) | None, text) => {
@@ -343,5 +342,5 @@ pub(super) fn confirmed(
 /// The id of a procedure; one that is none of ours is as good as one that has ended.
 pub(super) fn read_procedure(text: &str, field: &'static str) -> Result<ProcedureId, Refusal> {
     text.parse()
-        .map_err(|_| Refusal::malformed(Field::Other(field), "one that was answered before"))
+        .map_err(|_| Refusal::malformed(Field::Other(field), "an id returned by an earlier call"))
 }

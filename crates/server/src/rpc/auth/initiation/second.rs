@@ -1,5 +1,5 @@
-//! What goes with the mailed code: a card's password or signature, the half that was passed on by
-//! voice, or the password that was not reset (S24, S26).
+//! The second proof of an initiation: a card's password or signature, the spoken half of the code,
+//! or the current password (S24, S26).
 
 use std::net::IpAddr;
 

@@ -1,0 +1,41 @@
+//! The problems that the key watcher has found, for health checks and status.
+
+use std::sync::{Mutex, PoisonError};
+
+use credential::keys::keyring::Error;
+
+/// The state of this node's keys.
+#[derive(Debug, Default)]
+pub(crate) struct KeyStatus {
+    problem: Mutex<Option<String>>,
+    fault: Mutex<Option<Error>>,
+}
+
+impl KeyStatus {
+    /// What is wrong with the key file, or with a value that should open and does not.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let problem = self.problem.lock();
+        problem.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Why the node cannot go on: the cluster uses a key that it does not hold.
+    pub(crate) fn fault(&self) -> Option<Error> {
+        let fault = self.fault.lock();
+        fault.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_problem(&self, problem: Option<String>) {
+        let mut told = self.problem.lock().unwrap_or_else(PoisonError::into_inner);
+        if *told != problem {
+            match &problem {
+                Some(what) => tracing::warn!(what, "key problem; run tidemark key list"),
+                None => tracing::info!("the key problem is resolved"),
+            }
+            *told = problem;
+        }
+    }
+
+    pub(crate) fn set_fault(&self, fault: Error) {
+        *self.fault.lock().unwrap_or_else(PoisonError::into_inner) = Some(fault);
+    }
+}

@@ -1,0 +1,5 @@
+//! This node's view of the cluster: peers' reports, replication lag, and a branch's changes.
+
+pub(crate) mod heard;
+pub(crate) mod progress;
+pub(crate) mod tally;

@@ -1,0 +1,80 @@
+//! Applies the per-address rate limit to calls, and counts the calls that it refuses.
+
+use std::net::IpAddr;
+
+use consensus::Node;
+use domain::{AccountId, Rejection};
+
+use crate::admission::client_address::rate_limit_key;
+use crate::admission::rate_limit::{Origin, RateLimiter};
+use crate::admission::refused_attempts::RefusedAttempts;
+use crate::convert::status::Refusal;
+use crate::edge::request::RpcCall;
+use crate::identity::Caller;
+
+/// The rate limits of one node. Only calls from front ends are limited.
+pub(crate) struct Throttle {
+    node: Node,
+    limiter: RateLimiter,
+    /// Refused attempts that have no audit record yet.
+    pub(crate) refused: RefusedAttempts,
+}
+
+impl Throttle {
+    pub(super) fn new(node: Node) -> Self {
+        Self {
+            node,
+            limiter: RateLimiter::default(),
+            refused: RefusedAttempts::default(),
+        }
+    }
+
+    /// Charges one call to the address, or fails with `RATE_LIMITED`. Call it after the checks
+    /// that refuse everybody, so that those refusals are free.
+    pub(crate) fn charge<B>(
+        &self,
+        ask: &RpcCall<B>,
+        address: Option<IpAddr>,
+    ) -> Result<(), Refusal> {
+        let Some(origin) = origin(ask, address) else {
+            return Ok(());
+        };
+        let now = self.node.time();
+        self.limiter.spend(origin, now).map_err(|until| {
+            self.refused.count(address);
+            Refusal::Rejected {
+                rejection: Rejection::RateLimited { until },
+                clock: now,
+            }
+        })
+    }
+
+    /// As `charge`, but the steps of a login or initiation in progress are free, so that others at
+    /// the address cannot block it. `in_progress` must not depend on whether an account exists (S23).
+    pub(crate) fn charge_step<B>(
+        &self,
+        ask: &RpcCall<B>,
+        address: Option<IpAddr>,
+        in_progress: Option<[u8; 16]>,
+    ) -> Result<(), Refusal> {
+        let now = self.node.time();
+        match in_progress.is_some_and(|id| self.limiter.goes_on(id, now)) {
+            true => Ok(()),
+            false => self.charge(ask, address),
+        }
+    }
+
+    /// Refunds the address after the account's holder has authenticated.
+    pub(crate) fn refund<B>(&self, ask: &RpcCall<B>, address: Option<IpAddr>, account: &AccountId) {
+        if let Some(origin) = origin(ask, address) {
+            self.limiter.give_back(&origin, account, self.node.time());
+        }
+    }
+}
+
+pub(super) fn origin<B>(ask: &RpcCall<B>, address: Option<IpAddr>) -> Option<Origin> {
+    match &ask.caller {
+        Caller::FrontEnd(id, _) => Some((id.clone(), address.map(rate_limit_key))),
+        Caller::BackEnd(_) | Caller::Operator(_) | Caller::Node(_) | Caller::Script(_) => None,
+    }
+}

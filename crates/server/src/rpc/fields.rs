@@ -1,0 +1,40 @@
+//! Validation of request fields that several services share.
+
+use domain::UnixMs;
+use domain::directory::account::TITLE_BYTES_MAX;
+use prost_types::{FieldMask, Timestamp};
+
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::request::check_shown;
+
+/// Rejects an update mask that names a field outside `known`. An empty mask selects all fields.
+pub(crate) fn read_mask(mask: Option<&FieldMask>, known: &[&str]) -> Result<(), Refusal> {
+    let paths = mask.map(|mask| mask.paths.as_slice()).unwrap_or_default();
+    if paths.iter().all(|path| known.contains(&path.as_str())) {
+        return Ok(());
+    }
+    let should_be = format!("limited to these fields: {}", known.join(", "));
+    Err(Refusal::malformed(Field::Other("update_mask"), &should_be))
+}
+
+/// Reads a timestamp that may be left out.
+pub(crate) fn read_optional_time(
+    at: Option<&Timestamp>,
+    field: &'static str,
+) -> Result<Option<UnixMs>, Refusal> {
+    let malformed = || Refusal::malformed(Field::Other(field), "a time after 1970");
+    at.map(|at| convert::read_time(at).ok_or_else(malformed))
+        .transpose()
+}
+
+/// A person's or firm's name.
+pub(crate) fn read_title(title: &str) -> Result<String, Refusal> {
+    let title = title.trim();
+    if title.is_empty() || title.len() > TITLE_BYTES_MAX {
+        let should_be = format!("1 to {TITLE_BYTES_MAX} bytes");
+        return Err(Refusal::malformed(Field::Other("title"), &should_be));
+    }
+    check_shown("title", title)?;
+    Ok(title.to_owned())
+}

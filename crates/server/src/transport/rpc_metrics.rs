@@ -1,0 +1,70 @@
+//! Response counts and latencies per gRPC method.
+
+use std::time::Duration;
+
+use http::HeaderMap;
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::histogram::Histogram;
+use prometheus_client::registry::Registry;
+use tonic::{Code, Status};
+
+use crate::transport::method_table::Rpc;
+
+/// Latency buckets in seconds. A password hash takes about 20 ms, and a call that waits for
+/// replication to degrade takes seconds.
+const BOUNDS: [f64; 10] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0];
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ResponseLabels {
+    call: String,
+    code: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct MethodLabel {
+    call: String,
+}
+
+/// Counts and latencies of responses since the node started. Clones share them. Only known methods
+/// get a label, so callers cannot create series.
+#[derive(Debug, Clone)]
+pub struct RpcMetrics {
+    counts: Family<ResponseLabels, Counter>,
+    seconds: Family<MethodLabel, Histogram, fn() -> Histogram>,
+}
+
+impl Default for RpcMetrics {
+    fn default() -> Self {
+        Self {
+            counts: Family::default(),
+            seconds: Family::new_with_constructor(|| Histogram::new(BOUNDS)),
+        }
+    }
+}
+
+impl RpcMetrics {
+    /// Counts a response. Headers without a status mean success, or the start of a stream.
+    pub(crate) fn note(&self, rpc: &Rpc, head: &HeaderMap, took: Duration) {
+        let code = head
+            .get(Status::GRPC_STATUS)
+            .map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
+        let call = rpc.path.trim_start_matches("/tidemark.").to_owned();
+        let of_call = MethodLabel { call: call.clone() };
+        self.seconds
+            .get_or_create(&of_call)
+            .observe(took.as_secs_f64());
+        let code = format!("{code:?}");
+        self.counts
+            .get_or_create(&ResponseLabels { call, code })
+            .inc();
+    }
+
+    pub(crate) fn register(&self, registry: &mut Registry) {
+        let help = "Responses, by method and gRPC code";
+        registry.register("answers", help, self.counts.clone());
+        let help = "Time from request headers to response headers";
+        registry.register("answer_seconds", help, self.seconds.clone());
+    }
+}
