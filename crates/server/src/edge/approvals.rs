@@ -17,13 +17,12 @@ use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge, WriteMode};
 use crate::identity::Caller;
 
-/// The command with the approval that the call carries, once that holds: signed by the registered
-/// key of the operator who calls, over this act with these arguments, this cluster and epoch, and a
-/// log index that the line has reached.
+/// Verifies the caller's approval and attaches it to the command. The signature must be by the
+/// operator's registered key, and cover this operation, cluster and epoch and an applied log index.
 ///
 /// # Errors
-/// `APPROVAL_UNSIGNED`, `APPROVAL_EXPIRED`, `APPROVAL_TOO_LONG`, `APPROVAL_OTHER_KEY`,
-/// `APPROVAL_DIFFERS`; `NOT_ALLOWED` to all but operators.
+/// `APPROVAL_UNSIGNED`, `APPROVAL_EXPIRED`, `APPROVAL_TOO_LONG`, `APPROVAL_OTHER_KEY` or
+/// `APPROVAL_DIFFERS`; `NOT_ALLOWED` if the caller is not an operator.
 pub fn signed<B>(
     edge: &Edge,
     ask: &RpcCall<B>,
@@ -76,8 +75,7 @@ macro_rules! approval_request {
 }
 pub(crate) use approval_request;
 
-/// Hands the caller's approval in, or judges what it would be of: how many operators have approved,
-/// and how many it takes.
+/// Submits the caller's approval of `command`. Returns the approvals given and the number needed.
 ///
 /// # Errors
 /// As `signed`, or the line's rejection.
@@ -108,7 +106,7 @@ pub async fn approve<B>(
     Ok((have, need))
 }
 
-/// The operator who calls, with the approval of this act that the call carries, once that holds.
+/// Verifies the caller's approval of `act`, and returns it with the operator.
 ///
 /// # Errors
 /// As `signed`.
@@ -162,7 +160,7 @@ pub fn given<B>(
     Ok((operator.clone(), approval))
 }
 
-/// An approval with what it takes to check it again.
+/// Converts an approval to a message that a third party can verify.
 #[must_use]
 pub fn statement(of: &Approval) -> wired::SignedStatement {
     let statement = &of.statement;

@@ -208,7 +208,7 @@ impl Edge {
         self.parts().outbox.post(&to.address, letter, about);
     }
 
-    /// Whom people ask (R11).
+    /// The support contact that refusals name (R11).
     #[must_use]
     pub fn support(&self) -> Support {
         self.node().main().state().policy().support()
@@ -278,8 +278,7 @@ impl Edge {
         settled(outcome)
     }
 
-    /// As `propose`; or, where nothing is to be changed, what the line would answer as it stands
-    /// (AIP-163): the same rules, on a copy of its state, without an entry.
+    /// As `propose`, or in validate-only mode applies the command to a copy of the state (AIP-163).
     ///
     /// # Errors
     /// As `propose`.
@@ -302,7 +301,7 @@ impl Edge {
         self.validate(ask, (line, state), request, command)
     }
 
-    /// What the line would answer to the command with this state; nothing is proposed.
+    /// Applies the command to a copy of `state`, without proposing it.
     ///
     /// # Errors
     /// The rejection.
@@ -346,8 +345,7 @@ impl Edge {
         self.keyring().digest_at(minted, context, value).digest
     }
 
-    /// 16 bytes that belong to a request: the same when it is repeated, unknown to everybody
-    /// before. Ids and nonces are made of it, so that a repeated call gets the first one's.
+    /// Derives 16 secret bytes from a request key, so that a retry gets the same ids and nonces.
     #[must_use]
     pub fn derived(&self, context: &str, key: &Key) -> [u8; 16] {
         let mut value = [0; 48];
@@ -406,7 +404,7 @@ pub fn next_opening(state: &State, now: UnixMs) -> Option<(SessionId, UnixMs)> {
     Some((next.id, next.opens))
 }
 
-/// An answer that the command cannot have: a fault of ours.
+/// The internal error for a result that the command cannot have.
 #[must_use]
 pub fn unexpected(answer: &Answer) -> Refusal {
     Refusal::Internal(format!(
@@ -414,7 +412,7 @@ pub fn unexpected(answer: &Answer) -> Refusal {
     ))
 }
 
-/// That the credentials were rejected, or a fault of ours.
+/// `CredentialsRejected` if that is the result, else an internal error.
 #[must_use]
 pub fn rejected_or_unexpected(answer: &Answer) -> Refusal {
     if *answer == Answer::CredentialsRejected {

@@ -91,11 +91,11 @@ impl LineRouter {
         }
     }
 
-    /// The line that the call speaks to.
+    /// The line that serves the call.
     ///
     /// # Errors
-    /// For the line of the centre that serves: `CLOCK_OFF`, `CENTRE_NOT_SERVING`, `BRANCH_OPEN`,
-    /// `CENTRE_CHANGING`, and for people `SESSION_CLOSED`.
+    /// For the serving line: `CLOCK_OFF`, `CENTRE_NOT_SERVING`, `BRANCH_OPEN`, `CENTRE_CHANGING`,
+    /// and `SESSION_CLOSED` for front ends.
     pub fn line<B>(&self, ask: &RpcCall<B>) -> Result<Line, Refusal> {
         match ask.rpc.line {
             Target::Main | Target::None => Ok(self.node.main()),
@@ -107,23 +107,22 @@ impl LineRouter {
         }
     }
 
-    /// As `line`, and the state there is as new as the call: whatever was answered anywhere
-    /// before it is in it.
+    /// The call's line and a linearizable read of its state.
     ///
     /// # Errors
-    /// As `line`, and the line's own.
+    /// As `line`, or if the line cannot be read.
     pub async fn read_latest<B>(&self, ask: &RpcCall<B>) -> Result<(Line, Arc<State>), Refusal> {
         let line = self.line(ask)?;
         let state = line.read_state().await;
         self.read(ask, line, state)
     }
 
-    /// What a change is about, as this node has it, and the line that the change goes to. The entry is
-    /// judged anew when it is applied, so that only what is not found here is looked for as `read_latest`
-    /// does. For changes that a fenced line refuses: one that it takes must know of the fence.
+    /// Looks up the target of a change in local state, and in the latest state only if that fails.
+    /// This is safe because `apply` validates the change again. Use it only for changes that the
+    /// main line refuses while a branch is open.
     ///
     /// # Errors
-    /// As `read_latest`, and what finding it says.
+    /// As `read_latest`, or the error of `find`.
     pub async fn find<B, T>(
         &self,
         ask: &RpcCall<B>,
@@ -139,7 +138,7 @@ impl LineRouter {
         Ok((line, found))
     }
 
-    /// As `read_latest`, but the state may be as old as this.
+    /// As `read_latest`, but the state may be up to `age_max` old.
     ///
     /// # Errors
     /// As `read_latest`.
@@ -190,8 +189,8 @@ impl LineRouter {
             .unwrap_or_else(|| self.node.main())
     }
 
-    /// Whether this node can answer for the line: its engine runs, and it hears the leader, or
-    /// leads and hears a majority. What it believes of the leader alone may be long past.
+    /// Whether the line runs here and has a reachable leader. A leader must itself reach a quorum,
+    /// because its belief that it leads may be stale.
     #[must_use]
     pub fn has_leader(&self, line: &Line) -> bool {
         let me = self.node.id();
@@ -216,8 +215,7 @@ impl LineRouter {
         self.node.is_at(centre)
     }
 
-    /// Whether this line is served at this centre: the state gives it the role, and on the main line
-    /// no node of the other centre votes (LINES.md, "Switchover").
+    /// Checks that this centre serves the line, and that no switchover is moving the main line.
     pub(crate) fn check_serves_here(&self, state: &State) -> Result<(), Rejection> {
         if let LineId::Main = state.header().line {
             self.check_not_promoted()?;
@@ -236,7 +234,7 @@ impl LineRouter {
         }
     }
 
-    /// Whether the main line here is not held by a promise to take part in a later one.
+    /// Checks that a promotion has not stopped the main line at this node.
     fn check_not_promoted(&self) -> Result<(), Rejection> {
         let (node, standing) = (&self.node, self.node.standing());
         if !standing.stops(node.main().reference().epoch) {
@@ -252,8 +250,7 @@ impl LineRouter {
         }
     }
 
-    /// The centre that was promoted, where this node's main line has stopped for it: it goes on
-    /// elsewhere, and this node does not know how far.
+    /// The promoted centre, if a promotion has replaced the main line that this node has.
     #[must_use]
     pub fn superseded(&self) -> Option<CentreName> {
         let standing = self.node.standing();
@@ -263,8 +260,7 @@ impl LineRouter {
         (is_before && is_elsewhere).then_some(terms.centre)
     }
 
-    /// Why a line has no answer; of one that stands still for another centre's promotion, that the
-    /// other one serves.
+    /// Converts a line's error. If the other centre was promoted, the refusal names that centre.
     pub(crate) fn line_error(&self, line: &Line, error: line::Error) -> Refusal {
         let is_main = line.reference().line == LineId::Main;
         match self.superseded().filter(|_| is_main) {
@@ -282,8 +278,8 @@ impl LineRouter {
         }
     }
 
-    /// People are served where and while a session is open; operators and back ends also between
-    /// sessions. Nobody is by a clock that is off, nor by a fenced main line.
+    /// Admits front ends during an open session at this centre, and other callers between sessions
+    /// too. Admits nobody if the clock is off or the main line is paused.
     fn admit<B>(&self, state: &State, ask: &RpcCall<B>) -> Result<(), Refusal> {
         if !self.node.clock_verdict().is_good() {
             return Err(Refusal::Line(line::Error::ClockOff));
@@ -308,9 +304,8 @@ impl LineRouter {
         }
     }
 
-    /// Why a main line that a session fences serves nobody. What is done in the session belongs
-    /// on its branch; a call that was done there and is repeated here would be done twice, and a
-    /// token of the branch is not known here.
+    /// The refusal while a branch pauses the main line. A call that already ran on the branch would
+    /// run twice here, and the branch's tokens are unknown here.
     fn fenced<B>(&self, state: &State, session: &SessionId, ask: &RpcCall<B>) -> Refusal {
         let now = self.now(state);
         let serves = state.plan(session).filter(|plan| match plan.phase {
@@ -349,7 +344,7 @@ impl LineRouter {
         })
     }
 
-    /// It is counted at this node; no line takes an entry outside a session.
+    /// Counts the refusal locally, because no line accepts entries outside a session.
     fn refused_outside<B>(&self, ask: &RpcCall<B>, rejection: Rejection, state: &State) -> Refusal {
         self.refused_outside_session.fetch_add(1, Ordering::Relaxed);
         self.outside_session.count(ask.address.get().copied());
