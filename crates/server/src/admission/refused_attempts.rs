@@ -76,3 +76,57 @@ impl RefusedAttempts {
         told
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    fn at(last: u8) -> Option<IpAddr> {
+        Some(IpAddr::V4(Ipv4Addr::new(10, 0, 0, last)))
+    }
+
+    #[test]
+    fn an_address_is_recorded_singly_and_then_counted() {
+        let unheard = RefusedAttempts::default();
+        let singly = (0..SINGLY_MAX + 7).filter(|_| unheard.recorded_singly(at(1)));
+        assert_eq!(singly.count(), SINGLY_MAX as usize);
+        assert!(
+            unheard.recorded_singly(at(2)),
+            "another address has its own"
+        );
+        assert_eq!(unheard.take(), [(at(1), 7)]);
+        assert!(unheard.take().is_empty());
+    }
+
+    #[test]
+    fn the_most_frequent_addresses_are_named_and_the_others_counted_together() {
+        let unheard = RefusedAttempts::default();
+        for last in 0..100 {
+            for _ in 0..=last {
+                unheard.count(at(last));
+            }
+        }
+        let told = unheard.take();
+        assert_eq!(told.len(), UNHEARD_MAX);
+        assert_eq!(told.first(), Some(&(at(99), 100)));
+        let sum: u32 = told.iter().map(|(_, count)| count).sum();
+        assert_eq!(sum, (1..=100).sum::<u32>());
+        assert_eq!(told.last().map(|(address, _)| *address), Some(None));
+    }
+
+    #[test]
+    fn there_is_room_for_so_many_addresses_and_no_more() {
+        let unheard = RefusedAttempts::default();
+        let addresses = (0..=u32::try_from(ADDRESSES_MAX).unwrap_or(u32::MAX)).map(Ipv4Addr::from);
+        for address in addresses {
+            unheard.count(Some(IpAddr::V4(address)));
+        }
+        let held = unheard.0.lock().unwrap_or_else(PoisonError::into_inner);
+        assert!(held.len() <= ADDRESSES_MAX + 1);
+        drop(held);
+        let sum: u32 = unheard.take().iter().map(|(_, count)| count).sum();
+        assert_eq!(usize::try_from(sum).unwrap_or(0), ADDRESSES_MAX + 1);
+    }
+}
