@@ -1,0 +1,71 @@
+//! Writes the counts of refused attempts to the audit trail once a minute.
+//!
+//! Counts go to the serving line. Outside a session no line accepts them, so they go to this node's
+//! read log. A killed node loses at most one minute of counts.
+
+use std::time::Duration;
+
+use consensus::Proposal;
+use domain::apply::outcome;
+use domain::auth::login::Command;
+use domain::{Actor, NodeId};
+use tokio::time::MissedTickBehavior;
+
+use crate::edge::Edge;
+
+const RECORDED_EVERY: Duration = Duration::from_secs(60);
+
+/// Records the counts of each minute until the node stops, which records the last ones itself.
+pub(crate) async fn run(edge: Edge) {
+    let mut stopping = edge.parts().stopping.clone();
+    let mut every = tokio::time::interval(RECORDED_EVERY);
+    every.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            _ = every.tick() => {}
+            _ = stopping.wait_for(|stop| *stop) => return,
+        }
+        note_outside_session(&edge);
+        record(&edge).await;
+    }
+}
+
+/// Notes in this node's own trail what was refused while no session was open: one record of all.
+pub(crate) fn note_outside_session(edge: &Edge) {
+    let counts = edge.router().outside_session.take();
+    if counts.is_empty() {
+        return;
+    }
+    if let Err(error) = edge.reads().record_refused(&counts) {
+        tracing::error!(%error, "cannot record refused attempts in the read log; will retry");
+        edge.router().outside_session.put_back(counts);
+    }
+}
+
+/// Records what was counted on the line that serves.
+pub(crate) async fn record(edge: &Edge) {
+    let counts = edge.throttle().refused.take();
+    if counts.is_empty() {
+        return;
+    }
+    let proposal = Proposal {
+        actor: Actor::Node(NodeId(edge.node().id().0)),
+        request: None,
+        command: domain::Command::Login(Command::Unheard {
+            counts: counts.clone(),
+        }),
+    };
+    match edge
+        .router()
+        .serving_line()
+        .propose(proposal)
+        .await
+        .map(|told| told.result)
+    {
+        Ok(outcome::Result::Done(_)) => {}
+        Ok(outcome::Result::FailedAttempt(_) | outcome::Result::Rejected(_)) | Err(_) => {
+            // It is tried again with the next minute's.
+            edge.throttle().refused.put_back(counts);
+        }
+    }
+}
