@@ -1,92 +1,169 @@
-//! `docs/api.md` says what the protos say. `TIDEMARK_WRITE_DOCS=1` writes it anew.
+//! Generates `docs/api.md` from the protos, and checks that the file is current.
+//!
+//! `TIDEMARK_WRITE_DOCS=1` rewrites the file.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use prost_reflect::{DescriptorPool, ServiceDescriptor};
+use prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor, ServiceDescriptor};
 use server::transport::method_table::{Table, Target};
 
-const HEAD: &str = "# The gRPC surface\n\n\
-    Written from the protos in [proto/](../proto) by a test; there is more in them: every message \
-    and field has its comment. `serving` is the line of the centre that serves, a branch during a \
-    session at the secondary; `main` is the line of record; `none` reads what the node has, and \
-    the metadata says `tidemark-protection: unconfirmed` where that is the main line's policy, \
-    calendar, sessions or audit and nobody confirms it. What writes takes a `request_id` (UUIDv7) \
-    and may be repeated with it. Every refusal has an `ErrorInfo` with a stable reason; \
-    UNAVAILABLE alone is retried by clients themselves.\n";
+mod reasons;
 
-/// The comment before something in a file, in one line.
-fn comment(service: &ServiceDescriptor, path: &[i32]) -> String {
-    let file = service.parent_file().file_descriptor_proto().clone();
-    let info = file.source_code_info.unwrap_or_default();
-    let found = info.location.iter().find(|location| location.path == path);
-    let text = found.and_then(|location| location.leading_comments.clone());
-    let text = text.unwrap_or_default();
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
+const HEAD: &str = "# API reference
+
+This page lists every public RPC, message and [error reason](#error-reasons). A test generates it \
+from [proto/](../proto); edit the protos, not this file.
+
+The **Line** column says which state an RPC uses:
+
+- `serving`: the line that people log in to now. During a session at the secondary, that is the branch.
+- `main`: always the main line.
+- `none`: the node's local state. If that is the main line's policy, calendar, sessions or audit \
+trail and no leader confirms it, the response metadata has `tidemark-protection: unconfirmed`.
+
+A write that takes a `request_id` can safely be repeated with the same id. Tags such as R8 and S34 \
+refer to the numbered requirements.
+";
+
+/// A field that has the same name, type and comment in this many messages is described only once.
+const COMMON_FROM: usize = 8;
+
+/// The comment above an element of a file, on one line.
+fn comment(file: &FileDescriptor, path: &[i32]) -> String {
+    let info = file.file_descriptor_proto().source_code_info.iter();
+    let mut locations = info.flat_map(|info| &info.location);
+    let found = locations.find(|location| location.path == path);
+    let text = found.map_or("", |location| location.leading_comments());
+    let words: Vec<&str> = text.split_whitespace().collect();
+    words.join(" ").replace('|', "\\|")
 }
 
-fn written() -> String {
-    /// Field numbers of `service` in a file and `method` in a service (descriptor.proto).
-    const SERVICE: i32 = 6;
-    const METHOD: i32 = 2;
-    let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
-    let table = Table::read().unwrap();
-    let mut services: Vec<ServiceDescriptor> = pool
-        .services()
-        .filter(|service| service.full_name().starts_with("tidemark."))
-        .filter(|service| !service.full_name().starts_with("tidemark.peer."))
-        .collect();
-    services.sort_by_key(|service| service.full_name().to_owned());
-    let mut text = HEAD.to_owned();
-    for service in services {
-        let file = service.parent_file();
-        let place = file.services().position(|other| other == service);
-        let place = i32::try_from(place.unwrap()).unwrap();
-        let about = comment(&service, &[SERVICE, place]);
-        write!(
-            text,
-            "\n## {}\n\n{about}\n\n| Rpc | Line | Writes | What it does |\n|---|---|---|---|\n",
-            service.full_name()
-        )
-        .unwrap();
-        for (index, method) in (0..).zip(service.methods()) {
-            let about = comment(&service, &[SERVICE, place, METHOD, index]);
-            assert!(!about.is_empty(), "{} has no comment", method.full_name());
-            let path = format!("/{}/{}", service.full_name(), method.name());
-            let rpc = table.get(&path).unwrap();
-            let line = match rpc.line {
-                Target::Serving => "serving",
-                Target::Main => "main",
-                Target::None => "none",
-            };
-            let writes = if rpc.writes { "yes" } else { "" };
-            let streams = if method.is_server_streaming() {
-                " (stream)"
-            } else {
-                ""
-            };
-            writeln!(
-                text,
-                "| `{}`{streams} | {line} | {writes} | {} |",
-                method.name(),
-                about.replace('|', "\\|")
-            )
-            .unwrap();
+fn is_public(name: &str) -> bool {
+    let internal = ["tidemark.peer.", "tidemark.options."];
+    name.starts_with("tidemark.") && !internal.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// A field's name, type and comment.
+fn describe(field: &FieldDescriptor) -> String {
+    let kind = field.kind();
+    let name = match (kind.as_message(), kind.as_enum()) {
+        (Some(message), _) => message.name().to_owned(),
+        (_, Some(values)) => values.name().to_owned(),
+        // The `Debug` form of a scalar kind is its name in the proto language.
+        (None, None) => format!("{kind:?}"),
+    };
+    let repeated = if field.is_list() { "repeated " } else { "" };
+    let oneof = field.containing_oneof();
+    let oneof = oneof.filter(|oneof| !oneof.name().starts_with('_'));
+    let oneof = oneof.map_or_else(String::new, |oneof| format!(", oneof `{}`", oneof.name()));
+    let about = comment(&field.parent_file(), field.path());
+    assert!(!about.is_empty(), "{} has no comment", field.full_name());
+    format!("- `{}` ({repeated}{name}{oneof}): {about}\n", field.name())
+}
+
+/// The description of each field that many messages share, by field name.
+fn common_fields(files: &[FileDescriptor]) -> BTreeMap<String, String> {
+    let mut counts: BTreeMap<(String, String), usize> = BTreeMap::new();
+    for message in files.iter().flat_map(FileDescriptor::messages) {
+        for field in message.fields() {
+            let key = (field.name().to_owned(), describe(&field));
+            *counts.entry(key).or_default() += 1;
         }
     }
-    text
+    let mut counts: Vec<_> = counts.into_iter().collect();
+    counts.retain(|(_, count)| *count >= COMMON_FROM);
+    // Of two descriptions with one name, the later and more frequent one is kept.
+    counts.sort_by_key(|(_, count)| *count);
+    counts.into_iter().map(|(field, _)| field).collect()
+}
+
+fn write_service(text: &mut String, service: &ServiceDescriptor, table: &Table) {
+    let file = service.parent_file();
+    let about = comment(&file, service.path());
+    writeln!(text, "\n## {}\n\n{about}\n", service.full_name()).unwrap();
+    text.push_str("| RPC | Line | Writes | Description |\n|---|---|---|---|\n");
+    for method in service.methods() {
+        let (name, about) = (method.name(), comment(&file, method.path()));
+        assert!(!about.is_empty(), "{} has no comment", method.full_name());
+        let path = format!("/{}/{name}", service.full_name());
+        let rpc = table.get(&path).unwrap();
+        let line = match rpc.line {
+            Target::Serving => "serving",
+            Target::Main => "main",
+            Target::None => "none",
+        };
+        let writes = if rpc.writes { "yes" } else { "" };
+        let stream = match method.is_server_streaming() {
+            true => " (stream)",
+            false => "",
+        };
+        writeln!(text, "| `{name}`{stream} | {line} | {writes} | {about} |").unwrap();
+    }
+}
+
+fn write_types(text: &mut String, file: &FileDescriptor, common: &BTreeMap<String, String>) {
+    for message in file.messages() {
+        let mut head = format!("**{}** {}", message.name(), comment(file, message.path()));
+        let (mut shared, mut own) = (Vec::new(), String::new());
+        for field in message.fields() {
+            let described = describe(&field);
+            match common.get(field.name()) == Some(&described) {
+                true => shared.push(format!("`{}`", field.name())),
+                false => own.push_str(&described),
+            }
+        }
+        if !shared.is_empty() {
+            head = format!("{} Common fields: {}.", head.trim_end(), shared.join(", "));
+        } else if own.is_empty() {
+            head = format!("{} No fields.", head.trim_end());
+        }
+        write!(text, "\n{}\n{own}", head.trim_end()).unwrap();
+    }
+    for values in file.enums() {
+        let about = comment(file, values.path());
+        writeln!(text, "\n**{}** (enum) {about}", values.name()).unwrap();
+        for value in values.values() {
+            let about = comment(file, value.path());
+            if !about.is_empty() {
+                writeln!(text, "- `{}`: {about}", value.name()).unwrap();
+            }
+        }
+    }
+}
+
+fn generate() -> String {
+    let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
+    let table = Table::read().unwrap();
+    let files = pool.files().filter(|file| is_public(file.package_name()));
+    let mut files: Vec<FileDescriptor> = files.collect();
+    files.sort_by_key(|file| file.name().to_owned());
+    let common = common_fields(&files);
+    let mut text = HEAD.to_owned();
+    text.push_str("\n## Common fields\n\nMessages list these fields by name only.\n\n");
+    text.extend(common.values().map(String::as_str));
+    for file in &files {
+        if file.services().len() == 0 {
+            writeln!(text, "\n## {}", file.package_name()).unwrap();
+        }
+        for service in file.services() {
+            write_service(&mut text, &service, &table);
+        }
+        write_types(&mut text, file, &common);
+    }
+    text + &reasons::section()
 }
 
 #[test]
 fn docs_api_says_what_the_protos_say() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/api.md");
-    let wanted = written();
+    let expected = generate();
     if std::env::var_os("TIDEMARK_WRITE_DOCS").is_some() {
-        std::fs::write(&path, &wanted).unwrap();
+        std::fs::write(&path, &expected).unwrap();
     }
-    let there = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
-        there == wanted,
-        "docs/api.md is not what the protos say: TIDEMARK_WRITE_DOCS=1 cargo test -p tests api::"
+        std::fs::read_to_string(&path).unwrap_or_default() == expected,
+        "docs/api.md is out of date: run this test with TIDEMARK_WRITE_DOCS=1"
     );
 }
