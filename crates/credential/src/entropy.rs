@@ -1,8 +1,6 @@
-//! Randomness, as something passed in: production takes it from the operating system, a
-//! simulation from a seed that it prints.
+//! Injectable randomness: the operating system's in production, a seeded generator in simulations.
 //!
-//! Nothing in this crate reaches for randomness behind its caller's back, but for the keys
-//! that the certificate library makes (`authority`).
+//! Only the keys that `pki::authority` generates bypass it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -44,7 +42,7 @@ impl Entropy for SystemEntropy {
     )]
     fn fill(&self, buffer: &mut [u8]) {
         if self.source.fill(buffer).is_err() {
-            panic!("the operating system gave no random bytes");
+            panic!("the operating system's random number generator failed");
         }
     }
 }

@@ -1,5 +1,6 @@
-//! The types that secrets travel in: no `Serialize`, no `Clone`, no `Debug`, and zeroed when
-//! dropped. A password cannot enter an envelope or a log line, because it does not compile:
+//! Types for secrets: zeroed on drop, and without `Serialize`, `Clone` or `Debug`.
+//!
+//! Code that logs or replicates a password does not compile:
 //!
 //! ```compile_fail,E0277
 //! fn loggable<T: std::fmt::Debug>() {}
@@ -13,9 +14,6 @@
 //! fn copyable<T: Clone>() {}
 //! copyable::<credential::secret::Seed>();
 //! ```
-//!
-//! What a secret may become is in the other modules: a verifier (`password`), a digest, or
-//! sealed bytes (`seal`). E-mailed and activation codes are in `code`.
 
 use data_encoding::{BASE32_NOPAD, BASE64URL_NOPAD};
 use ring::digest;
@@ -25,7 +23,7 @@ use zeroize::Zeroizing;
 
 use domain::Digest;
 
-use crate::Entropy;
+use crate::entropy::Entropy;
 
 /// The most code points a password may have (S15 asks that at least 64 be allowed).
 pub const PASSWORD_LENGTH_MAX: usize = 256;
@@ -62,7 +60,7 @@ pub enum Malformed {
         min: usize,
     },
     /// Characters that the type cannot have.
-    #[error("is not written as it should be")]
+    #[error("contains invalid characters")]
     Alphabet,
 }
 
@@ -182,7 +180,7 @@ impl Token {
         let mut context = digest::Context::new(&digest::SHA256);
         context.update(TOKEN_DOMAIN);
         context.update(self.0.as_ref());
-        crate::digest_of(context.finish())
+        crate::digest::digest_of(context.finish())
     }
 }
 
@@ -261,7 +259,7 @@ impl Seed {
 )]
 mod tests {
     use super::*;
-    use crate::SeededEntropy;
+    use crate::entropy::SeededEntropy;
 
     fn password(wire: &str) -> Password {
         Password::parse(wire).ok().unwrap()

@@ -1,6 +1,6 @@
-//! The one way in which this crate turns fields into bytes that are signed or authenticated: a
-//! name of the purpose, then each field with its length before it. Two different lists of fields
-//! never give the same bytes, and no bytes made for one purpose are valid for another.
+//! Encodes fields unambiguously for signing: a purpose label, then length-prefixed fields.
+//!
+//! Bytes built for one purpose are never valid for another.
 
 /// Bytes under construction.
 pub(crate) struct Statement(Vec<u8>);

@@ -1,5 +1,4 @@
-//! The audit: one chain of records a line. The state holds the head; the records stand beside it
-//! on disk. No record holds a secret.
+//! Audit records, hash-chained per line. The state holds only the head. Records hold no secrets.
 
 use std::fmt;
 

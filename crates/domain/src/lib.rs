@@ -1,8 +1,7 @@
-//! What the service knows and how it may change.
+//! The replicated state machine: tidemark's state, its commands, and `apply`.
 //!
-//! `apply` is arithmetic on settled facts: it reads no clock and no randomness, does no I/O and
-//! cannot fail. Deliberately absent: secrets (they come sealed), sockets, threads, hash maps,
-//! floats.
+//! `apply` is deterministic and cannot fail. The crate uses no clock, randomness, I/O, threads,
+//! hash maps or floats, and secrets reach it already encrypted.
 
 pub mod access;
 pub mod apply;

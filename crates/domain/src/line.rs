@@ -1,15 +1,12 @@
-//! Lines, and the carry rule.
+//! Line identity, and the rule that a branch's changes are never carried forward.
 //!
-//! A session at the secondary centre runs on a **branch**: a line that starts from the main
-//! line's state at the **boundary**. What is done there stays there. Rollover drops the branch
-//! whole; no list says which fields are carried forward, because nothing is. Three things follow,
-//! and they are all of this module:
+//! A session at the secondary runs on a **branch**, which starts from the main line's state at the
+//! **boundary**. The rollover discards the whole branch.
 //!
-//! 1. `fork` takes the state after the boundary entry, unmodified (I1).
-//! 2. `start_branch` gives the copy its own identity, turns its fences off and empties its outbox
-//!    (what the main line has to tell, the main line tells), no more.
-//! 3. `end_short_lived` runs at every change of lines, on the line that goes on: nothing that
-//!    counts once (codes, nonces, tokens, steps) comes back to life (LINES.md).
+//! - `fork` copies the state after the boundary entry, unmodified (I1).
+//! - `start_branch` gives the copy its own identity, unpauses it and empties its notice queue.
+//! - `end_short_lived` runs whenever service moves to a line, so that single-use values (codes,
+//!   nonces, tokens, TOTP steps) never become valid again.
 
 use std::fmt;
 

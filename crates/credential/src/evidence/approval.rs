@@ -1,9 +1,7 @@
-//! Approvals: an operator signs what is to be done, with the key of the operator's certificate.
+//! Signs and verifies operators' approvals, using the key of the operator's certificate.
 //!
-//! The statement names cluster, epoch, act and arguments, and the log index that the operator was
-//! shown, so that an approval cannot be used for another act, after a promotion, or on a state
-//! that the operator never saw. Who must approve what, and that the same person does not count
-//! twice, is `domain`'s.
+//! The statement covers cluster, epoch, operation, arguments and log index, so an approval cannot
+//! be reused for another operation or after a promotion. `domain` decides who must approve what.
 
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
@@ -40,16 +38,16 @@ pub fn to_bytes(statement: &Statement) -> Vec<u8> {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The key cannot be read.
-    #[error("the operator's key is no PKCS #8 PEM of a P-256 key")]
+    #[error("the operator's key is not a P-256 key in PKCS #8 PEM format")]
     Key,
     /// The signing failed.
-    #[error("the statement was not signed")]
+    #[error("cannot sign the approval")]
     Sign,
     /// The certificate cannot be read.
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
     /// The key is not the operator's registered one.
-    #[error("the approval was signed with another key than the operator's registered one")]
+    #[error("the approval was not signed with the operator's registered key")]
     OtherKey,
     /// The time is over.
     #[error("the approval has expired: approve again")]
@@ -58,7 +56,10 @@ pub enum Error {
     #[error("an approval may be valid for at most {} minutes", LIFE_MS_MAX / 60_000)]
     TooLong,
     /// The signature is over something else.
-    #[error("the approval does not fit the act, its arguments, or the state that was shown")]
+    #[error(
+        "the approval's signature does not match the operation, its arguments or the state; \
+         review and approve again"
+    )]
     Signature,
 }
 

@@ -1,8 +1,7 @@
-//! The row that a sealed value belongs to. It is authenticated with the value, so that a verifier
-//! or seed copied into another row does not open there (S22, S39).
+//! Associated data that binds an encrypted value to its row (S22, S39).
 //!
-//! The line is deliberately absent: a branch starts from the main line's rows, and they must open
-//! on it.
+//! A value copied to another row fails to decrypt. The line is not included, because a branch must
+//! decrypt the rows that it inherits from the main line.
 
 use domain::access::keys::Place;
 use domain::auth::factor::Method;

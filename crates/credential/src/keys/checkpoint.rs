@@ -1,8 +1,6 @@
-//! Signed checkpoints of an audit chain: whoever has the public key can tell, away from the
-//! cluster, that a chain is the one that a node of the cluster saw, and how far it went.
+//! Signed checkpoints, which prove the origin and length of an audit chain offline.
 //!
-//! The key is derived from the key file's, so that every node of a cluster signs with the same
-//! one, and its public half says nothing about the file.
+//! The signing key is derived from the key file, so all nodes of a cluster share it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -96,7 +94,7 @@ pub enum Claim {
 
 /// What a checkpoint says: of this trail, at this time, the chain had this end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct CheckpointBody {
     /// Whose chain.
     pub trail: Trail,
     /// How many records there were, and the hash of the last.
@@ -107,7 +105,7 @@ pub struct Seen {
     pub claim: Claim,
 }
 
-impl Seen {
+impl CheckpointBody {
     fn to_bytes(&self, key: u32) -> Vec<u8> {
         let statement = Statement::new(PURPOSE).number(u64::from(key));
         let statement = self.trail.state(statement);
@@ -127,7 +125,7 @@ impl Seen {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
     /// What was seen.
-    pub seen: Seen,
+    pub seen: CheckpointBody,
     /// The key in the key file that the signing key comes from.
     pub key: u32,
     /// Ed25519.
@@ -187,10 +185,10 @@ impl Signer {
 
     pub(crate) fn public(&self) -> PublicKey {
         // An Ed25519 public key has 32 bytes, as a digest has.
-        PublicKey(crate::digest_of(self.0.public_key()).0)
+        PublicKey(crate::digest::digest_of(self.0.public_key()).0)
     }
 
-    pub(crate) fn sign(&self, key: u32, seen: Seen) -> Checkpoint {
+    pub(crate) fn sign(&self, key: u32, seen: CheckpointBody) -> Checkpoint {
         Checkpoint {
             signature: self.0.sign(&seen.to_bytes(key)).as_ref().to_vec(),
             key,
@@ -206,7 +204,7 @@ mod tests {
     use domain::primitives::id::{ClusterId, SessionId};
 
     use super::*;
-    use crate::SeededEntropy;
+    use crate::entropy::SeededEntropy;
     use crate::keys::key_file;
     use crate::keys::keyring::Keyring;
 
@@ -226,8 +224,8 @@ mod tests {
         }
     }
 
-    fn seen() -> Seen {
-        Seen {
+    fn seen() -> CheckpointBody {
+        CheckpointBody {
             trail: Trail::Line(line()),
             head: Head {
                 sequence: 57,
@@ -254,7 +252,7 @@ mod tests {
         let ours = keyring(1);
         let checkpoint = ours.sign_checkpoint(seen()).unwrap();
         let (_, public) = ours.checkpoint_keys().next().unwrap();
-        type Change = fn(&mut Seen);
+        type Change = fn(&mut CheckpointBody);
         let changes: [Change; 9] = [
             |seen| {
                 seen.trail = Trail::Line(LineRef {

@@ -1,36 +1,35 @@
-//! Sealing: AES-256-GCM under a key of the key file, bound to the row (S22, S39).
+//! Encrypts stored secrets with AES-256-GCM, bound to their row (S22, S39).
 //!
-//! Nonces are random. A key may seal about four thousand million values before two nonces are
-//! likely to meet; it is to be rotated long before, and re-sealing is [`Keyring::reseal`].
+//! Nonces are random, so a key must be rotated well before 2^32 values: see [`Keyring::reencrypt`].
 
 use ring::aead::{Aad, NONCE_LEN, Nonce};
 use zeroize::Zeroizing;
 
 use domain::auth::factor::Sealed;
 
-use crate::Entropy;
+use crate::entropy::Entropy;
 use crate::keys::associated::Associated;
 use crate::keys::keyring::Keyring;
 
-/// Most bytes that are sealed at once: a verifier, a seed or a code is far shorter.
+/// The longest plaintext. Password hashes, seeds and codes are far shorter.
 pub const PLAINTEXT_BYTES_MAX: usize = 4 * 1024;
-/// What sealing adds.
+/// The length of the GCM tag.
 const TAG_BYTES: usize = 16;
 
-/// Why a value was not sealed or did not open.
+/// Why encryption or decryption failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// More bytes than are ever sealed.
-    #[error("more than {PLAINTEXT_BYTES_MAX} bytes are not sealed")]
+    /// The plaintext is too long.
+    #[error("cannot encrypt more than {PLAINTEXT_BYTES_MAX} bytes")]
     TooLong,
-    /// The key is not in the key file, or not for sealing.
-    #[error("key {key} for a sealed value is not in the key file")]
+    /// The key is not in the key file, or is not an encryption key.
+    #[error("cannot decrypt a stored value: key {key} is not in the key file")]
     Key {
         /// Which key.
         key: u32,
     },
-    /// The value was changed, belongs to another row, or was sealed under another key.
-    #[error("a sealed value does not open with key {key} in its row: it was changed or moved")]
+    /// The value was changed, belongs to another row, or was encrypted with another key.
+    #[error("cannot decrypt a stored value with key {key}: it was altered or moved to another row")]
     Damaged {
         /// Which key.
         key: u32,
@@ -38,11 +37,11 @@ pub enum Error {
 }
 
 impl Keyring {
-    /// Seals a value for its row, with the key in use.
+    /// Encrypts a value with the active key, bound to its row.
     ///
     /// # Errors
     /// [`Error::TooLong`].
-    pub fn seal(
+    pub fn encrypt(
         &self,
         plaintext: &[u8],
         associated: &Associated,
@@ -72,11 +71,11 @@ impl Keyring {
         })
     }
 
-    /// Opens a sealed value of this row.
+    /// Decrypts a value of this row.
     ///
     /// # Errors
     /// [`Error`] if the key is not held, or the value is not this row's.
-    pub fn open(
+    pub fn decrypt(
         &self,
         sealed: &Sealed,
         associated: &Associated,
@@ -100,11 +99,11 @@ impl Keyring {
         Ok(bytes)
     }
 
-    /// The value sealed anew with the key in use; none if it already is.
+    /// Re-encrypts a value with the active key. Returns `None` if it already uses that key.
     ///
     /// # Errors
-    /// [`Error`] if it does not open.
-    pub fn reseal(
+    /// [`Error`] if it cannot be decrypted.
+    pub fn reencrypt(
         &self,
         sealed: &Sealed,
         associated: &Associated,
@@ -113,8 +112,8 @@ impl Keyring {
         if sealed.key == self.sealing_key() {
             return Ok(None);
         }
-        let plaintext = self.open(sealed, associated)?;
-        self.seal(&plaintext, associated, entropy).map(Some)
+        let plaintext = self.decrypt(sealed, associated)?;
+        self.encrypt(&plaintext, associated, entropy).map(Some)
     }
 }
 
@@ -128,7 +127,7 @@ impl Keyring {
 )]
 mod tests {
     use super::*;
-    use crate::SeededEntropy;
+    use crate::entropy::SeededEntropy;
     use crate::keys::key_file::{Purpose, add, found};
     use domain::UnixMs;
     use domain::auth::factor::Method;
@@ -151,16 +150,16 @@ mod tests {
     fn s22_a_sealed_value_opens_in_its_own_row_only() {
         let keyring = keyring(1);
         let sealed = keyring
-            .seal(b"secret", &row(), &SeededEntropy::new(2))
+            .encrypt(b"secret", &row(), &SeededEntropy::new(2))
             .unwrap();
-        assert_eq!(*keyring.open(&sealed, &row()).unwrap(), b"secret");
+        assert_eq!(*keyring.decrypt(&sealed, &row()).unwrap(), b"secret");
         for other in [
             Associated::verifier(&account("C001USER2"), Method::Otp),
             Associated::verifier(&account("C001USER1"), Method::Smartcard),
             Associated::seed(&account("C001USER1")),
         ] {
             assert_eq!(
-                keyring.open(&sealed, &other),
+                keyring.decrypt(&sealed, &other),
                 Err(Error::Damaged { key: 1 })
             );
         }
@@ -170,41 +169,44 @@ mod tests {
     fn s22_any_change_of_a_sealed_value_is_found() {
         let keyring = keyring(1);
         let sealed = keyring
-            .seal(b"secret", &row(), &SeededEntropy::new(2))
+            .encrypt(b"secret", &row(), &SeededEntropy::new(2))
             .unwrap();
         assert!(!sealed.bytes.windows(6).any(|w| w == b"secret"));
         for index in 0..sealed.bytes.len() {
             let mut changed = sealed.clone();
             changed.bytes[index] ^= 1;
             assert_eq!(
-                keyring.open(&changed, &row()),
+                keyring.decrypt(&changed, &row()),
                 Err(Error::Damaged { key: 1 })
             );
         }
         let mut changed = sealed.clone();
         changed.nonce[0] ^= 1;
         assert_eq!(
-            keyring.open(&changed, &row()),
+            keyring.decrypt(&changed, &row()),
             Err(Error::Damaged { key: 1 })
         );
         changed = sealed.clone();
         changed.bytes.clear();
         assert_eq!(
-            keyring.open(&changed, &row()),
+            keyring.decrypt(&changed, &row()),
             Err(Error::Damaged { key: 1 })
         );
         changed = sealed;
         changed.key = 2;
-        assert_eq!(keyring.open(&changed, &row()), Err(Error::Key { key: 2 }));
+        assert_eq!(
+            keyring.decrypt(&changed, &row()),
+            Err(Error::Key { key: 2 })
+        );
     }
 
     #[test]
     fn a_value_of_another_key_file_does_not_open() {
         let sealed = keyring(1)
-            .seal(b"secret", &row(), &SeededEntropy::new(2))
+            .encrypt(b"secret", &row(), &SeededEntropy::new(2))
             .unwrap();
         assert_eq!(
-            keyring(9).open(&sealed, &row()),
+            keyring(9).decrypt(&sealed, &row()),
             Err(Error::Damaged { key: 1 })
         );
     }
@@ -212,11 +214,14 @@ mod tests {
     #[test]
     fn one_value_sealed_twice_looks_different() {
         let (keyring, entropy) = (keyring(1), SeededEntropy::new(2));
-        let one = keyring.seal(b"secret", &row(), &entropy).unwrap();
-        let two = keyring.seal(b"secret", &row(), &entropy).unwrap();
+        let one = keyring.encrypt(b"secret", &row(), &entropy).unwrap();
+        let two = keyring.encrypt(b"secret", &row(), &entropy).unwrap();
         assert_ne!(one.bytes, two.bytes);
         let long = vec![0; PLAINTEXT_BYTES_MAX + 1];
-        assert_eq!(keyring.seal(&long, &row(), &entropy), Err(Error::TooLong));
+        assert_eq!(
+            keyring.encrypt(&long, &row(), &entropy),
+            Err(Error::TooLong)
+        );
     }
 
     #[test]
@@ -225,12 +230,12 @@ mod tests {
         let mut text = found(UnixMs(0), &entropy);
         add(&mut text, 3, UnixMs(0), Purpose::Seal, &entropy);
         let keyring = Keyring::parse(&text).ok().unwrap();
-        let old = keyring.seal(b"secret", &row(), &entropy).unwrap();
-        assert_eq!(keyring.reseal(&old, &row(), &entropy), Ok(None));
+        let old = keyring.encrypt(b"secret", &row(), &entropy).unwrap();
+        assert_eq!(keyring.reencrypt(&old, &row(), &entropy), Ok(None));
         keyring.use_key(3).unwrap();
-        let new = keyring.reseal(&old, &row(), &entropy).unwrap().unwrap();
+        let new = keyring.reencrypt(&old, &row(), &entropy).unwrap().unwrap();
         assert_eq!((old.key, new.key), (1, 3));
-        assert_eq!(*keyring.open(&old, &row()).unwrap(), b"secret");
-        assert_eq!(*keyring.open(&new, &row()).unwrap(), b"secret");
+        assert_eq!(*keyring.decrypt(&old, &row()).unwrap(), b"secret");
+        assert_eq!(*keyring.decrypt(&new, &row()).unwrap(), b"secret");
     }
 }

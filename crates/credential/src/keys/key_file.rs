@@ -1,5 +1,4 @@
-//! The key file: TOML, one `[[key]]` table each. Keys are added to it and retired from it by
-//! operators, never changed; what a node does with them is in `keyring`.
+//! Reads and writes the key file: TOML with one `[[key]]` table per key. Keys are never modified.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -10,7 +9,7 @@ use zeroize::{Zeroize as _, Zeroizing};
 
 use domain::UnixMs;
 
-use crate::Entropy;
+use crate::entropy::Entropy;
 
 /// Bytes of a key in the file.
 pub const KEY_BYTES: usize = 32;
@@ -28,7 +27,7 @@ pub enum Malformed {
     #[error("the key file is larger than {FILE_BYTES_MAX} bytes")]
     TooLarge,
     /// The file is no key file. The line is not quoted, since it may hold a key.
-    #[error("the key file is no list of [[key]] tables with id, created_ms, purpose and secret")]
+    #[error("the key file must consist of [[key]] tables with id, created_ms, purpose and secret")]
     Form,
     /// A key is not 32 bytes of base64.
     #[error("the secret of key {id} is not {KEY_BYTES} bytes of base64")]
@@ -43,7 +42,7 @@ pub enum Malformed {
         id: u32,
     },
     /// More keys than a file may hold.
-    #[error("the key file holds more than {KEYS_MAX} keys: retire those that nothing uses")]
+    #[error("the key file holds more than {KEYS_MAX} keys: retire the unused ones")]
     TooMany,
     /// No key of a purpose.
     #[error("the key file holds no key for purpose \"{purpose}\"")]
@@ -59,12 +58,12 @@ pub enum Malformed {
 pub fn found(created: UnixMs, entropy: &dyn Entropy) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(1024));
     text.push_str(
-        "# Keys of this cluster. Whoever holds this file and a copy of the store holds\n",
+        "# This cluster's keys. With this file and a copy of the store, anyone can decrypt\n",
     );
     text.push_str(
-        "# every secret in it. The same file belongs on every node, and in no backup of\n",
+        "# every stored secret. Put the same file on every node, and back it up separately\n",
     );
-    text.push_str("# the store.\n");
+    text.push_str("# from the store.\n");
     for (id, purpose) in [(1, Purpose::Seal), (2, Purpose::Digest)] {
         add(&mut text, id, created, purpose, entropy);
     }
@@ -163,7 +162,7 @@ impl Drop for Row {
 )]
 mod tests {
     use super::*;
-    use crate::SeededEntropy;
+    use crate::entropy::SeededEntropy;
     use crate::keys::keyring::Keyring;
 
     fn file(seed: u64) -> Zeroizing<String> {

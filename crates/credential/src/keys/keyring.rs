@@ -1,12 +1,8 @@
-//! What a node holds of the key file, and which keys it uses (LOGIN.md, "Keys").
+//! The keys that a node has loaded, and which of them are active.
 //!
-//! The bytes in the file are not used directly: a key for each use is derived from them, so that
-//! a sealing key never signs and a proof tells nothing about a seal.
-//!
-//! A key that is added is not used at once: [`Keyring::follow`] is called when the cluster has
-//! agreed that every node holds it. Until then the oldest key of its purpose is in use. The key
-//! file may be read again while the node runs ([`Keyring::renew`]): new keys are taken in, and one
-//! that is needed stays in memory whatever became of the file.
+//! A separate key is derived for each use, so an encryption key never signs. The oldest key of a
+//! purpose is active until the cluster activates another ([`Keyring::follow`]). [`Keyring::renew`]
+//! reloads the file: it adds new keys and keeps those that are still needed.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -20,8 +16,8 @@ use domain::access::keys::CheckpointKey;
 use domain::primitives::id::{ClusterId, NodeId};
 use domain::{Digest, UnixMs};
 
-use crate::digest_of;
-use crate::keys::checkpoint::{Checkpoint, PublicKey, Seen, Signer};
+use crate::digest::digest_of;
+use crate::keys::checkpoint::{Checkpoint, CheckpointBody, PublicKey, Signer};
 use crate::keys::key_file;
 use crate::keys::key_file::{Malformed, Purpose, Row};
 use crate::statement::Statement;
@@ -34,19 +30,24 @@ const DIGEST_PURPOSE: &str = "tidemark keyed digest v1";
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The cluster uses a key that the file does not hold.
-    #[error("the key file does not hold key {id}, which the cluster uses: add it and start again")]
+    #[error(
+        "the key file does not hold key {id}, which the cluster uses: add it and restart the node"
+    )]
     Missing {
         /// Which key.
         id: u32,
     },
     /// The file's key is another than the cluster's of that id.
-    #[error("key {id} in the key file is not the cluster's: is it the file of another cluster?")]
+    #[error(
+        "key {id} in the key file is not the cluster's: check that the file belongs to this \
+         cluster"
+    )]
     Wrong {
         /// Which key.
         id: u32,
     },
     /// The file was changed under the node: a key is another than it was.
-    #[error("key {id} in the key file is another than it was: put the former file back")]
+    #[error("key {id} in the key file has changed: restore the previous file")]
     Changed {
         /// Which key.
         id: u32,
@@ -431,7 +432,7 @@ fn proof_statement(cluster: ClusterId, id: u32, key: &Key) -> Vec<u8> {
 )]
 mod tests {
     use super::*;
-    use crate::SeededEntropy;
+    use crate::entropy::SeededEntropy;
     use crate::keys::key_file::{add, found};
 
     const CLUSTER: ClusterId = ClusterId([7; 16]);

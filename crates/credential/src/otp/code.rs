@@ -1,12 +1,11 @@
-//! Codes that people type: one-time digits by e-mail, and the two halves of an activation code.
+//! Generates, parses and compares e-mailed codes and the two halves of activation codes.
 //!
-//! How long a code lives, how often it may be tried and that it counts once is `domain`'s
-//! business (S10, S24). Here they are drawn, read as people write them, and compared.
+//! `domain` enforces their lifetime, attempt limit and single use (S10, S24).
 
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-use crate::Entropy;
+use crate::entropy::Entropy;
 use crate::entropy::below;
 use crate::secret::Malformed;
 use crate::typed::code_symbols;
@@ -193,7 +192,7 @@ fn typed(wire: &str) -> Result<Zeroizing<String>, Malformed> {
 )]
 mod tests {
     use super::*;
-    use crate::SeededEntropy;
+    use crate::entropy::SeededEntropy;
 
     #[test]
     fn s10_a_code_has_eight_digits_each_as_likely() {

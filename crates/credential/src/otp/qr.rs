@@ -1,7 +1,6 @@
-//! QR codes (ISO/IEC 18004) of provisioning URIs, as SVG: what an authenticator app reads.
+//! Renders provisioning URIs as self-contained SVG QR codes (ISO/IEC 18004).
 //!
-//! A drawing is as secret as its URI: it is told once, and kept nowhere. Deliberately absent: any
-//! text in the drawing, and anything that it would have to fetch.
+//! The image is as secret as the URI, and is never stored.
 
 use qrcode::{Color, EcLevel, QrCode};
 use zeroize::Zeroizing;
@@ -58,7 +57,7 @@ pub fn svg(content: &str) -> Result<Zeroizing<String>, Unfit> {
 )]
 mod tests {
     use super::*;
-    use crate::SeededEntropy;
+    use crate::entropy::SeededEntropy;
     use crate::otp::qr;
     use crate::otp::totp::{self, Parameters};
     use crate::secret::Seed;

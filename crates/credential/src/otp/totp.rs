@@ -1,8 +1,7 @@
 //! Time-based one-time passwords (RFC 6238) over HOTP (RFC 4226).
 //!
-//! [`matched_step`] says which step a code belongs to; the step travels in the proposal, and
-//! `domain` accepts it only above the account's last step and above the floor (S5, S6). The time
-//! is the server's (S8), and is passed in.
+//! [`matched_step`] finds a code's time step by the server's clock (S8). `domain` prevents replay
+//! by accepting only steps above the account's last one and the TOTP floor (S5, S6).
 
 use totp_rs::{Algorithm as Hmac, Builder, Totp};
 use zeroize::Zeroizing;
@@ -10,7 +9,7 @@ use zeroize::Zeroizing;
 use domain::UnixMs;
 use domain::auth::totp::STEP_MS;
 
-use crate::Entropy;
+use crate::entropy::Entropy;
 use crate::otp::code::Code;
 use crate::secret::Seed;
 
@@ -87,7 +86,7 @@ pub struct Parameters {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The library refused it; a [`Seed`] never is.
-    #[error("the seed cannot be used")]
+    #[error("the TOTP seed is invalid")]
     Seed,
     /// An issuer or account name does not fit a provisioning URI.
     #[error("the {what} must have 1 to {LABEL_CHARACTERS_MAX} characters and no colon")]
@@ -205,7 +204,7 @@ fn shown(hotp: &Totp, counter: u64) -> Result<Code, Error> {
 )]
 mod tests {
     use super::*;
-    use crate::SeededEntropy;
+    use crate::entropy::SeededEntropy;
 
     const SIX: Parameters = Parameters {
         algorithm: Algorithm::Sha1,

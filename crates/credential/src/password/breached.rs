@@ -1,9 +1,7 @@
-//! A list of passwords that were stolen elsewhere (S18), as a file of SHA-1 hashes: one a line in
-//! hexadecimal, sorted, each with `:count` behind it or without, as the Pwned Passwords download
-//! is. It has many gigabytes, so that it is searched where it lies, in some forty short reads.
+//! Looks up passwords in a file of breached password hashes (S18).
 //!
-//! Deliberately absent: the passwords of the service. SHA-1 is what such lists are made of, and
-//! nothing is kept under it here.
+//! The file has the Pwned Passwords format: sorted hexadecimal SHA-1 hashes, one per line, with an
+//! optional `:count`. It can be many gigabytes, so it is binary-searched on disk.
 
 use std::cmp::Ordering;
 use std::fs::File;
@@ -39,13 +37,13 @@ pub enum Error {
         source: io::Error,
     },
     /// It is no file, or an empty one.
-    #[error("{path} is no file with breached passwords: it is empty, or a folder")]
+    #[error("{path} is not a list of breached passwords: it is empty or a folder")]
     Empty {
         /// Which file.
         path: PathBuf,
     },
     /// Others could take a password off the list.
-    #[error("{path} can be written by others than its owner: chmod go-w {path}")]
+    #[error("{path} is writable by other users: run chmod go-w {path}")]
     Writable {
         /// Which file.
         path: PathBuf,
@@ -71,9 +69,9 @@ pub enum Error {
 }
 
 /// The SHA-1 of a password, to look for. Wiped when dropped: it can be guessed from.
-pub struct Wanted([u8; HASH_BYTES]);
+pub struct PasswordSha1([u8; HASH_BYTES]);
 
-impl Wanted {
+impl PasswordSha1 {
     /// The hash of the password as it is normalised (NFKC, S16).
     #[must_use]
     pub fn of(password: &Password) -> Self {
@@ -87,7 +85,7 @@ impl Wanted {
     }
 }
 
-impl Drop for Wanted {
+impl Drop for PasswordSha1 {
     fn drop(&mut self) {
         self.0.zeroize();
     }
@@ -140,7 +138,7 @@ impl Breached {
     ///
     /// # Errors
     /// [`Error`] when the file cannot be read any more, or is another than it was.
-    pub fn holds(&self, wanted: &Wanted) -> Result<bool, Error> {
+    pub fn holds(&self, wanted: &PasswordSha1) -> Result<bool, Error> {
         // What is looked for begins at `from` or after it, and before `to`.
         let (mut from, mut to) = (0, self.bytes);
         while from < to {
@@ -274,7 +272,7 @@ mod tests {
     }
 
     fn hex(text: &str) -> String {
-        data_encoding::HEXUPPER.encode(&Wanted::of(&password(text)).0)
+        data_encoding::HEXUPPER.encode(&PasswordSha1::of(&password(text)).0)
     }
 
     /// A file of its own, which only its owner can write.
@@ -306,9 +304,9 @@ mod tests {
         ] {
             let opened = Breached::open(&written(name, &list(&hashes, end))).unwrap();
             for n in 0..3_000 {
-                let stolen = Wanted::of(&password(&format!("stolen-{n}")));
+                let stolen = PasswordSha1::of(&password(&format!("stolen-{n}")));
                 assert!(opened.holds(&stolen).unwrap(), "{name} {n}");
-                let own = Wanted::of(&password(&format!("own-{n}")));
+                let own = PasswordSha1::of(&password(&format!("own-{n}")));
                 assert!(!opened.holds(&own).unwrap(), "{name} {n}");
             }
         }
@@ -324,10 +322,10 @@ mod tests {
             let text = list(&hashes, "\n");
             let opened = Breached::open(&written("some", text.trim_end())).unwrap();
             for n in 0..count {
-                let stolen = Wanted::of(&password(&format!("p{n}")));
+                let stolen = PasswordSha1::of(&password(&format!("p{n}")));
                 assert!(opened.holds(&stolen).unwrap(), "{n} of {count}");
             }
-            assert!(!opened.holds(&Wanted::of(&password("q"))).unwrap());
+            assert!(!opened.holds(&PasswordSha1::of(&password("q"))).unwrap());
         }
     }
 
@@ -338,11 +336,15 @@ mod tests {
         let opened = Breached::open(&written("one", text)).unwrap();
         for typed in ["password", "ｐａｓｓｗｏｒｄ"] {
             assert!(
-                opened.holds(&Wanted::of(&password(typed))).unwrap(),
+                opened.holds(&PasswordSha1::of(&password(typed))).unwrap(),
                 "{typed}"
             );
         }
-        assert!(!opened.holds(&Wanted::of(&password("Password"))).unwrap());
+        assert!(
+            !opened
+                .holds(&PasswordSha1::of(&password("Password")))
+                .unwrap()
+        );
     }
 
     #[test]
@@ -397,6 +399,6 @@ mod tests {
         let path = written("cut", &list(&hashes, "\n"));
         let opened = Breached::open(&path).unwrap();
         std::fs::write(&path, "no hash at all\n".repeat(400)).unwrap();
-        assert!(opened.holds(&Wanted::of(&password("7"))).is_err());
+        assert!(opened.holds(&PasswordSha1::of(&password("7"))).is_err());
     }
 }

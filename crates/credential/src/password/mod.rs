@@ -1,8 +1,7 @@
-//! Passwords to verifiers, and back to a verdict: Argon2id (S20, S21).
+//! Hashes and verifies passwords with Argon2id (S20, S21). A stored hash is called a verifier.
 //!
-//! Hashing is the service's one expensive act: 19 MiB and tens of milliseconds a password. It
-//! belongs on a bounded pool of threads, each with one [`Memory`] that it uses again and again.
-//! What is stored is the verifier sealed (`seal`, S22); rules for new passwords are in `rules`.
+//! One hash takes 19 MiB and tens of milliseconds, so callers use a bounded thread pool and reuse
+//! one [`Memory`] per thread. Verifiers are encrypted before they are stored (S22).
 
 pub mod breached;
 pub mod foreign;
@@ -13,7 +12,7 @@ use argon2::{Algorithm, Argon2, Block, Version};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-use crate::Entropy;
+use crate::entropy::Entropy;
 use crate::password::foreign::{ForeignHash, HashError};
 use crate::password::phc::{HASH_BYTES, Params, Parts, SALT_BYTES};
 use crate::secret::Password;
@@ -22,7 +21,7 @@ use crate::secret::Password;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The memory for the parameters could not be had.
-    #[error("no memory for {memory_kib} KiB of Argon2 blocks")]
+    #[error("cannot allocate {memory_kib} KiB for Argon2")]
     OutOfMemory {
         /// What was asked for.
         memory_kib: u32,
@@ -61,8 +60,8 @@ impl Verifier {
     /// [`HashError`] if its form is not supported, or it exceeds the limits in [`crate::password::foreign`].
     pub fn parse(text: &str) -> Result<Self, HashError> {
         let hash = match Parts::parse(text) {
-            Ok(parts) => ParsedHash::Native(parts),
-            Err(_) => ParsedHash::Foreign(ForeignHash::parse(text)?),
+            Some(parts) => ParsedHash::Native(parts),
+            None => ParsedHash::Foreign(ForeignHash::parse(text)?),
         };
         Ok(Self {
             hash,
@@ -287,7 +286,7 @@ fn derive(
 )]
 mod tests {
     use super::*;
-    use crate::SeededEntropy;
+    use crate::entropy::SeededEntropy;
 
     fn cheap() -> Params {
         Params::new(64, 1, 1).unwrap()
@@ -330,7 +329,7 @@ mod tests {
                 .unwrap()
         };
         let (one, two) = (made(), made());
-        let [one, two] = [one, two].map(|made| Parts::parse(&made.text).ok().unwrap());
+        let [one, two] = [one, two].map(|made| Parts::parse(&made.text).unwrap());
         assert_eq!(one.salt.len() * 8, 128);
         assert_ne!(one.salt, two.salt);
         assert_ne!(one.hash, two.hash);

@@ -6,6 +6,7 @@
 use std::fmt::Write as _;
 
 use data_encoding::BASE64_NOPAD;
+use phc::PasswordHash;
 use zeroize::Zeroizing;
 
 /// Most characters of a PHC string.
@@ -19,10 +20,6 @@ pub const LANES_MAX: u32 = 8;
 pub const WORK_KIB_MAX: u64 = Params::STANDARD.work_kib();
 /// Bytes of a salt that we make: 128 bits (S21).
 pub const SALT_BYTES: usize = 16;
-/// Fewest bytes of a salt that is imported.
-pub const SALT_BYTES_MIN: usize = 8;
-/// Most bytes of a salt.
-pub const SALT_BYTES_MAX: usize = 48;
 /// Bytes of a hash that we make.
 pub const HASH_BYTES: usize = 32;
 /// Fewest bytes of a hash that is imported.
@@ -30,37 +27,13 @@ pub const HASH_BYTES_MIN: usize = 16;
 /// Most bytes of a hash.
 pub const HASH_BYTES_MAX: usize = 64;
 
-/// Why a text is no verifier that we take. Never quotes the text.
+/// An Argon2 parameter is above our limit, or below the minimum that Argon2 needs.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Malformed {
-    /// Longer than any verifier is.
-    #[error("the verifier is longer than {TEXT_BYTES_MAX} characters")]
-    TooLong,
-    /// Not of the PHC string's form.
-    #[error("the verifier is no PHC string of the form $argon2id$v=19$m=..,t=..,p=..$salt$hash")]
-    Form,
-    /// A hash function that is not read here.
-    #[error("the verifier is not made by argon2id: reset the password instead")]
-    Algorithm,
-    /// A version of Argon2 that is not read here.
-    #[error("the verifier's version of Argon2 is not 19: reset the password instead")]
-    Version,
-    /// More memory, passes or lanes than the limits, or fewer than Argon2 works with.
-    #[error(
-        "the verifier's {what} is out of bounds: memory times passes is at most {WORK_KIB_MAX} \
-         KiB, passes {PASSES_MAX}, lanes {LANES_MAX}"
-    )]
-    Cost {
-        /// Which.
-        what: &'static str,
-    },
-    /// A salt or hash that is too short or too long.
-    #[error("the verifier's {what} is too short, too long or no base64")]
-    Bytes {
-        /// Which.
-        what: &'static str,
-    },
-}
+#[error(
+    "the Argon2 parameter `{0}` is out of range: the limits are {WORK_KIB_MAX} KiB of memory times \
+     passes, {PASSES_MAX} passes and {LANES_MAX} lanes"
+)]
+pub struct CostError(&'static str);
 
 /// How much work a guess costs (S20).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,13 +54,13 @@ impl Params {
     /// Parameters within the limits.
     ///
     /// # Errors
-    /// [`Malformed::Cost`] if any is out of bounds.
-    pub fn new(memory_kib: u32, passes: u32, lanes: u32) -> Result<Self, Malformed> {
+    /// [`CostError`] if any is out of bounds.
+    pub fn new(memory_kib: u32, passes: u32, lanes: u32) -> Result<Self, CostError> {
         if lanes == 0 || lanes > LANES_MAX {
-            return Err(Malformed::Cost { what: "lanes" });
+            return Err(CostError("lanes"));
         }
         if passes == 0 || passes > PASSES_MAX {
-            return Err(Malformed::Cost { what: "passes" });
+            return Err(CostError("passes"));
         }
         let params = Self {
             memory_kib,
@@ -95,7 +68,7 @@ impl Params {
             lanes,
         };
         if memory_kib < 8 * lanes || params.work_kib() > WORK_KIB_MAX {
-            return Err(Malformed::Cost { what: "memory" });
+            return Err(CostError("memory"));
         }
         Ok(params)
     }
@@ -149,34 +122,18 @@ pub(crate) struct Parts {
 }
 
 impl Parts {
-    pub(crate) fn parse(text: &str) -> Result<Self, Malformed> {
-        if text.len() > TEXT_BYTES_MAX {
-            return Err(Malformed::TooLong);
-        }
-        let mut fields = text.split('$');
-        let mut field = || fields.next().ok_or(Malformed::Form);
-        if !field()?.is_empty() {
-            return Err(Malformed::Form);
-        }
-        if field()? != "argon2id" {
-            return Err(Malformed::Algorithm);
-        }
-        match field()? {
-            "v=19" => {}
-            other if other.starts_with("v=") => return Err(Malformed::Version),
-            _ => return Err(Malformed::Form),
-        }
-        let params = params(field()?)?;
-        let salt = bytes("salt", field()?, SALT_BYTES_MIN, SALT_BYTES_MAX)?;
-        let hash = bytes("hash", field()?, HASH_BYTES_MIN, HASH_BYTES_MAX)?;
-        if fields.next().is_some() {
-            return Err(Malformed::Form);
-        }
-        Ok(Self {
-            params,
-            salt,
-            hash: Zeroizing::new(hash),
-        })
+    /// Parses a native hash; `None` for any other text. `phc` limits the salt to 8 to 48 bytes.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let parsed = PasswordHash::new(text).ok()?;
+        let param = |name| parsed.params.get_decimal(name);
+        let parts = Self {
+            params: Params::new(param("m")?, param("t")?, param("p")?).ok()?,
+            salt: parsed.salt?.to_vec(),
+            hash: Zeroizing::new(parsed.hash?.as_bytes().to_vec()),
+        };
+        // Only our own spelling is native. This fixes the algorithm, the version and the parameters.
+        let is_native = parts.hash.len() >= HASH_BYTES_MIN && *parts.text() == text;
+        is_native.then_some(parts)
     }
 
     pub(crate) fn text(&self) -> Zeroizing<String> {
@@ -198,38 +155,6 @@ impl Parts {
     }
 }
 
-fn params(text: &str) -> Result<Params, Malformed> {
-    let mut fields = text.split(',');
-    let mut number = |name: &str| -> Result<u32, Malformed> {
-        let value = fields
-            .next()
-            .and_then(|field| field.strip_prefix(name))
-            .ok_or(Malformed::Form)?;
-        // `parse` would take a sign or leading zeros, and one verifier would have many texts.
-        let plain = value.bytes().all(|b| b.is_ascii_digit()) && !value.starts_with('0');
-        if !plain || value.is_empty() {
-            return Err(Malformed::Form);
-        }
-        // A number beyond u32 is refused by the limits like any other that is too large.
-        Ok(value.parse().unwrap_or(u32::MAX))
-    };
-    let (memory_kib, passes, lanes) = (number("m=")?, number("t=")?, number("p=")?);
-    if fields.next().is_some() {
-        return Err(Malformed::Form);
-    }
-    Params::new(memory_kib, passes, lanes)
-}
-
-fn bytes(what: &'static str, text: &str, min: usize, max: usize) -> Result<Vec<u8>, Malformed> {
-    let decoded = BASE64_NOPAD
-        .decode(text.as_bytes())
-        .map_err(|_| Malformed::Bytes { what })?;
-    if decoded.len() < min || decoded.len() > max {
-        return Err(Malformed::Bytes { what });
-    }
-    Ok(decoded)
-}
-
 #[cfg(test)]
 #[allow(
     clippy::unwrap_used,
@@ -244,37 +169,43 @@ mod tests {
     const SALT: &str = "c29tZXNhbHRzb21lc2FsdA";
     const HASH: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
-    fn refusal(text: &str) -> Malformed {
-        Parts::parse(text).err().expect("should have been refused")
+    fn with(params: &str) -> String {
+        format!("$argon2id$v=19${params}${SALT}${HASH}")
+    }
+
+    #[track_caller]
+    fn assert_refused(text: &str) {
+        assert!(Parts::parse(text).is_none(), "{text}");
     }
 
     #[test]
     fn s21_a_verifier_reads_and_writes_as_a_phc_string() {
         let text = format!("$argon2id$v=19$m=19456,t=2,p=1${SALT}${HASH}");
-        let parts = Parts::parse(&text).ok().unwrap();
+        let parts = Parts::parse(&text).unwrap();
         assert_eq!(parts.params, Params::STANDARD);
         assert_eq!(*parts.text(), text);
     }
 
     #[test]
     fn an_imported_verifier_cannot_cost_without_limit() {
-        let with = |params: &str| format!("$argon2id$v=19${params}${SALT}${HASH}");
-        let cost = |what| Malformed::Cost { what };
-        assert_eq!(refusal(&with("m=4194304,t=1,p=1")), cost("memory"));
-        assert_eq!(refusal(&with("m=99999999999,t=1,p=1")), cost("memory"));
-        assert_eq!(refusal(&with("m=64,t=1000,p=1")), cost("passes"));
-        assert_eq!(refusal(&with("m=64,t=0,p=1")), Malformed::Form);
-        assert_eq!(refusal(&with("m=19456,t=2,p=64")), cost("lanes"));
-        assert_eq!(refusal(&with("m=7,t=2,p=1")), cost("memory"));
+        for (memory, passes, lanes, what) in [
+            (4_194_304, 1, 1, "memory"),
+            (7, 2, 1, "memory"),
+            (64, 1_000, 1, "passes"),
+            (64, 0, 1, "passes"),
+            (19_456, 2, 64, "lanes"),
+        ] {
+            assert_eq!(Params::new(memory, passes, lanes), Err(CostError(what)));
+            assert_refused(&with(&format!("m={memory},t={passes},p={lanes}")));
+        }
+        assert_refused(&with("m=99999999999,t=1,p=1"));
     }
 
     #[test]
     fn native_verifier_costs_at_most_ours_and_is_padded_s23() {
-        let with = |params: &str| format!("$argon2id$v=19${params}${SALT}${HASH}");
         // What libraries give by default, above our own.
         for costlier in ["m=19457,t=2,p=1", "m=65536,t=3,p=4", "m=47104,t=1,p=1"] {
-            let refused = refusal(&with(costlier));
-            assert_eq!(refused, Malformed::Cost { what: "memory" }, "{costlier}");
+            assert_refused(&with(costlier));
         }
         // OWASP's own alternatives, and what is weaker.
         for cheaper in [
@@ -287,7 +218,7 @@ mod tests {
             "m=64,t=1,p=8",
             "m=8,t=1,p=1",
         ] {
-            let own = Parts::parse(&with(cheaper)).ok().unwrap().params;
+            let own = Parts::parse(&with(cheaper)).unwrap().params;
             let missing = Params::STANDARD.padding_after(own.work_kib());
             let spent = own.work_kib() + missing.map_or(0, |missing| missing.work_kib());
             let short = Params::STANDARD.work_kib() - spent;
@@ -296,41 +227,48 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_argon2_string_is_refused() {
-        let bytes = |what| Malformed::Bytes { what };
+    fn other_spellings_of_a_hash_are_refused() {
         for text in [
             "",
             "hunter2",
             "$argon2id",
             "$argon2id$v=19",
-            "x$argon2id$v=19",
+            "$2b$12$abcdefgh",
         ] {
-            assert_eq!(refusal(text), Malformed::Form, "{text}");
+            assert_refused(text);
         }
-        assert_eq!(refusal("$2b$12$abcdefgh"), Malformed::Algorithm);
-        for kind in ["argon2", "argon2d", "argon2i"] {
-            let text = format!("${kind}$v=19$m=8,t=1,p=1$x$y");
-            assert_eq!(refusal(&text), Malformed::Algorithm);
-        }
-        for version in [16, 20] {
-            let text = format!("$argon2id$v={version}$m=8,t=1,p=1$x$y");
-            assert_eq!(refusal(&text), Malformed::Version);
-        }
-        for params in [
-            "",
-            "t=2,m=19456,p=1",
-            "m=+8,t=1,p=1",
-            "m=08,t=1,p=1",
-            "m=8,t=1,p=1,x=1",
+        assert_refused(&"$".repeat(257));
+        let good = with("m=8,t=1,p=1");
+        for (from, to) in [
+            ("$argon2id", "x$argon2id"),
+            ("argon2id", "argon2"),
+            ("argon2id", "argon2d"),
+            ("argon2id", "argon2i"),
+            ("v=19", "v=16"),
+            ("v=19", "v=20"),
+            ("v=19$", ""),
+            ("m=8,t=1,p=1", ""),
+            ("m=8,t=1", "t=1,m=8"),
+            ("m=8", "m=+8"),
+            ("m=8", "m=08"),
+            ("m=8", "m="),
+            ("p=1", "p=1,x=1"),
+            ("p=1", "p=1,p=1"),
+            ("FsdA$", "FsdB$"),
         ] {
-            let text = format!("$argon2id$v=19${params}${SALT}${HASH}");
-            assert_eq!(refusal(&text), Malformed::Form, "{params}");
+            assert_refused(&good.replace(from, to));
         }
-        let start = "$argon2id$v=19$m=19456,t=2,p=1";
-        assert_eq!(refusal(&format!("{start}$c2FsdA${HASH}")), bytes("salt"));
-        assert_eq!(refusal(&format!("{start}${SALT}$AAAA")), bytes("hash"));
-        assert_eq!(refusal(&format!("{start}${SALT}${HASH}=")), bytes("hash"));
-        assert_eq!(refusal(&format!("{start}${SALT}${HASH}$")), Malformed::Form);
-        assert_eq!(refusal(&"$".repeat(257)), Malformed::TooLong);
+        assert_refused(&format!("{good}="));
+        assert_refused(&format!("{good}$"));
+    }
+
+    #[test]
+    fn salt_has_8_to_48_bytes_and_hash_16_to_64() {
+        let zeros = |length| BASE64_NOPAD.encode(&vec![0; length]);
+        for (salt, hash) in (0..70).flat_map(|length| [(length, 32), (16, length)]) {
+            let text = format!("$argon2id$v=19$m=8,t=1,p=1${}${}", zeros(salt), zeros(hash));
+            let is_valid = (8..=48).contains(&salt) && (16..=64).contains(&hash);
+            assert_eq!(Parts::parse(&text).is_some(), is_valid, "{text}");
+        }
     }
 }

@@ -1,5 +1,4 @@
-//! What a new password must meet (S15, S18), and nothing beyond it: no composition rules, no
-//! history, no expiry (S17). Old passwords are never held to this; they are only compared.
+//! The rules for new passwords (S15, S18). There are no composition, history or expiry rules (S17).
 
 use std::sync::LazyLock;
 
@@ -50,10 +49,10 @@ pub enum Refusal {
         min: usize,
     },
     /// On the list of common passwords.
-    #[error("the password is one of the most common: choose another")]
+    #[error("the password is too common: choose another")]
     Common,
     /// On the configured list of stolen passwords.
-    #[error("the password is on a list of passwords that were stolen elsewhere: choose another")]
+    #[error("the password has appeared in a data breach: choose another")]
     Breached,
     /// It has the user id in it.
     #[error("the password contains the user id: choose another")]

@@ -1,11 +1,8 @@
-//! Certificate authorities for founding a cluster and for the demo: one for each kind of caller,
-//! so that each listener has trust anchors of its own, one for the nodes and one for cards.
+//! Certificate authorities for a new cluster and the demo: one each for nodes, cards and each kind
+//! of caller.
 //!
-//! A clearing house with its own PKI issues the certificates there, to the same shape, and
-//! configures its anchors; nothing in the service asks who made them. Validity is always passed
-//! in: TLS libraries judge by the real clock, cards are judged by the cluster's.
-//!
-//! Keys are ECDSA P-256, made with the operating system's randomness.
+//! A site can use its own PKI instead. Validity periods are passed in, because TLS uses the real
+//! clock and cards use the cluster's. Keys are ECDSA P-256, from the system's random generator.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -37,16 +34,16 @@ const END_OF_TIME: UnixMs = UnixMs(253_402_300_799_000);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The certificate library.
-    #[error("the certificate was not made: {0}")]
+    #[error("cannot create the certificate: {0}")]
     Rcgen(#[from] rcgen::Error),
     /// A certificate that was just made, or is to be loaded, does not read.
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
     /// The validity.
-    #[error("a certificate must end after it begins, and before the year 10000")]
+    #[error("a certificate must expire after its start time and before the year 10000")]
     Validity,
     /// A name in a certificate.
-    #[error("\"{0}\" cannot stand in a certificate")]
+    #[error("\"{0}\" is not a valid name for a certificate")]
     Name(String),
 }
 

@@ -1,4 +1,4 @@
-//! Cards in software against the check that real cards pass.
+//! Tests card verification with software cards.
 
 use rcgen::{DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose};
 

@@ -1,8 +1,6 @@
-//! Who a certificate says its holder is: the URI in its subject alternative name, and the
-//! fingerprint of its key (LOGIN.md, "Who calls").
+//! Extracts a caller's identity from its certificate: the SAN URI and the key's fingerprint.
 //!
-//! The TLS library has checked the chain before anything here is asked. That the holder is
-//! registered and its key is the pinned one is `domain`'s.
+//! TLS has already validated the chain. `domain` checks that the caller and key are registered.
 
 use std::fmt;
 use std::str::FromStr;
@@ -194,7 +192,7 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
 
 fn pin_of(certificate: &X509Certificate<'_>) -> KeyPin {
     let hash = digest::digest(&digest::SHA256, certificate.public_key().raw);
-    KeyPin(crate::digest_of(hash).0)
+    KeyPin(crate::digest::digest_of(hash).0)
 }
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! A smartcard in software, for the demo, drills and tests: a P-256 key and certificate that sign
-//! challenges as a card would. Its key is in a file; it is no substitute for a card.
+//! A software smartcard for the demo, drills and tests. Its key is in a file, so it is not secure.
 
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
@@ -23,10 +22,10 @@ pub enum Error {
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
     /// Its key cannot be read.
-    #[error("the card's key is no PKCS #8 PEM of a P-256 key")]
+    #[error("the card's key is not a P-256 key in PKCS #8 PEM format")]
     Key,
     /// The signing failed.
-    #[error("the card did not sign")]
+    #[error("the card could not sign the challenge")]
     Sign,
 }
 

@@ -1,10 +1,7 @@
-//! Approvals: operators' signed statements, what each is about, and when one counts (S34; LOGIN.md,
-//! "Administration").
+//! Operators' signed approvals: the arguments of each operation, and when an approval counts (S34).
 //!
-//! What an act's arguments are is said here and nowhere else, as names and values that a person can
-//! read: what is shown before signing is what is signed. Deliberately absent: signatures. The edge
-//! checks them; here an approval is counted by arithmetic, and kept so that anybody can check it
-//! again.
+//! Arguments are defined only here, in readable form, so that operators sign exactly what they are
+//! shown. The server verifies signatures; this module counts approvals and keeps them for audits.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Policy: the numbers and choices that operators set. Times are milliseconds of state time.
+//! The policy: limits and settings that operators control. Durations are in milliseconds.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,9 +1,7 @@
-//! Script identities: programs that run the plans which two operators approved, and nothing else
-//! (LOGIN.md, "Administration").
+//! Grants, with which two operators let a script run a session's operations.
 //!
-//! A grant names the script, the plan by its digest, the acts, a window and how many acts it may
-//! carry out. Each act that is carried out is counted in the log. Deliberately absent: promotion,
-//! policy, keys, accounts and approvals, which no grant can name.
+//! A grant names the script, the plan digest, the operations, a time window and a number of runs.
+//! It can never cover promotion, policy, keys, accounts or approvals.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What the log carries: a command, with who asked, when, and on which line.
+//! The log entry payload: a command with its actor, timestamp and line.
 
 use std::fmt;
 

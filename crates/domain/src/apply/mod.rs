@@ -1,4 +1,4 @@
-//! Applying an envelope: checks first, then changes, then the record of it. It cannot fail.
+//! Applies a log entry to the state: validate, change, audit. It is deterministic and cannot fail.
 
 pub mod envelope;
 pub mod outcome;
@@ -10,7 +10,7 @@ use crate::access::approval::Approval;
 use crate::access::{keys, registration, script};
 use crate::apply::envelope::{Actor, Command, Envelope};
 use crate::apply::outcome::{Answer, Outcome, Rejection};
-use crate::apply::request::{Answered, Asked, Known};
+use crate::apply::request::{Answered, RequestLookup, RequestStatus};
 use crate::audit::{self, Event, Kind, Verdict};
 use crate::auth::token::TokenId;
 use crate::auth::{change, initiation, login, token};
@@ -247,7 +247,7 @@ fn answer(
     command: &Command,
 ) -> Effect {
     if let Some(key) = envelope.request {
-        let known = state.requests.look_up(&Asked {
+        let known = state.requests.look_up(&RequestLookup {
             actor: &envelope.actor,
             method: envelope.command.method(),
             key,
@@ -258,9 +258,11 @@ fn answer(
         });
         let kind = kind_of(command);
         match known {
-            Known::New => {}
-            Known::Refused(rejection) => return Effect::rejected(rejection, Event::new(kind)),
-            Known::Answered(record) => {
+            RequestStatus::New => {}
+            RequestStatus::Refused(rejection) => {
+                return Effect::rejected(rejection, Event::new(kind));
+            }
+            RequestStatus::Answered(record) => {
                 let event = Event::new(Kind::Repeated).detail(record.method.clone());
                 let unseen = record.token;
                 let result = record.outcome.result.clone();

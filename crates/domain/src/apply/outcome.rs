@@ -1,4 +1,4 @@
-//! Outcomes: what applying an envelope answers.
+//! The results of applying a log entry: answers and rejections.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,4 @@
-//! Requests: a request that is sent again is answered again, and executed once (LINES.md,
-//! "Request ids").
+//! Request deduplication: a repeated request id returns the first result and is not executed again.
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -89,7 +88,7 @@ impl FromIterator<Answered> for Requests {
 }
 
 /// What is known of a request.
-pub(crate) enum Known<'a> {
+pub(crate) enum RequestStatus<'a> {
     /// It is new.
     New,
     /// It was answered so.
@@ -99,7 +98,7 @@ pub(crate) enum Known<'a> {
 }
 
 /// What `Requests::look_up` judges a request by.
-pub(crate) struct Asked<'a> {
+pub(crate) struct RequestLookup<'a> {
     pub(crate) actor: &'a Actor,
     pub(crate) method: &'static str,
     pub(crate) key: Key,
@@ -116,17 +115,17 @@ impl Requests {
         &self.records
     }
 
-    pub(crate) fn look_up(&self, asked: &Asked<'_>) -> Known<'_> {
+    pub(crate) fn look_up(&self, asked: &RequestLookup<'_>) -> RequestStatus<'_> {
         let any_line = planted::is(Fault::AnyLine);
         let caller = asked.actor.to_string();
         let key = (caller, asked.key.id, asked.method.to_owned());
         if let Some(record) = self.records.get(&key, asked.now) {
             return if record.body != asked.key.body {
-                Known::Refused(Rejection::RequestBodyDiffers)
+                RequestStatus::Refused(Rejection::RequestBodyDiffers)
             } else if record.line != *asked.line && !any_line {
-                Known::Refused(Rejection::LineChanged)
+                RequestStatus::Refused(Rejection::LineChanged)
             } else {
-                Known::Answered(record)
+                RequestStatus::Answered(record)
             };
         }
         let refused = match asked.key.id.minted_at() {
@@ -143,7 +142,7 @@ impl Requests {
                 .is_some_and(|count| *count >= RECORDS_A_CALLER_MAX)
                 .then_some(Rejection::TooMany),
         };
-        refused.map_or(Known::New, Known::Refused)
+        refused.map_or(RequestStatus::New, RequestStatus::Refused)
     }
 
     /// Whether there is a record of the same request already.

@@ -1,7 +1,7 @@
-//! Counting failed attempts, so that guessing is slow and nobody can shut another out (S12, S13).
+//! Throttles failed logins without letting an attacker lock people out (S12, S13).
 //!
-//! An address that succeeded lately has a count of its own; all others share one. An attacker
-//! who walks the user ids therefore delays strangers, not the people at their usual desks.
+//! An address with a recent success has its own counter and all others share one, so an attack does
+//! not delay people at their usual address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -54,7 +54,7 @@ impl Count {
 
 /// An address from which the password was right lately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Known {
+pub struct KnownAddress {
     /// When it last was.
     pub succeeded_at: UnixMs,
     /// Its own failures since.
@@ -67,7 +67,7 @@ pub struct Attempts {
     /// Of all addresses that are not known.
     pub strangers: Count,
     /// By known address.
-    pub known: BTreeMap<IpAddr, Known>,
+    pub known: BTreeMap<IpAddr, KnownAddress>,
     /// Since the last success, from anywhere.
     pub consecutive: u32,
     /// When people last had the failures forgotten.
@@ -76,7 +76,7 @@ pub struct Attempts {
 }
 
 impl Attempts {
-    fn known(&self, address: Option<IpAddr>, now: UnixMs) -> Option<&Known> {
+    fn known(&self, address: Option<IpAddr>, now: UnixMs) -> Option<&KnownAddress> {
         self.known
             .get(&address?)
             .filter(|known| now.since(known.succeeded_at) < KNOWN_FOR_MS)
@@ -154,7 +154,7 @@ impl Attempts {
             self.strangers = Count::default();
         }
         let Some(address) = address else { return };
-        let fresh = Known {
+        let fresh = KnownAddress {
             succeeded_at: now,
             count: Count::default(),
         };

@@ -1,4 +1,4 @@
-//! Factors: what a login checks. Secrets stand here sealed, under a key outside the store (S22).
+//! Authentication factors. Their secrets are encrypted with a key outside the store (S22).
 
 use std::fmt;
 use std::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! Tokens: what a login yields. Only their hashes stand here (S30).
+//! Access tokens. The state holds only their hashes (S30).
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! The arithmetic of TOTP steps (RFC 6238 §4.2). Codes themselves are the edge's work.
+//! TOTP time steps (RFC 6238 §4.2). The `credential` crate computes the codes.
 
 use crate::primitives::time::UnixMs;
 

@@ -1,11 +1,8 @@
-//! Participants: the firms, and what operators do to one as a whole.
+//! Participants (member firms): creation, suspension, resumption and deletion.
 //!
-//! A firm's people are shut out by the firm's own record, which every login and every act of its
-//! delegated administrators looks at; their tokens name how often the firm's were ended. So
-//! suspending takes the same work for a firm of ten people and of a hundred thousand, and nothing
-//! of their accounts is touched. After a deletion the accounts are erased too, some with every
-//! entry of the main line; none of them counts from the deletion on. Deliberately absent: the terms
-//! that a firm logs in on, which are `migration`'s.
+//! Suspension is O(1): logins and tokens are checked against the participant's record, and accounts
+//! are not modified. After a deletion the accounts stop working at once, and each main line entry
+//! erases a few of them.
 
 use serde::{Deserialize, Serialize};
 
@@ -98,7 +95,7 @@ impl Record for Participant {
 
 /// What takes two operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wanted {
+pub enum ParticipantChange {
     /// A suspended firm's people may log in again.
     Resume,
     /// The firm goes for good, with all its accounts; its id is never used again.
@@ -111,7 +108,7 @@ pub struct Act {
     /// The firm.
     pub participant: ParticipantId,
     /// What is to be done.
-    pub wanted: Wanted,
+    pub wanted: ParticipantChange,
     /// The firm as the operator saw it, if the operator says so.
     pub seen: Option<Digest>,
 }
@@ -119,8 +116,8 @@ pub struct Act {
 impl Act {
     pub(crate) fn name(&self) -> &'static str {
         match self.wanted {
-            Wanted::Resume => "participant.resume",
-            Wanted::Delete => "participant.delete",
+            ParticipantChange::Resume => "participant.resume",
+            ParticipantChange::Delete => "participant.delete",
         }
     }
 
@@ -134,8 +131,8 @@ impl Act {
 
     fn kind(&self) -> Kind {
         match self.wanted {
-            Wanted::Resume => Kind::ParticipantResumed,
-            Wanted::Delete => Kind::ParticipantDeleted,
+            ParticipantChange::Resume => Kind::ParticipantResumed,
+            ParticipantChange::Delete => Kind::ParticipantDeleted,
         }
     }
 }
@@ -171,8 +168,8 @@ impl Command {
         match self {
             Self::Suspend { .. } => "SuspendParticipant",
             Self::Say { act, .. } => match act.wanted {
-                Wanted::Resume => "ResumeParticipant",
-                Wanted::Delete => "DeleteParticipant",
+                ParticipantChange::Resume => "ResumeParticipant",
+                ParticipantChange::Delete => "DeleteParticipant",
             },
         }
     }
@@ -254,8 +251,8 @@ fn judge(state: &State, act: &Act) -> Result<Participant, Rejection> {
         return Err(Rejection::ChangedSince);
     }
     match act.wanted {
-        Wanted::Resume if firm.active() => Err(Rejection::AlreadySo),
-        Wanted::Resume | Wanted::Delete => Ok(firm.clone()),
+        ParticipantChange::Resume if firm.active() => Err(Rejection::AlreadySo),
+        ParticipantChange::Resume | ParticipantChange::Delete => Ok(firm.clone()),
     }
 }
 
@@ -286,8 +283,8 @@ fn say(state: &mut State, context: &Context<'_>, act: &Act, reason: &str, event:
         return effect;
     }
     match act.wanted {
-        Wanted::Resume => firm.status = Status::Active,
-        Wanted::Delete => {
+        ParticipantChange::Resume => firm.status = Status::Active,
+        ParticipantChange::Delete => {
             firm.status = Status::Deleted {
                 at: context.now,
                 by: By::Operator(operator),

@@ -1,9 +1,11 @@
-//! The identifiers. A value of one of these types is valid by existing: it was parsed at the edge.
+//! Identifier types. Every value has been validated by parsing.
 
 use std::fmt;
 use std::sync::Arc;
 
 use serde::de::{Deserializer, Visitor};
+
+use crate::primitives::time::UnixMs;
 use serde::{Deserialize, Serialize};
 
 pub use crate::primitives::card_number::CardNumber;
@@ -259,10 +261,10 @@ bytes16!(
 impl RequestId {
     /// The time that the caller wrote into the id (RFC 9562, 5.7); none if it is no UUIDv7.
     #[must_use]
-    pub fn minted_at(&self) -> Option<crate::UnixMs> {
+    pub fn minted_at(&self) -> Option<UnixMs> {
         let [a, b, c, d, e, f, version, _, variant, ..] = self.0;
         let is_v7 = version >> 4 == 7 && variant >> 6 == 0b10;
-        is_v7.then(|| crate::UnixMs(u64::from_be_bytes([0, 0, a, b, c, d, e, f])))
+        is_v7.then(|| UnixMs(u64::from_be_bytes([0, 0, a, b, c, d, e, f])))
     }
 }
 
@@ -282,7 +284,7 @@ mod tests {
     #[test]
     fn a_request_id_carries_its_time() {
         let id: RequestId = "0188a1f0-0000-7abc-8123-456789abcdef".parse().unwrap();
-        assert_eq!(id.minted_at(), Some(crate::UnixMs(0x0188_a1f0_0000)));
+        assert_eq!(id.minted_at(), Some(UnixMs(0x0188_a1f0_0000)));
         let v4: RequestId = "0188a1f0-0000-4abc-8123-456789abcdef".parse().unwrap();
         assert_eq!(v4.minted_at(), None);
         assert_eq!(id.to_string(), "0188a1f0-0000-7abc-8123-456789abcdef");

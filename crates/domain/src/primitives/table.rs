@@ -1,7 +1,6 @@
-//! Tables of records: persistent maps that keep their multiset hash up to date.
+//! Persistent maps that maintain their multiset hash.
 //!
-//! Cloning a table is O(1), so that a fork and a snapshot are. Deliberately absent: iteration
-//! while changing, and any removal that is not bounded.
+//! Cloning is O(1), which makes forks and snapshots cheap. Every bulk removal is bounded.
 
 use std::sync::Arc;
 

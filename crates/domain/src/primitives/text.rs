@@ -1,5 +1,4 @@
-//! What one person writes and another reads: names and reasons. Whoever signs an act rests on
-//! what a screen showed.
+//! Validates names and reasons, which operators must be able to read reliably before they sign.
 
 /// Whether a character shows as nothing or moves what stands around it: control characters, the
 /// two separators of lines, and what sets the direction of a text (Unicode's `Bidi_Control`).

@@ -1,4 +1,4 @@
-//! Time as the log knows it. The leader stamps it; nothing here reads a clock.
+//! Timestamps. The leader assigns them; this crate never reads a clock.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The digests of a state (LINES.md, "Digests"), and what they are counted from.
+//! Computes the state's account digest and full digest.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Firms in the state: what follows from a firm's record for its people.
+//! Queries on how a participant's record affects its accounts.
 
 use super::State;
 use crate::directory::account::{Account, By, Status};

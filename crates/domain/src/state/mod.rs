@@ -1,4 +1,4 @@
-//! The state: everything that a line knows, in memory, in persistent maps. A clone is O(1).
+//! The in-memory state of a line. It uses persistent maps, so a clone is O(1).
 
 use std::sync::Arc;
 
@@ -114,12 +114,12 @@ impl Short {
 
 /// A value that changes seldom, with its digest.
 #[derive(Debug, Clone)]
-pub(crate) struct Held<T> {
+pub(crate) struct Digested<T> {
     value: Arc<T>,
     digest: Digest,
 }
 
-impl<T: Serialize> Held<T> {
+impl<T: Serialize> Digested<T> {
     pub(crate) fn new(value: T) -> Self {
         Self {
             digest: Digest::of("held", &[&encoding::encode(&value)]),
@@ -128,7 +128,7 @@ impl<T: Serialize> Held<T> {
     }
 }
 
-impl<T> std::ops::Deref for Held<T> {
+impl<T> std::ops::Deref for Digested<T> {
     type Target = T;
     fn deref(&self) -> &T {
         &self.value
@@ -139,11 +139,11 @@ impl<T> std::ops::Deref for Held<T> {
 #[derive(Debug, Clone)]
 pub struct State {
     pub(crate) header: Header,
-    pub(crate) founding: Option<Held<Founding>>,
-    pub(crate) centres: Option<Held<Centres>>,
-    pub(crate) certificate: Option<Held<Certificate>>,
-    pub(crate) policy: Held<Policy>,
-    pub(crate) calendar: Held<Calendar>,
+    pub(crate) founding: Option<Digested<Founding>>,
+    pub(crate) centres: Option<Digested<Centres>>,
+    pub(crate) certificate: Option<Digested<Certificate>>,
+    pub(crate) policy: Digested<Policy>,
+    pub(crate) calendar: Digested<Calendar>,
     pub(crate) participants: Table<Participant>,
     /// The deleted ones of which accounts are left; it follows from the two tables.
     pub(crate) erasing: OrdSet<ParticipantId>,
@@ -154,7 +154,7 @@ pub struct State {
     pub(crate) by_card: OrdMap<CardNumber, AccountId>,
     pub(crate) change_requests: ChangeRequests,
     pub(crate) reviews: Expiring<Review>,
-    pub(crate) migration: Held<Migration>,
+    pub(crate) migration: Digested<Migration>,
     pub(crate) terms: Table<Terms>,
     pub(crate) proposals: Expiring<Proposal>,
     pub(crate) pending: Expiring<Pending>,
@@ -204,8 +204,8 @@ impl State {
             founding: None,
             centres: None,
             certificate: None,
-            policy: Held::new(Policy::default()),
-            calendar: Held::new(Calendar::default()),
+            policy: Digested::new(Policy::default()),
+            calendar: Digested::new(Calendar::default()),
             participants: Table::default(),
             erasing: OrdSet::new(),
             accounts: Table::default(),
@@ -214,7 +214,7 @@ impl State {
             by_card: OrdMap::new(),
             change_requests: ChangeRequests::default(),
             reviews: Expiring::default(),
-            migration: Held::new(Migration::default()),
+            migration: Digested::new(Migration::default()),
             terms: Table::default(),
             proposals: Expiring::default(),
             pending: Expiring::default(),

@@ -1,8 +1,8 @@
-//! A state piece by piece, as snapshots and genesis files hold it.
+//! Converts the state to and from the rows of snapshots and genesis files.
 
 use serde::{Deserialize, Serialize};
 
-use super::{Header, Held, RULES_VERSION, State};
+use super::{Digested, Header, RULES_VERSION, State};
 use crate::access::approval::Pending;
 use crate::access::keys::Key;
 use crate::access::policy::Policy;
@@ -18,7 +18,7 @@ use crate::auth::token::{Endings, Token};
 use crate::directory::account::Account;
 use crate::directory::account::review::Review;
 use crate::directory::change_request::ChangeRequest;
-use crate::directory::notice::{Counts, Notice, Told};
+use crate::directory::notice::{Counts, Notice, NoticeHistory};
 use crate::directory::participant::Participant;
 use crate::schedule::calendar::Calendar;
 use crate::schedule::session::{Approvals, Hold, Plan};
@@ -80,7 +80,7 @@ pub enum Row {
     /// A notice that waits for its mail.
     Notice(Box<Notice>),
     /// How often somebody was told something lately.
-    Told(Told),
+    Told(NoticeHistory),
     /// What of notices was not kept.
     NoticeCounts(Counts),
     /// An act that waits for another operator's approval.
@@ -99,10 +99,13 @@ pub enum Row {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Damaged {
     /// There is no header among them.
-    #[error("the rows hold no header")]
+    #[error("the stored state has no header")]
     NoHeader,
     /// The rules are newer than this program.
-    #[error("the state follows rules {found}, this program knows rules up to {RULES_VERSION}")]
+    #[error(
+        "the state uses rules version {found}, but this binary supports only up to \
+         {RULES_VERSION}; run a newer tidemark version"
+    )]
     NewerRules {
         /// The rules' version.
         found: u32,
@@ -162,17 +165,17 @@ impl State {
         for row in rows {
             match row {
                 Row::Header(found) => header = Some(found),
-                Row::Founding(founding) => state.founding = Some(Held::new(*founding)),
-                Row::Centres(centres) => state.centres = Some(Held::new(*centres)),
+                Row::Founding(founding) => state.founding = Some(Digested::new(*founding)),
+                Row::Centres(centres) => state.centres = Some(Digested::new(*centres)),
                 Row::Certificate(certificate) => {
-                    state.certificate = Some(Held::new(*certificate));
+                    state.certificate = Some(Digested::new(*certificate));
                 }
-                Row::Policy(policy) => state.policy = Held::new(policy),
-                Row::Calendar(calendar) => state.calendar = Held::new(*calendar),
+                Row::Policy(policy) => state.policy = Digested::new(policy),
+                Row::Calendar(calendar) => state.calendar = Digested::new(*calendar),
                 Row::Participant(participant) => state.restore_participant(participant),
                 Row::Account(account) => state.put_account(*account),
                 Row::ChangeRequest(request) => state.change_requests.set(*request),
-                Row::Migration(migration) => state.migration = Held::new(migration),
+                Row::Migration(migration) => state.migration = Digested::new(migration),
                 Row::Terms(terms) => drop(state.terms.set(terms)),
                 Row::Proposal(proposal) => state.proposals.set(*proposal),
                 Row::Revocations(kept) => drop(state.revocations.set(*kept)),

@@ -1,10 +1,7 @@
-//! Backups of the main line, and how a cluster begins with one.
+//! Backup metadata, and initialising a cluster from a backup.
 //!
-//! What a backup is of stands in its file, and in the founding record of every cluster that begins
-//! with it. Such a cluster is another one: it has another uuid, other nodes and other certificates,
-//! and its line begins at entry 0. Its first state is the backup's without what belonged to the old
-//! cluster, and its first entry is the founding, which ends here what every change of lines ends
-//! (LINES.md). Deliberately absent: files, and the key that seals them.
+//! A restored cluster is a new one, with its own UUID, nodes and certificates, and a log that
+//! starts at entry 0. Its first entry ends all tokens and short-lived codes from the backup.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! The cluster: how it was founded, who is registered with it, and its clock.
+//! Cluster-wide commands: initialisation, policy, rules version and the clock.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ use crate::primitives::id::{
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::Calendar;
 use crate::schedule::clock_repair::ClockRepair;
-use crate::state::{Held, RULES_VERSION, State};
+use crate::state::{Digested, RULES_VERSION, State};
 use crate::topology::backup::{self, BackupId, Restored};
 use crate::topology::centre::Centres;
 use crate::topology::protection;
@@ -295,14 +295,14 @@ fn found(state: &mut State, context: &Context<'_>, founding: &Founding) -> Effec
     let rules = founding.rules_version.unwrap_or(rules::V1);
     state.header.rules_version = state.header.rules_version.max(rules);
     state.header.clock_offset_ms = founding.clock_offset_ms;
-    state.centres = Some(Held::new(Centres::founded(founding)));
-    state.founding = Some(Held::new(founding.clone()));
+    state.centres = Some(Digested::new(Centres::founded(founding)));
+    state.founding = Some(Digested::new(founding.clone()));
     // What else there is came with the backup.
     if let Some(restored) = &founding.restored {
         return backup::begin(state, context, founding, restored);
     }
-    state.policy = Held::new(founding.policy.clone());
-    state.calendar = Held::new(founding.calendar.clone());
+    state.policy = Digested::new(founding.policy.clone());
+    state.calendar = Digested::new(founding.calendar.clone());
     state.keys = keys::founded(&founding.keys, context.now);
     registration::found(state, founding, context.now);
     Effect::done(Answer::Nothing, event.detail(founding.title.clone()))
@@ -374,7 +374,7 @@ pub(crate) fn set_policy(
     let mut effect = Effect::done(approved, Event::new(Kind::ActApproved).detail(detail));
     if counted.have >= counted.need {
         protection::policy_changes(state, context, policy);
-        state.policy = Held::new(policy.clone());
+        state.policy = Digested::new(policy.clone());
         let approved = event.approved(counted.act);
         effect.events.push(approved);
     }

@@ -1,9 +1,7 @@
-//! Promotion: the other centre goes on with a new main line, without the old one's consent
-//! (LINES.md, "Promotion").
+//! Promotion (failover): the secondary starts a new main line without the old primary.
 //!
-//! Two operators sign its terms, and what they signed is the certificate: the new line begins with
-//! it, and an old node that is shown it stops serving. What can be claimed of the loss is decided
-//! here, by arithmetic. Deliberately absent: sealing, replaying, files.
+//! Two operators sign the terms. The signed promotion order (`Certificate`) starts the new line and
+//! fences any old node that receives it. This module also assesses the data loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -22,7 +20,7 @@ use crate::primitives::encoding;
 use crate::primitives::id::{CentreName, NodeId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::session::{self, Plan};
-use crate::state::{Held, State};
+use crate::state::{Digested, State};
 use crate::topology::centre::{self, Centres, Retired};
 use crate::topology::cluster::Centre;
 use crate::topology::protection::{self, Mode, Protection};
@@ -55,7 +53,7 @@ impl std::str::FromStr for SealId {
 
 /// The text is not 32 hexadecimal digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a seal's name is 32 hexadecimal digits")]
+#[error("a freeze id is 32 hexadecimal digits")]
 pub struct NotASeal;
 
 /// What is lost of what the old main line answered.
@@ -194,7 +192,7 @@ pub struct Certificate {
 
 /// What was found at the centre that is to become the primary.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
+pub struct LossEvidence {
     /// How many nodes the centre has.
     pub nodes: usize,
     /// How many of them are sealed.
@@ -219,14 +217,14 @@ pub struct Stopped {
     pub beyond: Option<u64>,
 }
 
-impl Found {
+impl LossEvidence {
     /// What can be claimed of the loss, and why (LINES.md, Promotion 4).
     #[must_use]
     pub fn claim(&self) -> (Loss, &'static str) {
         if self.contested {
             return (
                 Loss::Unknown,
-                "two lines began in this epoch, and the other one answered too",
+                "two main lines started in this epoch, and the other one also acknowledged writes",
             );
         }
         let (loss, why) = self.nothing_or_unknown();
@@ -246,35 +244,39 @@ impl Found {
         if self.sealed < enough {
             return (
                 Loss::Unknown,
-                "too few nodes are sealed: others may hold what was answered",
+                "too few of this centre's nodes are available: the others may hold acknowledged \
+                 writes",
             );
         }
         if self.degraded {
             return (
                 Loss::Unknown,
-                "the old line had given this centre up, and answered without it",
+                "replication was degraded: writes were acknowledged without this centre",
             );
         }
         match (self.mode, self.stopped.map(|stopped| stopped.gave_up)) {
             (Mode::Async, _) => (
                 Loss::Unknown,
-                "the policy was async: answers did not wait for this centre",
+                "the replication mode is async: writes are acknowledged without waiting for this \
+                 centre",
             ),
             (Mode::Strict, _) => (
                 Loss::None,
-                "the policy was strict: nothing was answered without this centre",
+                "the replication mode is strict: every acknowledged write reached this centre",
             ),
             (Mode::Sync, Some(false)) => (
                 Loss::None,
-                "the old primary has stopped, and had not given this centre up",
+                "the old primary is fenced, and replication was synchronous until then",
             ),
             (Mode::Sync, Some(true)) => (
                 Loss::Unknown,
-                "the old primary had given this centre up, and answered without it",
+                "the old primary had degraded to asynchronous replication and acknowledged writes \
+                 without this centre",
             ),
             (Mode::Sync, None) => (
                 Loss::Unknown,
-                "the old primary may have given this centre up since it was last heard",
+                "the old primary is not fenced, and may have degraded to asynchronous replication \
+                 since the last contact",
             ),
         }
     }
@@ -507,8 +509,8 @@ fn carry_out(
         strict_until: 0,
         sync_until: 0,
     };
-    state.centres = Some(Held::new(centres));
-    state.certificate = Some(Held::new(certificate.clone()));
+    state.centres = Some(Digested::new(centres));
+    state.certificate = Some(Digested::new(certificate.clone()));
     // Entries count from the start again: a notice that waits must not stand where a new one will.
     state.outbox.rename(context.at);
     effect

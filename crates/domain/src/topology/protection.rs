@@ -1,9 +1,7 @@
-//! Protection: what an answer of the main line waits for beyond the primary's own quorum
-//! (LINES.md, "Protection").
+//! The replication mode: whether acknowledging a write waits for the secondary.
 //!
-//! A change is protected once w of the n registered nodes of the secondary centre have persisted
-//! it. Here stands what the log knows: the mode, whether the line is degraded, and up to which
-//! entry a stricter promise was given. Deliberately absent: who has persisted what, and any wait.
+//! A write is protected once a quorum of the secondary's nodes has persisted it. The state holds
+//! the mode, whether replication is degraded, and the last entry covered by a stricter mode.
 
 use serde::{Deserialize, Serialize};
 

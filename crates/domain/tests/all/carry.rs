@@ -18,7 +18,7 @@ use domain::auth::factor::Method;
 use domain::auth::portal::LandingOption;
 use domain::directory::account::Class;
 use domain::directory::change_request::Act;
-use domain::directory::participant::Wanted;
+use domain::directory::participant::ParticipantChange;
 use domain::schedule::session::Evidence;
 use domain::{Digest, LineId, State, UnixMs};
 use proptest::prelude::*;
@@ -108,8 +108,8 @@ fn carry_out(world: &mut World, step: Step) -> Came {
             let firm = if who.starts_with('A') { "A" } else { "B" };
             let wanted = match (step.how, step.wait_s) {
                 (0, _) => return world.suspend_firm("ann", firm).result,
-                (1, 0..10) => Wanted::Delete,
-                (_, _) => Wanted::Resume,
+                (1, 0..10) => ParticipantChange::Delete,
+                (_, _) => ParticipantChange::Resume,
             };
             world.say_of_firm("ann", firm, wanted);
             world.say_of_firm("ben", firm, wanted)

@@ -8,7 +8,7 @@ use domain::schedule::session::Phase;
 use domain::topology::centre::Command;
 use domain::topology::centre::nodes::Change;
 use domain::topology::cluster::Node;
-use domain::topology::promotion::{Begin, Certificate, Found, Loss, SealId, Stopped, Terms};
+use domain::topology::promotion::{Begin, Certificate, Loss, LossEvidence, SealId, Stopped, Terms};
 use domain::topology::protection;
 use domain::topology::protection::Mode;
 use domain::{Answer, CentreName, LogId, NodeId, OperatorId, Rejection};
@@ -236,7 +236,7 @@ fn a_certificate_that_does_not_fit_begins_nothing_s34() {
 
 #[test]
 fn no_loss_is_claimed_only_where_nothing_answered_can_be_gone_i11() {
-    let found = Found {
+    let found = LossEvidence {
         nodes: 3,
         sealed: 2,
         mode: Mode::Strict,
@@ -244,10 +244,10 @@ fn no_loss_is_claimed_only_where_nothing_answered_can_be_gone_i11() {
         stopped: None,
         contested: false,
     };
-    let loss = |found: Found| found.claim().0;
+    let loss = |found: LossEvidence| found.claim().0;
     assert_eq!(loss(found.clone()), Loss::None);
     let stopped = |gave_up, beyond| Some(Stopped { gave_up, beyond });
-    let sync = |stopped| Found {
+    let sync = |stopped| LossEvidence {
         mode: Mode::Sync,
         stopped,
         ..found.clone()
@@ -258,42 +258,42 @@ fn no_loss_is_claimed_only_where_nothing_answered_can_be_gone_i11() {
     assert_eq!(loss(sync(stopped(true, None))), Loss::Unknown);
     // What it has and this centre has not is all that can be gone.
     assert_eq!(loss(sync(stopped(true, Some(7)))), Loss::AtMost(7));
-    let two_lines = Found {
+    let two_lines = LossEvidence {
         contested: true,
         ..sync(stopped(false, Some(0)))
     };
     assert_eq!(loss(two_lines), Loss::Unknown);
-    let too_few = Found {
+    let too_few = LossEvidence {
         sealed: 1,
         ..found.clone()
     };
     // One of three learners may be the one without the acknowledged entry.
     assert_eq!(loss(too_few), Loss::Unknown);
-    let degraded = Found {
+    let degraded = LossEvidence {
         degraded: true,
         ..sync(stopped(false, None))
     };
     assert_eq!(loss(degraded), Loss::Unknown);
-    let loose = Found {
+    let loose = LossEvidence {
         mode: Mode::Async,
         stopped: stopped(false, None),
         ..found.clone()
     };
     assert_eq!(loss(loose), Loss::Unknown);
     let (one, five) = (
-        Found {
+        LossEvidence {
             nodes: 1,
             sealed: 1,
             ..found.clone()
         },
-        Found {
+        LossEvidence {
             nodes: 5,
             sealed: 3,
             ..found.clone()
         },
     );
     assert_eq!((loss(one), loss(five.clone())), (Loss::None, Loss::None));
-    assert_eq!(loss(Found { sealed: 2, ..five }), Loss::Unknown);
+    assert_eq!(loss(LossEvidence { sealed: 2, ..five }), Loss::Unknown);
 }
 
 #[test]

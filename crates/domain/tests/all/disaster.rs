@@ -12,7 +12,7 @@ use domain::auth::portal::LandingOption;
 use domain::directory::account::Account;
 use domain::directory::notice;
 use domain::directory::notice::forgotten::TOLD_MAX;
-use domain::schedule::session::unplanned::Found;
+use domain::schedule::session::unplanned::BoundaryOutcome;
 use domain::schedule::session::{Act, Command as Plan, Evidence, Phase};
 use domain::{Command, NodeId, Rejection, SessionId};
 
@@ -194,7 +194,7 @@ fn an_unplanned_branch_that_does_not_fence_the_main_line_is_dropped_too() {
     branch.close("S2", SATURDAY_2300);
     // Cut off, the primary held its own session 3.
     main.start("S3", SATURDAY_2300);
-    main.done(&node(), adopt(&order, Found::OnMainLine));
+    main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
     assert_eq!(main.state.unplanned().count(), 1);
     promoted(&mut main);
     assert_eq!(main.state.unplanned().count(), 0);
@@ -214,7 +214,7 @@ fn an_order_that_the_new_main_line_hears_of_late_is_dropped_and_its_evidence_sea
             // By the timetable, before anybody said that a branch ran.
             main.done(&node(), start());
         }
-        main.done(&node(), adopt(&order, Found::OnMainLine));
+        main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
         assert_eq!(plan(&main).phase, Phase::Abandoned);
         if !begun {
             main.done(&node(), start());

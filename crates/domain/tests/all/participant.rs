@@ -11,7 +11,7 @@ use domain::auth::token::Ending;
 use domain::directory::account;
 use domain::directory::account::{Class, Imported, Status};
 use domain::directory::change_request::Act;
-use domain::directory::participant::{self, Participant, Wanted};
+use domain::directory::participant::{self, Participant, ParticipantChange};
 use domain::schedule::session::{Command as Plan, Reply, Whose};
 use domain::state::ERASED_AN_ENTRY;
 use domain::{Actor, Answer, Carry, Command, Outcome, ParticipantId, Rejection, State};
@@ -50,7 +50,7 @@ fn suspend(world: &mut World, by: &Actor, name: &str, reason: &str) -> Outcome {
 }
 
 /// Both operators say it.
-fn both(world: &mut World, name: &str, wanted: Wanted) {
+fn both(world: &mut World, name: &str, wanted: ParticipantChange) {
     for (who, have) in [("ann", 1), ("ben", 2)] {
         let said = world.say_of_firm(who, name, wanted);
         let approved = Answer::Approved { have, need: 2 };
@@ -146,7 +146,7 @@ fn all_tokens_of_a_firm_end_by_one_record_however_many_there_are_s32() {
     // Its administrator acts no more, and its tokens do not come back with it.
     let acted = world.suspend(&front(), Some(admin), "AU1");
     assert_eq!(refused(&acted), Rejection::TokenEnded);
-    both(&mut world, "A", Wanted::Resume);
+    both(&mut world, "A", ParticipantChange::Resume);
     assert!(own.iter().all(|token| !live(&world.state, token)));
     assert!(issued(&world.login("AU1", CARD, "friday")));
     let fresh = *world.tokens.last().unwrap();
@@ -178,18 +178,18 @@ fn a_login_and_an_initiation_under_way_do_not_outlive_the_suspension() {
 fn resuming_a_firm_takes_two_operators_s34() {
     let mut world = World::in_session_1();
     world.suspend_firm("ann", "A");
-    let first = world.say_of_firm("ann", "A", Wanted::Resume);
+    let first = world.say_of_firm("ann", "A", ParticipantChange::Resume);
     let one = Came::Done(Answer::Approved { have: 1, need: 2 });
     assert_eq!(first.result, one);
-    let again = world.say_of_firm("ann", "A", Wanted::Resume);
+    let again = world.say_of_firm("ann", "A", ParticipantChange::Resume);
     assert_eq!(again.result, one, "one person twice is one");
     assert!(!found(&world, "A").active());
     // Who says something else of the firm begins anew.
-    let other = world.say_of_firm("ben", "A", Wanted::Delete);
+    let other = world.say_of_firm("ben", "A", ParticipantChange::Delete);
     assert_eq!(other.result, one);
-    let resumed = world.say_of_firm("ben", "A", Wanted::Resume);
+    let resumed = world.say_of_firm("ben", "A", ParticipantChange::Resume);
     assert_eq!(resumed.result, one);
-    world.say_of_firm("ann", "A", Wanted::Resume);
+    world.say_of_firm("ann", "A", ParticipantChange::Resume);
     assert!(found(&world, "A").active());
     let kinds: Vec<Kind> = world
         .rows
@@ -199,7 +199,7 @@ fn resuming_a_firm_takes_two_operators_s34() {
         .map(|row| row.kind)
         .collect();
     assert_eq!(kinds, [Kind::ParticipantResumed, Kind::ActApproved]);
-    let nothing = world.say_of_firm("ann", "A", Wanted::Resume);
+    let nothing = world.say_of_firm("ann", "A", ParticipantChange::Resume);
     assert_eq!(refused(&nothing), Rejection::AlreadySo);
     assert!(issued(&world.login("AU1", CARD, "friday")));
 }
@@ -213,7 +213,7 @@ fn what_two_operators_say_is_of_the_firm_that_they_saw() {
     let command = participant::Command::Say {
         act: participant::Act {
             participant: firm("A"),
-            wanted: Wanted::Delete,
+            wanted: ParticipantChange::Delete,
             seen: Some(seen),
         },
         reason: "it left".into(),
@@ -242,7 +242,7 @@ fn a_deleted_firm_takes_its_accounts_with_it_and_its_id_is_never_used_again() {
     let mut world = World::in_session_1();
     world.login("AU1", CARD, "friday");
     let token = *world.tokens.last().unwrap();
-    both(&mut world, "A", Wanted::Delete);
+    both(&mut world, "A", ParticipantChange::Delete);
     assert!(found(&world, "A").deleted());
     assert!(world.state.tokens().get(&token, world.now).is_none());
     for account in world.state.accounts() {
@@ -284,7 +284,7 @@ fn a_deleted_firm_takes_its_accounts_with_it_and_its_id_is_never_used_again() {
     }
     let (_, made) = world.make(&operator("ann"), None, "AU9", Act::Create(Box::new(person)));
     assert_eq!(refused(&made), Rejection::OtherParticipant);
-    for wanted in [Wanted::Resume, Wanted::Delete] {
+    for wanted in [ParticipantChange::Resume, ParticipantChange::Delete] {
         let said = world.say_of_firm("ann", "A", wanted);
         assert_eq!(refused(&said), Rejection::OtherParticipant);
     }
@@ -310,7 +310,7 @@ fn a_large_firm_is_gone_at_once_and_erased_a_bounded_number_an_entry() {
     let large = [Participant::new(firm("L"), "large".into())];
     let imported = world.import(&large, &accounts);
     assert!(matches!(imported.result, Came::Done(_)), "{imported:?}");
-    both(&mut world, "L", Wanted::Delete);
+    both(&mut world, "L", ParticipantChange::Delete);
     let left = |state: &State| {
         let of = state.accounts().filter(|of| of.participant == firm("L"));
         of.filter(|of| !of.deleted()).count()
@@ -365,7 +365,7 @@ fn on_a_branch_it_acts_at_once_wants_to_be_repeated_and_is_discarded_r44() {
     let carry = Carry::DiscardedAtRollover;
     assert_eq!(done.result, Came::Done(Answer::Changed { carry }));
     assert!(branch.state.tokens().get(&token, branch.now).is_none());
-    let refusal = branch.say_of_firm("ann", "A", Wanted::Resume);
+    let refusal = branch.say_of_firm("ann", "A", ParticipantChange::Resume);
     assert_eq!(refused(&refusal), Rejection::MainLineOnly);
     close_both(&mut main, &mut branch);
     let evidence = branch.evidence();

@@ -13,7 +13,7 @@ use domain::auth::token::TokenId;
 use domain::directory::account::review::{KEPT_MS, REVIEWS_MAX, Review, ReviewId};
 use domain::directory::account::{self, By};
 use domain::directory::change_request::Act;
-use domain::directory::participant::Wanted;
+use domain::directory::participant::ParticipantChange;
 use domain::{
     Actor, Answer, Carry, Command, FrontEndId, LineId, OperatorId, ParticipantId, Rejection, Row,
     State,
@@ -188,7 +188,7 @@ fn what_two_people_wanted_waits_for_nobody_s34() {
                 reason: "as agreed".to_owned(),
             }),
         );
-        world.say_of_firm(who, "B", Wanted::Delete);
+        world.say_of_firm(who, "B", ParticipantChange::Delete);
     }
     let firm = ParticipantId::parse("B").unwrap();
     assert!(world.state.participant(&firm).unwrap().deleted());

@@ -7,7 +7,7 @@ use crate::approval::{granted, open, script_actor, scripted, terms, used};
 use crate::unplanned::{adopt, order_by, serving};
 use crate::world::*;
 use domain::access::script::{self, Deed, Terms};
-use domain::schedule::session::unplanned::Found;
+use domain::schedule::session::unplanned::BoundaryOutcome;
 use domain::topology::centre::Command as Centre;
 use domain::{CentreName, Command, Rejection};
 
@@ -151,7 +151,7 @@ fn r41_a_script_opens_without_the_primary_as_granted_and_the_main_line_counts_it
     assert_eq!(used(&main), 0);
     // The main line takes it over after the window, and counts it all the same.
     main.at(once.until);
-    main.done(&node(), adopt(&order, Found::OnMainLine));
+    main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
     assert_eq!(used(&main), 1);
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::world::*;
 use domain::audit::Kind;
 use domain::directory::account::Account;
-use domain::schedule::session::unplanned::{Found, Order, Used};
+use domain::schedule::session::unplanned::{BoundaryOutcome, Order, Used};
 use domain::schedule::session::{Act, Command as Plan, Phase};
 use domain::{Actor, Command, LineId, LogId, NodeId, Rejection, State, UnixMs};
 
@@ -48,7 +48,7 @@ fn begin(order: &Order) -> Command {
     Command::Session(Plan::BeginUnplanned { order })
 }
 
-pub(crate) fn adopt(order: &Order, found: Found) -> Command {
+pub(crate) fn adopt(order: &Order, found: BoundaryOutcome) -> Command {
     let order = Box::new(order.clone());
     Command::Session(Plan::Adopt { order, found })
 }
@@ -145,14 +145,14 @@ fn the_main_line_takes_it_over_once_and_rolls_it_over_i4_i8_i10() {
     let accounts = main.state.digests().account;
     main.at(SATURDAY_2200.plus(30 * MINUTE));
     assert_eq!(
-        main.rejected(&operator("ann"), adopt(&order, Found::OnMainLine)),
+        main.rejected(&operator("ann"), adopt(&order, BoundaryOutcome::OnMainLine)),
         Rejection::NotAllowed
     );
-    main.done(&node(), adopt(&order, Found::OnMainLine));
+    main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
     assert_eq!(phase(&main), Phase::Open);
     assert_eq!(main.state.header().fence, Some(session("S2")), "R18");
     assert_eq!(
-        main.rejected(&node(), adopt(&order, Found::OnMainLine)),
+        main.rejected(&node(), adopt(&order, BoundaryOutcome::OnMainLine)),
         Rejection::AlreadySo
     );
     let again = Command::Session(Plan::Open {
@@ -192,7 +192,7 @@ fn a_session_that_the_primary_holds_meanwhile_goes_on_beside_it() {
     branch.close("S2", SATURDAY_2300);
     // Cut off, the primary held its own session 3.
     main.start("S3", SATURDAY_2300);
-    main.done(&node(), adopt(&order, Found::OnMainLine));
+    main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
     let header = main.state.header();
     assert_eq!(
         (&header.fence, &header.current),
@@ -236,10 +236,10 @@ fn an_opening_at_the_cut_off_primary_gives_way_unless_the_secondary_confirmed_it
             verified: vec![NodeId(4), NodeId(5)],
         }),
     );
-    let rejected = confirmed.rejected(&node(), adopt(&order, Found::OnMainLine));
+    let rejected = confirmed.rejected(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
     assert_eq!(rejected, Rejection::WrongPhase { phase: Phase::Open });
 
-    main.done(&node(), adopt(&order, Found::OnMainLine));
+    main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
     let plan = main.state.plan(&session("S2")).unwrap();
     assert_eq!(plan.boundary.unwrap().digest, Some(order.genesis));
     assert_eq!(main.state.header().fence, Some(session("S2")));
@@ -271,7 +271,10 @@ fn what_is_not_on_the_main_line_is_named_in_the_plan_and_in_the_audit() {
         used_count: 3,
         ..kept.clone()
     };
-    main.done(&node(), adopt(&order, Found::NotOnMainLine { from: 91 }));
+    main.done(
+        &node(),
+        adopt(&order, BoundaryOutcome::NotOnMainLine { from: 91 }),
+    );
     let plan = main.state.plan(&session("S2")).unwrap();
     let unplanned = plan.unplanned.as_ref().unwrap();
     assert!(unplanned.is_off_main_line());

@@ -1,5 +1,4 @@
-//! The file of a backup: what it is of in clear, then the state, sealed piece by piece
-//! (AES-256-GCM), then a checksum over all before it.
+//! The backup file format: a clear header, the state encrypted in pieces (AES-256-GCM), a checksum.
 //!
 //! ```text
 //! "tidemark backup 1\n"
@@ -9,12 +8,10 @@
 //! 's' 32 bytes            BLAKE3 of everything before
 //! ```
 //!
-//! Numbers are big endian. Each file has a key of its own, derived from the sealing key that the
-//! header names and from the salt, so that a counter can be the nonce. Authenticated with each
-//! piece are everything before the first one, its place, and whether it is the last: a piece that
-//! is altered, left out, moved, or taken from another file does not open, and neither does any
-//! under another header. The checksum finds what a disk or a copy does, without any key; it keeps
-//! out nobody. Deliberately absent: what the state looks like inside.
+//! Numbers are big-endian. Each file's key is derived from the salt and the key that the header
+//! names, so a counter can be the nonce. Each piece authenticates the header, its position and
+//! whether it is the last: a changed, missing, moved or foreign piece fails to decrypt. The
+//! checksum needs no key and detects only accidental damage.
 
 use std::io::{self, Read};
 
@@ -26,7 +23,7 @@ use ring::aead::{Aad, LessSafeKey, Nonce};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::Entropy;
+use crate::entropy::Entropy;
 use crate::keys::keyring::Keyring;
 use crate::statement::Statement;
 
@@ -51,7 +48,7 @@ const SUM: u8 = b's';
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It does not begin as one.
-    #[error("this is no backup of a form that is known here")]
+    #[error("the file is not a tidemark backup, or is from a newer version")]
     NotABackup,
     /// It is a backup, and not as it was written.
     #[error("the backup is damaged at piece {piece}: {why}")]
@@ -62,7 +59,10 @@ pub enum Error {
         why: &'static str,
     },
     /// The key file lacks the key that sealed it.
-    #[error("the key file does not hold key {key}, which sealed the backup")]
+    #[error(
+        "the backup is encrypted with key {key}, which is not in the key file; use a key file \
+         that holds it"
+    )]
     Key {
         /// Which.
         key: u32,
@@ -186,7 +186,7 @@ impl Sealer {
 
     fn seal(&mut self, kind: u8, content: &[u8]) -> io::Result<Vec<u8>> {
         if content.len() > PIECE_BYTES_MAX {
-            return Err(io::Error::other("a piece of a backup is too long"));
+            return Err(io::Error::other("a backup piece is too long"));
         }
         let (nonce, statement) = self.lock.next(kind == LAST);
         let mut sealed = Vec::with_capacity(content.len() + TAG_BYTES);
@@ -194,7 +194,7 @@ impl Sealer {
         self.lock
             .key
             .seal_in_place_append_tag(nonce, Aad::from(statement), &mut sealed)
-            .map_err(|_| io::Error::other("a piece of a backup was not sealed"))?;
+            .map_err(|_| io::Error::other("cannot encrypt a backup piece"))?;
         let mut bytes = Vec::with_capacity(sealed.len() + 5);
         bytes.push(kind);
         bytes.extend_from_slice(&length(sealed.len()));
@@ -233,7 +233,7 @@ impl<R: Read> Records<R> {
         let damaged = |why| Error::Damaged { piece: 0, why };
         let mut long = [0; 4];
         if !fill(&mut from, &mut long)? {
-            return Err(damaged("the file is cut short"));
+            return Err(damaged("the file is truncated"));
         }
         let bytes = usize::try_from(u32::from_be_bytes(long)).unwrap_or(usize::MAX);
         if bytes > HEADER_BYTES_MAX {
@@ -241,9 +241,9 @@ impl<R: Read> Records<R> {
         }
         let mut content = vec![0; bytes];
         if !fill(&mut from, &mut content)? {
-            return Err(damaged("the file is cut short"));
+            return Err(damaged("the file is truncated"));
         }
-        let header = encoding::decode(&content).map_err(|_| damaged("its header is none"))?;
+        let header = encoding::decode(&content).map_err(|_| damaged("its header is invalid"))?;
         let before = [&beginning, long.as_slice(), &content].concat();
         let mut sum = Hasher::default();
         sum.add(&before);
@@ -267,7 +267,7 @@ impl<R: Read> Records<R> {
         if fill(&mut self.from, buffer)? {
             Ok(())
         } else {
-            Err(self.damaged("the file is cut short"))
+            Err(self.damaged("the file is truncated"))
         }
     }
 
@@ -284,12 +284,12 @@ impl<R: Read> Records<R> {
                 return Err(self.damaged("the checksum differs"));
             }
             if fill(&mut self.from, &mut [0])? {
-                return Err(self.damaged("something follows the checksum"));
+                return Err(self.damaged("there is data after the checksum"));
             }
             return Ok(Next::End);
         }
         if kind != PIECE && kind != LAST {
-            return Err(self.damaged("it is of no known kind"));
+            return Err(self.damaged("its type is unknown"));
         }
         let mut long = [0; 4];
         self.fill(&mut long)?;
@@ -338,7 +338,7 @@ pub fn check(from: impl Read) -> Result<Backup, Error> {
     loop {
         match records.next()? {
             Next::Piece(_) | Next::Last(_) if ended => {
-                return Err(records.damaged("something follows the last piece"));
+                return Err(records.damaged("there is data after the last piece"));
             }
             Next::Piece(_) => {}
             Next::Last(_) => ended = true,
@@ -405,7 +405,7 @@ impl<R: Read> Opener<R> {
             self.piece.clear();
             return Err(Error::Damaged {
                 piece: self.records.pieces,
-                why: "it does not open with this key in this place of this file",
+                why: "decryption failed: the key is wrong, or the piece was altered or moved",
             });
         };
         self.piece.truncate(length);
@@ -413,7 +413,7 @@ impl<R: Read> Opener<R> {
             match self.records.next()? {
                 Next::End => self.ended = true,
                 Next::Piece(_) | Next::Last(_) => {
-                    return Err(self.records.damaged("something follows the last piece"));
+                    return Err(self.records.damaged("there is data after the last piece"));
                 }
             }
         }

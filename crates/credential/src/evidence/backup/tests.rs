@@ -1,4 +1,4 @@
-//! Whatever is done to a backup's file is found.
+//! Tests that every change to a backup file is detected.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -14,7 +14,7 @@ use domain::topology::backup::BackupId;
 use domain::{LogId, UnixMs};
 
 use super::*;
-use crate::SeededEntropy;
+use crate::entropy::SeededEntropy;
 use crate::keys::key_file;
 
 fn keyring(seed: u64) -> Keyring {

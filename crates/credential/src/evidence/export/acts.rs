@@ -1,9 +1,8 @@
-//! That what takes several people had them (S34): an act of operators the approvals of two, before
-//! it or with it; a change request a maker and another checker; what gives access a request.
+//! Verifies the two-person rule in an exported audit trail (S34).
 //!
-//! Deliberately absent: how many operators the policy asked for beyond two, which the trail does not
-//! say. An export that does not begin with the trail's first record is not blamed for what may
-//! stand before it.
+//! Operator operations need two approvals, and anything that grants access needs a change request
+//! with distinct maker and checker. A policy that requires more than two is not checked, because
+//! the trail does not record it. A partial export is not failed for records that may precede it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +29,7 @@ const OPERATORS_MIN: usize = 2;
 
 /// An act that operators have approved.
 #[derive(Debug, Default)]
-struct Given {
+struct ApprovedOperation {
     name: String,
     /// By whom, and until when each approval counts.
     by: BTreeMap<String, UnixMs>,
@@ -39,7 +38,7 @@ struct Given {
 /// The acts of a trail as far as it was read.
 #[derive(Debug, Default)]
 pub(super) struct Acts {
-    given: BTreeMap<Digest, Given>,
+    given: BTreeMap<Digest, ApprovedOperation>,
     granted: BTreeSet<Digest>,
     /// Who asked for which change.
     asked: BTreeMap<String, String>,
@@ -91,17 +90,17 @@ impl Acts {
             }
             (Kind::ChangeApproved, said) => match said.and_then(|id| self.asked.get(id)) {
                 Some(maker) if *maker == row.by => {
-                    return Err("who asked for it approved it");
+                    return Err("the change request was approved by its own maker");
                 }
                 None if self.begins_late.is_none() => {
-                    return Err("nobody asked for what it approves");
+                    return Err("it approves a change request that was never made");
                 }
                 Some(_) | None => {}
             },
             (kind, _) if GIVEN.contains(&kind) => {
                 let beside = Some((row.log, Kind::ChangeApproved));
                 if last != beside && last.is_some() {
-                    return Err("it gives access, and no request for it was approved");
+                    return Err("it grants access without an approved change request");
                 }
             }
             _ => {}
@@ -111,19 +110,19 @@ impl Acts {
 
     fn approved(&mut self, row: &Row, with: &[(String, &Approval)]) -> Result<(), &'static str> {
         let Some(approved) = &row.approved else {
-            return Err("it takes the approvals of operators, and names none");
+            return Err("it needs operator approvals, but names none");
         };
         let mut by = BTreeSet::new();
         for (signer, approval) in with {
             let statement = &approval.statement;
             if statement.arguments != approved.act || !is_carried_out_as(row.kind, &statement.act) {
-                return Err("an approval that came with it is of another act");
+                return Err("an attached approval is for a different operation");
             }
             by.insert(signer.as_str());
         }
         if let Some(given) = self.given.get(&approved.act) {
             if !is_carried_out_as(row.kind, &given.name) {
-                return Err("what was approved is another act");
+                return Err("a different operation was approved");
             }
             let counts = given.by.iter().filter(|(_, until)| row.at < **until);
             by.extend(counts.map(|(who, _)| who.as_str()));

@@ -1,12 +1,10 @@
-//! The operators' signed approvals in a trail (S34), checked again without a node: each is by the
-//! operator whom its record names, of such an act, valid when it was counted, and stands wherever
-//! an operator's approval is recorded. So a trail that was made anew, signatures of its end and
-//! all, still lacks what only the operators' own keys can make.
+//! Verifies the operators' signatures in an exported audit trail (S34).
 //!
-//! Deliberately absent: what an act was about. A record says it in words, and names what was
-//! approved by the digest of its arguments; the arguments themselves it does not hold. And who the first operators are: the trail
-//! does not say with which keys a cluster was founded, so that an operator's first approval says
-//! it, and every later one must agree.
+//! Each recorded approval must be signed by the named operator, for that kind of operation, and be
+//! valid at that time. So a trail cannot be forged with the cluster's keys alone.
+//!
+//! Arguments are not checked, because a record holds only their digest. The trail does not list the
+//! initial operators' keys, so each is taken from that operator's first approval.
 
 use std::collections::BTreeMap;
 
@@ -63,20 +61,20 @@ impl Approvals {
         let counted = row.verdict == Verdict::Done && row.actor.starts_with("operator/");
         let Some(signed) = &row.approval else {
             return match counted && is_recorded_as(row.kind, "").is_some() {
-                true => Err("it is of an operator's approval, and has none that was signed"),
+                true => Err("it records an operator's approval without a signature"),
                 false => Ok(()),
             };
         };
         self.check(row, signed)?;
         let statement = &signed.statement;
         match is_recorded_as(row.kind, &statement.act) {
-            Some(false) => return Err("its approval is of another act"),
+            Some(false) => return Err("its approval is for a different operation"),
             // What was answered again was counted before.
             None => {}
             Some(true) => {
                 let left = statement.expires_at.since(row.at);
                 if row.at >= statement.expires_at || left > LIFE_MS_MAX {
-                    return Err("its approval was not valid then");
+                    return Err("its approval was not valid at that time");
                 }
             }
         }
@@ -88,23 +86,23 @@ impl Approvals {
     fn check(&mut self, row: &Row, signed: &Approval) -> Result<(), &'static str> {
         match self.signer(signed)? == row.actor {
             true => Ok(()),
-            false => Err("its approval was signed by somebody else"),
+            false => Err("its approval was signed by a different operator"),
         }
     }
 
     /// The operator who signed it, if it is good.
     fn signer(&mut self, signed: &Approval) -> Result<String, &'static str> {
         approval::check(signed).map_err(|error| match error {
-            approval::Error::OtherKey => "its approval's certificate has another key",
+            approval::Error::OtherKey => "its approval's certificate has a different key",
             approval::Error::Certificate(_) => "its approval's certificate cannot be read",
             approval::Error::Signature
             | approval::Error::Key
             | approval::Error::Sign
             | approval::Error::Expired
-            | approval::Error::TooLong => "its approval is not what the operator signed",
+            | approval::Error::TooLong => "its approval's signature is invalid",
         })?;
         let peer = certificate::peer(&signed.certificate)
-            .map_err(|_| "its approval's certificate names nobody")?;
+            .map_err(|_| "its approval's certificate has no caller identity")?;
         let signer = match peer.identity.holder {
             Holder::Operator(id) => format!("operator/{id}"),
             Holder::FrontEnd(_) | Holder::BackEnd(_) | Holder::Script(_) | Holder::Node(_) => {
@@ -113,13 +111,13 @@ impl Approvals {
         };
         let cluster = signed.statement.cluster;
         if peer.identity.cluster != cluster || !self.are_of(cluster) {
-            return Err("its approval is of another cluster");
+            return Err("its approval is for a different cluster");
         }
         self.cluster = Some(cluster);
         let known = self.keys.entry(signer.clone()).or_insert(signed.key);
         match *known == signed.key {
             true => Ok(signer),
-            false => Err("its approval was signed with another key than the operator's"),
+            false => Err("its approval was not signed with the operator's key"),
         }
     }
 

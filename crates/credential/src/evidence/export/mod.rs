@@ -1,12 +1,11 @@
-//! An audit trail away from its node: one file of records in their order, with the checkpoints
-//! that were signed of them. Whoever has the public key can tell that nothing was altered, removed,
-//! put in another order, added or cut off. Nothing here asks a node.
+//! The audit export format and its offline verification.
 //!
-//! A file begins with [`BEGINNING`]. Each record is a letter for its kind, the length of its
-//! content in four bytes, big endian, and the content in the stored encoding.
+//! With the public key, anyone can check that no record was changed, removed, reordered or added. A
+//! file starts with [`BEGINNING`]. Each record is a type letter, a four-byte big-endian length and
+//! the content in the stored encoding.
 //!
-//! A file that spans promotions begins with [`BEGINNING_WITH_EPOCHS`]. Its rows are still one chain.
-//! Each earlier epoch ends with a checkpoint, after which log ids start again.
+//! A file that spans promotions starts with [`BEGINNING_WITH_EPOCHS`]. Its rows are still one
+//! chain. Each earlier epoch ends with a checkpoint, after which log ids restart.
 
 use domain::audit::{Head, Kind, Row, Verdict};
 use domain::primitives::encoding;
@@ -34,7 +33,7 @@ const LENGTH_BYTES: usize = 4;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// It does not begin as one.
-    #[error("this is no exported audit trail of a version that is known here")]
+    #[error("the file is not an audit export, or is from a newer version")]
     NotAnExport,
     /// A record is not what is written in such a file.
     #[error("record {number} cannot be read: {why}")]
@@ -61,7 +60,7 @@ pub enum Fault {
         why: &'static str,
     },
     /// It ends before its end.
-    #[error("the trail is cut short after {rows} rows: {why}")]
+    #[error("the trail is truncated after {rows} rows: {why}")]
     CutShort {
         /// Whole rows that were read.
         rows: u64,
@@ -176,7 +175,7 @@ impl Reader {
         };
         // What is hashed and signed is the content, not these bytes: they must be no others.
         if again != content {
-            return Err(unreadable(&"it is not written as it should be"));
+            return Err(unreadable(&"its encoding is not canonical"));
         }
         Ok(Some((record, 1 + LENGTH_BYTES + length)))
     }
@@ -311,25 +310,25 @@ impl Chain {
             })
         };
         if self.ended_at.is_some() {
-            return wrong("it was added after the end that was signed");
+            return wrong("it was added after the final checkpoint");
         }
         match &self.last {
             Some(last) if !row.follows(&last.head) => {
-                return wrong("it does not follow on the one before it: the chain is broken");
+                return wrong("its hash does not link to the previous row: the chain is broken");
             }
             Some(last) if row.log < last.log && !(self.reader.spans_epochs && last.signed) => {
-                return wrong("it is of an earlier entry than the one before it");
+                return wrong("its log entry is older than the previous row's");
             }
             Some(last)
                 if row.at < last.at
                     && !(last.repairs_clock || repairs_clock(row) || is_read(row)) =>
             {
-                return wrong("its time is before that of the one before it");
+                return wrong("its time is earlier than the previous row's");
             }
             Some(last) => self.log_restarted |= row.log < last.log,
             // A main line's trail begins with nothing before it.
             None if row.sequence == 0 && !row.follows(&Head::default()) => {
-                return wrong("it is the first and names one before it");
+                return wrong("it is the first row, but refers to a previous one");
             }
             // A branch's own trail begins where it left the main line's.
             None => {
@@ -361,22 +360,24 @@ impl Chain {
         };
         let seen = &checkpoint.seen;
         if self.ended_at.is_some() {
-            return wrong("it was added after the end that was signed");
+            return wrong("it was added after the final checkpoint");
         }
         if !self.keys.is_empty() && !self.keys.iter().any(|key| checkpoint.signed_by(key)) {
-            return wrong("its signature is by no key that is believed");
+            return wrong("it is not signed by a trusted key");
         }
         if seen.head != head {
-            return wrong("other rows were signed than those that are here");
+            return wrong("it signs different rows from those in the file");
         }
         if !self.approvals.are_of(seen.trail.cluster()) {
-            return wrong("approvals before it are of another cluster");
+            return wrong("earlier approvals are for a different cluster");
         }
         match &self.trail {
             Some(before) if self.is_later_epoch(before, &seen.trail) => self.log_restarted = false,
-            Some(before) if *before != seen.trail => return wrong("it is of another trail"),
+            Some(before) if *before != seen.trail => {
+                return wrong("it belongs to a different trail");
+            }
             Some(_) if self.log_restarted => {
-                return wrong("log ids start again before it, and no new epoch begins");
+                return wrong("log ids restart before it without a new epoch");
             }
             Some(_) | None => {}
         }
@@ -385,7 +386,9 @@ impl Chain {
             Claim::Export { first } if first == self.first.unwrap_or_default() => {
                 self.ended_at = Some(seen.at);
             }
-            Claim::Export { .. } => return wrong("the trail was signed from another row on"),
+            Claim::Export { .. } => {
+                return wrong("it signs a trail that starts at a different row");
+            }
         }
         if self.trail.as_ref() != Some(&seen.trail) {
             self.epochs.extend(main_epoch(&seen.trail));
@@ -420,7 +423,7 @@ impl Chain {
             return cut("the file ends within a record");
         }
         if self.ended_at.is_none() {
-            return cut("nothing that was signed says that it ends there");
+            return cut("the final checkpoint is missing");
         }
         Ok(Whole {
             trail: self.trail,

@@ -1,9 +1,7 @@
-//! Smartcard logins: what a card signs, and whether a signature proves a card (S35, S36).
+//! Smartcard challenges, and verification of a card's signature and chain (S35, S36).
 //!
-//! The card signs a structure of its own, so that no signature made for another use passes, and
-//! none made for one login, line, portal or cluster passes in another. Trust anchors are
-//! configuration, never input. Whose card it is, that nothing of its chain was revoked, and that a
-//! nonce counts once, is `domain`'s.
+//! A signature is bound to one login, line, portal and cluster. Trust anchors come only from the
+//! configuration. `domain` checks ownership, revocation and single use of the nonce.
 
 mod anchors;
 mod identity;
@@ -106,13 +104,13 @@ pub enum Error {
     #[error("the card's certificate is neither for client authentication nor smartcard logon")]
     ExtendedKeyUsage,
     /// The certificate has no identity of the configured kind, or several.
-    #[error("the certificate has no single identity that is a card number")]
+    #[error("the certificate does not contain exactly one valid card identity")]
     Number,
     /// The challenge has ended.
     #[error("the challenge has expired")]
     Expired,
     /// The signature is not over this challenge by this card.
-    #[error("the signature does not fit the challenge and the card's key")]
+    #[error("the signature does not match the challenge and the card's key")]
     Signature,
 }
 
@@ -212,7 +210,10 @@ pub fn verify_as(
     Ok(Proved {
         number,
         chain: path.for_revocation().map_err(Error::Chain)?,
-        certificate: crate::digest_of(ring::digest::digest(&ring::digest::SHA256, der.as_ref())),
+        certificate: crate::digest::digest_of(ring::digest::digest(
+            &ring::digest::SHA256,
+            der.as_ref(),
+        )),
     })
 }
 

@@ -1,11 +1,7 @@
-//! The keys of the key files: announced by an operator, proved by every node, used, and retired
-//! once nothing uses them (LOGIN.md, "Keys").
+//! The key life cycle: announced by an operator, proved by every node, activated, retired.
 //!
-//! No key stands here and nothing is computed with one: a node that holds the key checked what is
-//! compared here. Sealed values that an older key made are sealed anew by the node that leads
-//! (`sealed`), one bounded entry after another; how far that is, the values themselves say.
-//!
-//! A branch has a copy of the keys as they were at its boundary, and takes no command about them.
+//! The state holds no key material. The leader re-encrypts old values in bounded batches
+//! (`sealed`). A branch keeps the keys of its boundary and accepts no key commands.
 
 use std::collections::BTreeMap;
 use std::fmt;

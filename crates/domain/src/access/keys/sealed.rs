@@ -1,8 +1,7 @@
-//! Every sealed value that a state holds, by its place; and putting the same value, sealed anew,
-//! in the place of it.
+//! Enumerates and replaces the encrypted values in the state, for key rotation.
 //!
-//! Whoever adds a record with a sealed value adds its place here: the key that sealed a value
-//! that is not found here would be retired under it. A test counts them in the encoded rows.
+//! Add every new encrypted field here, or its key could be retired while still needed. A test
+//! compares the count with the encoded rows.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,4 @@
-//! A caller goes for good: two operators agree that nobody is called by its id again.
-//!
-//! Deliberately absent: the deletion of who may still call. Access is taken away first, at once and
-//! by one operator, which also keeps as many operators as approvals take.
+//! Permanent deletion of a retired caller, approved by two operators. Its id is never reused.
 
 use serde::{Deserialize, Serialize};
 

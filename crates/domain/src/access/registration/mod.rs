@@ -1,10 +1,8 @@
-//! Who may call: operators, front ends, back ends and scripts, each with the key of its certificate
-//! (LOGIN.md, "Who calls").
+//! Registered callers (operators, front ends, back ends and scripts) and their pinned keys.
 //!
-//! Registering gives access, and takes two operators. Retiring takes it away: one operator, at
-//! once, on a fenced main line too. A retired operator comes back with the same key alone, and one who
-//! was deleted never does: an id is one person's. Deliberately absent: nodes, which their own authority vouches
-//! for, and certificates, of which the key alone is pinned.
+//! Registering takes two operators. One operator can retire a caller at once, even while the main
+//! line is paused. A retired operator can return only with the same key. Nodes are not registered
+//! here: their own CA authenticates them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,7 +14,7 @@ pub use deletion::{Deleted, about as deletion_of};
 use serde::{Deserialize, Serialize};
 
 use crate::access::approval::{self, Act};
-use crate::apply::envelope::{Actor, Command as Asked};
+use crate::apply::envelope::{Actor, Command as AnyCommand};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
@@ -63,7 +61,7 @@ impl fmt::Display for Holder {
 
 /// That a text names no caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a caller is operator/ID, front-end/ID, back-end/ID or script/ID")]
+#[error("write a caller as operator/ID, front-end/ID, back-end/ID or script/ID")]
 pub struct NoHolder;
 
 impl FromStr for Holder {
@@ -279,7 +277,7 @@ pub(crate) fn forget(state: &mut State) {
 
 /// Whether the actor may ask for anything like it: a retired caller for nothing, a script for what
 /// a grant can name alone.
-pub(crate) fn may_ask(state: &State, actor: &Actor, command: &Asked) -> Result<(), Rejection> {
+pub(crate) fn may_ask(state: &State, actor: &Actor, command: &AnyCommand) -> Result<(), Rejection> {
     let Some(holder) = Holder::of(actor) else {
         return Ok(());
     };
@@ -300,9 +298,9 @@ pub(crate) fn may_ask(state: &State, actor: &Actor, command: &Asked) -> Result<(
 }
 
 /// Whether a script can be granted it at all.
-fn scripted(command: &Asked) -> bool {
+fn scripted(command: &AnyCommand) -> bool {
     match command {
-        Asked::Session(command) => match command {
+        AnyCommand::Session(command) => match command {
             session::Command::Open { .. } | session::Command::Close { .. } => true,
             // To answer for what is forgotten, or for a gap, is a person's.
             session::Command::RollOver {
@@ -319,32 +317,32 @@ fn scripted(command: &Asked) -> bool {
             | session::Command::Abandon { .. }
             | session::Command::AnswerHolds { .. } => false,
         },
-        Asked::Script(command) => command.is_run(),
-        Asked::Centre(command) => match command {
+        AnyCommand::Script(command) => command.is_run(),
+        AnyCommand::Centre(command) => match command {
             centre::Command::SwitchStart { .. } => true,
             centre::Command::SwitchDone { .. }
             | centre::Command::SwitchGivenUp { .. }
             | centre::Command::ChangeNodes { .. }
             | centre::Command::NodesSettled { .. } => false,
         },
-        Asked::Cluster(_)
-        | Asked::SetCalendar(_)
-        | Asked::SetPolicy { .. }
-        | Asked::Account(_)
-        | Asked::Participant(_)
-        | Asked::ChangeRequest(_)
-        | Asked::Migration(_)
-        | Asked::SetRevocationList(_)
-        | Asked::Login(_)
-        | Asked::Token(_)
-        | Asked::Initiation(_)
-        | Asked::Change(_)
-        | Asked::Notice(_)
-        | Asked::Keys(_)
-        | Asked::Protection(_)
-        | Asked::Promote(_)
-        | Asked::Registration(_)
-        | Asked::Signed(_) => false,
+        AnyCommand::Cluster(_)
+        | AnyCommand::SetCalendar(_)
+        | AnyCommand::SetPolicy { .. }
+        | AnyCommand::Account(_)
+        | AnyCommand::Participant(_)
+        | AnyCommand::ChangeRequest(_)
+        | AnyCommand::Migration(_)
+        | AnyCommand::SetRevocationList(_)
+        | AnyCommand::Login(_)
+        | AnyCommand::Token(_)
+        | AnyCommand::Initiation(_)
+        | AnyCommand::Change(_)
+        | AnyCommand::Notice(_)
+        | AnyCommand::Keys(_)
+        | AnyCommand::Protection(_)
+        | AnyCommand::Promote(_)
+        | AnyCommand::Registration(_)
+        | AnyCommand::Signed(_) => false,
     }
 }
 

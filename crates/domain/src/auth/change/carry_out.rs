@@ -1,4 +1,4 @@
-//! How people's changes are carried out.
+//! Applies self-service changes.
 
 use super::{Act, Command, Kind, PROCEDURES_MAX, Procedure, Reason, StepUpProof, TRIES_MAX};
 use crate::apply::outcome::{Answer, Rejection};

@@ -1,4 +1,4 @@
-//! What people change themselves: passwords and channels, with the step-up that a channel needs.
+//! Self-service commands: password change, channel replacement and step-up.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! The end of a set-up: a code proved the channel, and what was begun is set at once.
+//! Completes a set-up atomically, once a code has verified the channel.
 
 use super::{Setting, fits};
 use crate::apply::outcome::{Answer, Rejection};

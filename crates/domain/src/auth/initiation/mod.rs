@@ -1,9 +1,7 @@
-//! Initiation: the first set-up of password and OTP channel, one atomic change (R30, R31); and the
-//! set-up of one of them after a reset.
+//! Initiation: setting up the password and OTP channel, at first or after a reset (R30, R31).
 //!
-//! The mailed code alone never initiates: a card's proof or the half that an administrator holds
-//! goes with it (S24). After a reset it never replaces the half that was not reset (S26): a new
-//! password takes a code of the channel, a new channel the password.
+//! The mailed code also needs a card proof or an administrator's half of the code (S24). After a
+//! partial reset, it needs the factor that was kept (S26).
 
 use std::net::IpAddr;
 

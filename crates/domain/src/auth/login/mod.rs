@@ -1,4 +1,4 @@
-//! Logins: from the password to the token (LOGIN.md, "Login").
+//! Login commands, from the password check to the token.
 
 use std::net::IpAddr;
 

@@ -1,8 +1,7 @@
-//! The same password under another verifier: one that costs less than today's is replaced once
-//! the password was right (S21).
+//! Replaces a weak password hash after a successful password check (S21).
 //!
-//! Nothing else moves: version, date and the person's own changes stay, and nobody is told. What
-//! an account can do is the same, so that a rollover, which forgets it too, does not name it.
+//! This is not a password change: it keeps the version and date, sends no notice, and is not listed
+//! at a rollover.
 
 use super::front_end;
 use crate::apply::outcome::{Answer, Rejection};

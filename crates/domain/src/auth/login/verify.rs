@@ -1,4 +1,4 @@
-//! The end of a login: the factor is checked, and the token issued.
+//! Completes a login: checks the second factor and issues the token.
 
 use super::{Login, Proof, TRIES_MAX, event_about, front_end, may_log_in};
 use crate::apply::outcome::{Answer, Functions, Issued, Rejection};

@@ -1,4 +1,4 @@
-//! What operators say about the migration, and when it is carried out.
+//! Collects operators' approvals of go-live and login method changes, and applies them.
 
 use super::{
     Change, Command, ENROLMENTS_MAX, Enrolment, GoLive, Migration, PROPOSALS_MAX, Proposal,
@@ -13,7 +13,7 @@ use crate::primitives::id::{ParticipantId, SessionId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Day, Session};
 use crate::schedule::session::REASON_BYTES_MAX;
-use crate::state::{Held, State};
+use crate::state::{Digested, State};
 use crate::topology::cluster;
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
@@ -230,7 +230,7 @@ fn carry_out(state: &mut State, now: UnixMs, change: &Change) {
             }
         }
     }
-    state.migration = Held::new(migration);
+    state.migration = Digested::new(migration);
 }
 
 fn terms(state: &State, participant: &ParticipantId) -> Terms {

@@ -1,9 +1,7 @@
-//! Migration from smartcards to 2FA (R1, R2): go-live as dated, approvable, postponable data; the
-//! methods of the service, of a firm and of an account; and who is enrolled for a session (R5, R6).
+//! The move from smartcards to 2FA: go-live, login method settings, enrolment (R1, R2, R5, R6).
 //!
-//! Nothing here is switched by code or by a timer: whether a method is on is asked of the state at
-//! each login, with its time. Deliberately absent: accounts' factors, which no switch touches, so
-//! that a card works again when go-live is postponed (R3).
+//! There is no timer: each login evaluates the settings at its own time. Settings never modify an
+//! account's factors, so cards work again if go-live is postponed (R3).
 
 use std::collections::BTreeSet;
 

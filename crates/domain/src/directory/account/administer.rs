@@ -1,5 +1,7 @@
-//! What administrators do to accounts: a DA to its own participant's users, an operator to DAs, and
-//! to anybody where it takes access away.
+//! Account administration.
+//!
+//! A delegated administrator manages the participant's users. An operator manages delegated
+//! administrators, and can remove anyone's access.
 
 use super::{Account, By, Class, Command, Status, import, review};
 use crate::apply::envelope::Actor;

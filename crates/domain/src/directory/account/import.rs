@@ -1,8 +1,8 @@
-//! Bringing firms and people in. Two operators approve the files as a whole (S34), each by a signed
-//! statement; then their rows come entry by entry, each entry of rows that were approved.
+//! Bulk import of participants and accounts.
 //!
-//! Deliberately absent: an easier way for an empty cluster. Whoever brought in the first delegated
-//! administrator alone would be that administrator.
+//! Two operators approve the complete files (S34), then each log entry carries one approved part.
+//! This holds for an empty cluster too: otherwise one operator would control the first
+//! administrator.
 
 use std::collections::BTreeSet;
 

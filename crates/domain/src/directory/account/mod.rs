@@ -1,4 +1,4 @@
-//! Accounts: who may log in, and what administrators do to them.
+//! Accounts and their administration commands.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,14 +1,10 @@
-//! Acts by which one person took access away, and whether another one has looked at them since
-//! (LOGIN.md, "Administration").
+//! Second-person reviews of access that one person removed.
 //!
-//! Taking access away takes effect at once, by one person. The entry that does it puts a record
-//! here; a second person reviews it, another by identity, as with change requests. A review undoes
-//! nothing: giving back is a change request. What two people wanted (change requests, operators'
-//! approvals) is not here.
+//! The removal takes effect at once and adds a record here. A review undoes nothing: restoring
+//! access takes a change request.
 //!
-//! A branch has a list of its own: it begins with the main line's and goes with the branch. What
-//! was reviewed there waits on the main line still, and what was taken away there is asked for by
-//! the must-repeat list.
+//! A branch has its own copy of the list. Reviews made there are discarded at the rollover, and
+//! removals made there go on the must-repeat list.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,7 +1,6 @@
-//! Whether a request is still about the account that its maker saw: it may wait for days.
+//! Detects whether an account changed in a way that makes a pending request outdated.
 //!
-//! Deliberately absent: the account as a whole. Its person logs in and changes passwords meanwhile,
-//! and one request that is carried out does not undo the others.
+//! Only the relevant fields count, because logins and other requests change the account meanwhile.
 
 use super::{Act, ChangeRequest};
 use crate::primitives::digest::Digest;

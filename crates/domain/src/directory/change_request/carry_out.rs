@@ -1,4 +1,4 @@
-//! Whether an act can be, and what it does once two people want it.
+//! Validates a requested change, and applies it after approval.
 
 use super::{Act, ChangeRequest};
 use crate::apply::outcome::Rejection;

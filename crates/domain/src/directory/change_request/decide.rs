@@ -1,4 +1,4 @@
-//! Who may make, check and take back a request.
+//! Who may create, approve, reject and withdraw a change request.
 
 use super::{
     Act, ChangeRequest, Command, Decision, REASON_BYTES_MAX, REQUESTS_A_PARTICIPANT_MAX, basis,
@@ -64,7 +64,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             seen,
             ..
         } => {
-            let asked = Asked {
+            let asked = NewRequest {
                 id: *id,
                 account,
                 act,
@@ -144,7 +144,7 @@ fn person(
 }
 
 /// What a maker asks for.
-struct Asked<'a> {
+struct NewRequest<'a> {
     id: ChangeRequestId,
     account: &'a AccountId,
     act: &'a Act,
@@ -158,7 +158,7 @@ fn make(
     state: &mut State,
     now: UnixMs,
     person: &Person,
-    asked: &Asked<'_>,
+    asked: &NewRequest<'_>,
     event: Event,
 ) -> Effect {
     let (participant, class) = match asked.act.new_account() {

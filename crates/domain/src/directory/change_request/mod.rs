@@ -1,10 +1,8 @@
-//! Change requests: what gives access takes two people, a maker and a checker (S34).
+//! Change requests: granting access needs a maker and a checker (S34).
 //!
-//! A user's are made by a delegated administrator of its firm and checked by another one, or by an
-//! operator where the firm has no other. Those of delegated administrators are made and checked by
-//! operators (R9), and those that bring a card: who chooses its password's verifier could choose the
-//! password (S25).
-//! Taking access away needs no request: it is in `account`.
+//! Delegated administrators handle their users' requests; an operator checks if there is no second
+//! one. Operators handle requests about administrators (R9) and all card registrations, because
+//! whoever supplies the hash could choose the password (S25). Removing access is in `account`.
 
 use serde::{Deserialize, Serialize};
 

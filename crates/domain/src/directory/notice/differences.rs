@@ -1,5 +1,4 @@
-//! What an account's holder is told of what the account became: it follows from the difference
-//! between the two.
+//! Derives notices by comparing an account before and after a change.
 
 use super::Kind;
 use crate::auth::attempts::{Attempts, CONSECUTIVE_FAILURES_MAX, FREE_FAILURES};

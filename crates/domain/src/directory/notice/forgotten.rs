@@ -1,10 +1,7 @@
-//! After a rollover: each holder of an account that the branch changed is told that it is as it was
-//! before (R44), at the address that the main line knows.
+//! Notifies account holders that a rollover discarded their changes (R44).
 //!
-//! A branch may have changed every account there is, so the rollover's entry names none of them. A
-//! node that leads reads the branch's audit records, whose head is sealed, and tells some accounts
-//! with each entry, in order; the state says how far that is. Deliberately absent: reading records,
-//! and how fast people are told. They are the node's.
+//! A branch may have changed every account, so the leader reads its audit records and proposes the
+//! notices in batches. The state records the progress. Mail goes to the main line's address.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,7 @@
-//! Notices: what people are told by mail of what became of their accounts (S28).
+//! The replicated queue of notices to mail to account holders (S28).
 //!
-//! The entry that makes a change puts the notice: it follows from the difference between the
-//! account before and after, so that no change can forget its own. A node that leads the line mails
-//! it and says so; until then it stands here, whatever crashes. A branch starts with none, and what
-//! stands on it goes with it. Deliberately absent: texts, and when a notice is mailed. They are the
-//! edge's.
+//! The entry that changes an account also queues its notice, which stays until the leader reports
+//! it sent. A branch starts with an empty queue. The server owns the texts and the delivery.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -203,7 +200,7 @@ impl Record for Notice {
 
 /// How often somebody was told something lately.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Told {
+pub struct NoticeHistory {
     /// The account.
     pub account: AccountId,
     /// The kind's name.
@@ -214,7 +211,7 @@ pub struct Told {
     pub count: u32,
 }
 
-impl Record for Told {
+impl Record for NoticeHistory {
     type Key = (AccountId, String);
     const TABLE: &'static str = "told";
     fn key(&self) -> (AccountId, String) {
@@ -222,7 +219,7 @@ impl Record for Told {
     }
 }
 
-impl Expires for Told {
+impl Expires for NoticeHistory {
     fn expires(&self) -> UnixMs {
         self.until
     }
@@ -249,7 +246,7 @@ struct Due {
 #[derive(Debug, Clone, Default)]
 pub struct Outbox {
     notices: Table<Notice>,
-    told: Expiring<Told>,
+    told: Expiring<NoticeHistory>,
     counts: Counts,
     /// Put while an entry is applied, and stamped at its end: never there between entries.
     due: Vec<Due>,
@@ -292,7 +289,7 @@ impl Outbox {
         self.counts
     }
 
-    pub(crate) fn told(&self) -> impl Iterator<Item = &Told> {
+    pub(crate) fn told(&self) -> impl Iterator<Item = &NoticeHistory> {
         self.told.iter()
     }
 
@@ -305,7 +302,7 @@ impl Outbox {
         self.notices.set(notice);
     }
 
-    pub(crate) fn restore_told(&mut self, told: Told) {
+    pub(crate) fn restore_told(&mut self, told: NoticeHistory) {
         self.told.set(told);
     }
 
@@ -372,7 +369,7 @@ impl Outbox {
     /// Whether the account may be told this once more for now; it is counted if so.
     fn may_tell(&mut self, due: &Due, at: UnixMs) -> bool {
         let key = (due.account.clone(), due.kind.name().to_owned());
-        let mut told = self.told.get(&key, at).cloned().unwrap_or(Told {
+        let mut told = self.told.get(&key, at).cloned().unwrap_or(NoticeHistory {
             account: key.0,
             kind: key.1,
             until: due.kind.counted_until(at),

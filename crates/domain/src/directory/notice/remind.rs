@@ -1,8 +1,7 @@
-//! Reminders: operators ask those who have yet to set up 2FA to do so, before go-live (R1, R8).
+//! Reminders to set up 2FA, sent at an operator's request (R1, R8).
 //!
-//! The edge names whom, a bounded number at a time; here each is judged again, so that nobody is
-//! reminded who has initiated meanwhile, or twice on one day. Deliberately absent: reminders by
-//! themselves. Whether and when people are reminded, an operator says.
+//! The server proposes a bounded batch. Each account is checked again here, so that nobody is
+//! reminded after initiating or twice in a day.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
-//! One encoding for everything that is stored, sent to peers or hashed: MessagePack with named
-//! fields, so that a field can be added without moving the others. Deliberately absent: framing
-//! and checksums, which belong to whoever stores the bytes.
+//! The encoding of everything stored, replicated or hashed: MessagePack with named fields.
+//!
+//! Named fields allow additions. Framing and checksums belong to the storage layer.
 
 mod deserializer;
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! Days, weekdays and times of day, as the clearing house's calendar writes them. No clock: which
-//! day it is now is the caller's knowledge.
+//! Dates, weekdays and times of day, in the formats of the clearing house's calendar.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! The timetable as the file that would set it: what is there can be taken, changed and set again.
+//! Writes the timetable as a file that can be edited and set again.
 
 use toml::{Table, Value};
 

@@ -1,5 +1,5 @@
-//! The holidays file: one date a line, a name after it if one likes, `#` for comments.
-//! An iCalendar file is accepted too.
+//! Parses the holidays file: iCalendar, or one date per line with an optional name and `#`
+//! comments.
 
 use std::collections::BTreeSet;
 

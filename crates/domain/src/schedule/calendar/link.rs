@@ -1,5 +1,5 @@
-//! Help texts and their links, each with the day from which landing pages show it (R7). They are
-//! part of the timetable file:
+//! Help links for landing pages, each with a release date (R7). They are part of the timetable
+//! file:
 //!
 //! ```toml
 //! [[link]]
@@ -10,8 +10,6 @@
 //! from = "2023-06-02"                    # that day is in it, Hong Kong time
 //! portals = ["CCMS", "DMS"]              # both, if not said
 //! ```
-//!
-//! Deliberately absent: what a link leads to. No node fetches one.
 
 use std::collections::BTreeSet;
 use std::fmt;

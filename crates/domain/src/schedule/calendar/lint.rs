@@ -1,4 +1,4 @@
-//! What is wrong with a calendar, or soon will be.
+//! Finds errors and upcoming problems in a calendar.
 
 use std::collections::BTreeSet;
 
@@ -182,7 +182,10 @@ impl Calendar {
                     add(
                         Severity::Warning,
                         "HOLIDAYS_MISSING",
-                        format!("no holiday of {} is known: load its holidays", next.year()),
+                        format!(
+                            "no holidays are loaded for {}: load that year's holidays",
+                            next.year()
+                        ),
                     );
                 }
             }
@@ -324,8 +327,8 @@ fn named<'a>(sessions: impl Iterator<Item = &'a SessionId>) -> Option<String> {
 fn nowhere(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
     let primary = &centres.primary.name;
     let what = format!(
-        "{sessions}: to be held at {centre}, which has no nodes, so that nobody can log in then; \
-         hold it at the primary: tidemark calendar move --from {centre} --to {primary}"
+        "{sessions}: scheduled at {centre}, which has no nodes, so nobody could log in; move it \
+         to the primary: tidemark calendar move --from {centre} --to {primary}"
     );
     Finding::new(Severity::Error, "CENTRE_WITHOUT_NODES", what)
 }
@@ -333,13 +336,13 @@ fn nowhere(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
 /// Sessions that became another kind when the primary's role moved.
 fn turned(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
     let is_now = if *centre == centres.primary.name {
-        "the primary now: what is changed then is kept"
+        "now the primary, so changes will be kept"
     } else {
-        "the secondary now: two operators have to open it, and what is changed then is forgotten"
+        "now the secondary, so two operators must open it and changes will be discarded"
     };
     let what = format!(
-        "{sessions}: to be held at {centre}, {is_now}; if that is not meant, tidemark calendar move, \
-         else set the timetable again as it is"
+        "{sessions}: scheduled at {centre}, {is_now}. Run tidemark calendar move to change that, \
+         or set the same timetable again to confirm it"
     );
     Finding::new(Severity::Warning, "ROLE_HAS_MOVED", what)
 }

@@ -1,7 +1,6 @@
-//! The business calendar: holidays, the weekly rule, the timetable of online sessions, and the
-//! links that are released from a day on. It is part of the replicated state, so two nodes always
-//! read the same one. Deliberately absent: the
-//! clock, and the roles of the centres; both come as arguments.
+//! The business calendar: holidays, weekly rules, sessions and help links.
+//!
+//! It is part of the replicated state. Callers pass in the time and the centres' roles.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,4 @@
-//! Sessions that are held at the other centre from now on: because an operator moves them, or
-//! because the primary's role has moved and ordinary business goes with it.
+//! Moves sessions to the other centre, at an operator's request or when the primary changes.
 
 use super::{Calendar, Purpose};
 use crate::UnixMs;

@@ -7,7 +7,7 @@ use crate::apply::rules;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::schedule::session;
-use crate::state::{Held, State};
+use crate::state::{Digested, State};
 use crate::topology::centre::Centres;
 use crate::topology::cluster;
 
@@ -37,7 +37,7 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar)
     {
         return Effect::rejected(Rejection::BadValues(problems), event);
     }
-    state.calendar = Held::new(calendar.clone());
+    state.calendar = Digested::new(calendar.clone());
     // Whoever sets it sees which centre is the primary.
     if let Some(centres) = state.centres()
         && centres.timetable_of.is_some()
@@ -46,7 +46,7 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar)
             timetable_of: None,
             ..centres.clone()
         };
-        state.centres = Some(Held::new(centres));
+        state.centres = Some(Digested::new(centres));
     }
     Effect::done(Answer::Nothing, event)
 }

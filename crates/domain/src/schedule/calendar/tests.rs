@@ -1,4 +1,4 @@
-//! The calendar's rules as facts.
+//! Tests of the calendar's rules.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

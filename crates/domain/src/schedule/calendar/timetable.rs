@@ -1,5 +1,4 @@
-//! The timetable file (TOML): days with headings as circulars write them, their sessions, the
-//! weekly rule, and links (`link.rs`). Every problem of a file is listed, not only the first.
+//! Parses the timetable file (TOML) and reports all of its problems at once.
 //!
 //! ```toml
 //! [[weekly]]

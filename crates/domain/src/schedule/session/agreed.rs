@@ -1,4 +1,4 @@
-//! Who may move a plan, and which operators have agreed to it (S34).
+//! Authorises session operations and counts their approvals (S34).
 
 use super::plan::{Moved, may_open, plan_of};
 use super::{Act, Approvals, Plan};

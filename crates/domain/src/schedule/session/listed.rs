@@ -1,5 +1,6 @@
-//! How many items a rollover wants an answer to. They travel with their answers in one entry, and
-//! one that is too large would be refused: the next business day would not open.
+//! Bounds the must-repeat list.
+//!
+//! The list and its answers travel in one log entry. An oversized entry would block the rollover.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,5 +1,4 @@
-//! The plan of a session: opening, close, rollover, abandonment (LINES.md, "The plan of a
-//! session"). It stands in the main line's state; nodes' own files only follow it.
+//! A session's plan: its replicated life cycle from opening to rollover or abandonment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -399,7 +398,7 @@ pub enum Command {
         /// The order.
         order: Box<unplanned::Order>,
         /// What became of the entries that it used.
-        found: unplanned::Found,
+        found: unplanned::BoundaryOutcome,
     },
     /// The session begins to serve on this line; the timetable triggers it.
     Start {

@@ -1,10 +1,10 @@
-//! How plans move up to the close. What comes after is in `rollover`.
+//! Session transitions up to the close. Later ones are in `rollover`.
 
 use std::collections::BTreeSet;
 
 use super::agreed::{approve, approved, may, operator, operator_or_node};
 use super::rollover::{abandon, answer_holds, roll_over};
-use super::unplanned::{self, Found};
+use super::unplanned::{self, BoundaryOutcome};
 use super::{Act, Boundary, Command, PLANS_MAX, Phase, Plan};
 use crate::access::approval;
 use crate::access::script::{self, Deed};

@@ -1,4 +1,4 @@
-//! After the close: the rollover, its answers, what is held, and the session that is given up.
+//! Session transitions after the close: rollover, must-repeat answers, holds and abandonment.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,11 +1,8 @@
-//! Opening a session at the secondary while the primary cannot be asked (LINES.md, "Opening,
-//! unplanned"; R41).
+//! Opens a session at the secondary while the primary is unreachable (R41).
 //!
-//! The branch leaves the main line at the last entry that the best node of the secondary has,
-//! whether it is known to be committed or not. An operator orders it, and the order is a record of
-//! its own: the branch begins with it, and the main line takes it over once it can be asked again.
-//! From there on it is a plan like any other. Deliberately absent: which node is the best, and how
-//! nodes agree on one order.
+//! The branch forks at the last entry of the secondary's most advanced node, committed or not. It
+//! starts with the operator's order, which the main line adopts when it returns. The nodes agree on
+//! the order with Paxos, outside this crate.
 
 use std::fmt;
 

@@ -1,9 +1,7 @@
-//! The centres as they are now: which of them is the primary, which nodes each has, and moving
-//! the primary's role from one to the other (LINES.md, "Switchover").
+//! The centres' roles and members, and switchover.
 //!
-//! A switchover is a plan in the state: `Start`, after which nobody serves; one change of the main
-//! line's voters; `Done`, with which the role moves. The voters follow the state, so that whoever
-//! leads drives it on. Deliberately absent: that change of voters, and what is checked before.
+//! A switchover has three steps: `Start` pauses service, the leader changes the Raft voters, and
+//! `Done` moves the role. The progress is in the state, so any leader can continue it.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +16,7 @@ use crate::line::LineId;
 use crate::primitives::id::{CentreName, NodeId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::Which;
-use crate::state::{Held, State};
+use crate::state::{Digested, State};
 use crate::topology::cluster::{Centre, Founding};
 
 pub mod nodes;
@@ -299,7 +297,7 @@ fn start(
         }),
         ..centres.clone()
     };
-    state.centres = Some(Held::new(centres));
+    state.centres = Some(Digested::new(centres));
     script::count(state, context.actor, context.now, None, Deed::SwitchOver);
     Ok(format!("to {to}: {reason}"))
 }
@@ -338,7 +336,7 @@ fn finish(
         "{stays} is the primary; nobody served for {} ms{moved}",
         context.now.since(switch.since)
     );
-    state.centres = Some(Held::new(centres));
+    state.centres = Some(Digested::new(centres));
     Ok(told)
 }
 
@@ -354,6 +352,6 @@ pub(crate) fn business_follows(
     if changed == 0 {
         return String::new();
     }
-    state.calendar = Held::new(calendar);
+    state.calendar = Digested::new(calendar);
     format!("; entries of the timetable that go with the role: {changed}")
 }

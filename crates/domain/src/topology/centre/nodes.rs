@@ -1,10 +1,7 @@
-//! The nodes of the centres: adding, removing and replacing them, and bringing an old primary's
-//! back (LINES.md, "Reinstate").
+//! Membership changes: adding, removing, replacing and reinstating nodes.
 //!
-//! A node's id is a place and how many lives there were at it. What a node has promised goes with
-//! its id: one whose disk is lost or wiped comes back under the next id of its place, with the
-//! certificate and the configuration of the place. Deliberately absent: the members of the Raft
-//! group, which follow what stands here.
+//! A node id is a slot plus an incarnation. Raft promises belong to the id, so a node that loses
+//! its disk returns as the next incarnation, with the slot's certificate and configuration.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +16,7 @@ use crate::apply::{Context, Effect};
 use crate::audit::{Event, Head, Kind};
 use crate::line::LogId;
 use crate::primitives::id::{CentreName, NodeId};
-use crate::state::{Held, State};
+use crate::state::{Digested, State};
 use crate::topology::cluster::{self, Node};
 
 /// Most nodes of one centre.
@@ -311,7 +308,7 @@ pub(super) fn change(
     let degraded = state.header.protection.degraded_since.is_some();
     if let Some(centres) = state.centres() {
         let centres = centres.after(change, context.at.index, degraded);
-        state.centres = Some(Held::new(centres));
+        state.centres = Some(Digested::new(centres));
     }
     let dropped = change.tail.as_ref().map_or_else(String::new, |tail| {
         format!("; dropped, and kept apart: {}", tail.told())
@@ -341,6 +338,6 @@ pub(super) fn settle(state: &mut State, context: &Context<'_>, until: u64) -> Ef
     }
     let mut centres = centres.clone();
     centres.former = None;
-    state.centres = Some(Held::new(centres));
+    state.centres = Some(Digested::new(centres));
     Effect::done(Answer::Nothing, event)
 }

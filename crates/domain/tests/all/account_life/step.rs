@@ -12,7 +12,7 @@ use domain::auth::portal::LandingOption;
 use domain::auth::token::{Token, TokenId};
 use domain::directory::account::{self, Class, Imported, SetUp};
 use domain::directory::change_request::Act;
-use domain::directory::participant::Wanted;
+use domain::directory::participant::ParticipantChange;
 use domain::{Actor, CardNumber, Command, Digest, LoginId, Outcome, ParticipantId, ProcedureId};
 
 #[derive(Debug, Clone, Copy)]
@@ -414,16 +414,16 @@ fn enters(known: &mut Known, account: &Imported) {
 fn firm(world: &mut World, known: &mut Known, step: Step, happened: &Happened) {
     match step.how {
         0 | 3 => {
-            world.say_of_firm("ann", "A", Wanted::Delete);
-            if done_by_two(&world.say_of_firm("ben", "A", Wanted::Delete)) {
+            world.say_of_firm("ann", "A", ParticipantChange::Delete);
+            if done_by_two(&world.say_of_firm("ben", "A", ParticipantChange::Delete)) {
                 happened.note("firm deleted");
                 known.forget(|who| who.starts_with('A'));
             }
         }
         6..=12 => happened.note_if(done(&world.suspend_firm("ann", "A")), "firm suspended"),
         _ => {
-            world.say_of_firm("ann", "A", Wanted::Resume);
-            world.say_of_firm("ben", "A", Wanted::Resume);
+            world.say_of_firm("ann", "A", ParticipantChange::Resume);
+            world.say_of_firm("ben", "A", ParticipantChange::Resume);
         }
     }
 }

@@ -8,7 +8,7 @@ use domain::auth::login::{self, Proof, Subject};
 use domain::auth::portal::LandingOption;
 use domain::auth::token::{TokenId, Which};
 use domain::auth::{initiation, token, totp};
-use domain::directory::participant::{self, Wanted};
+use domain::directory::participant::{self, ParticipantChange};
 use domain::directory::{account, change_request};
 use domain::{Actor, ChangeRequestId, Command, Digest, Outcome, ParticipantId};
 
@@ -326,7 +326,7 @@ impl World {
     }
 
     /// An operator says that the firm be resumed or deleted.
-    pub fn say_of_firm(&mut self, who: &str, firm: &str, wanted: Wanted) -> Outcome {
+    pub fn say_of_firm(&mut self, who: &str, firm: &str, wanted: ParticipantChange) -> Outcome {
         let act = participant::Act {
             participant: ParticipantId::parse(firm).unwrap(),
             wanted,

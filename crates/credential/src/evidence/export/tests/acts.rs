@@ -1,4 +1,4 @@
-//! Trails in which an act lacks the people that it takes (S34).
+//! Tests with trails that break the two-person rule (S34).
 
 use domain::audit::Approved;
 
@@ -71,7 +71,7 @@ fn s34_an_act_without_the_approvals_of_two_operators_is_found_whoever_signed_the
         let of_session = kind == Kind::SessionOpened;
         match of_session {
             true => drop(made_anew(&keyring(1), another).unwrap()),
-            false => found(another, 3, "another act"),
+            false => found(another, 3, "different operation"),
         }
     }
 }
@@ -106,11 +106,11 @@ fn s34_what_comes_with_its_approvals_has_two_that_are_good() {
         (vec![sign(&li, act), sign(&li, act)], "two operators"),
         (
             vec![sign(&li, act), sign(&chan, "session.open")],
-            "of another act",
+            "for a different operation",
         ),
         (
             vec![sign(&li, act), sign(&operator("chan.mei"), act)],
-            "another key",
+            "not signed with the operator's key",
         ),
     ] {
         let mut tampered = rows.clone();
@@ -119,7 +119,7 @@ fn s34_what_comes_with_its_approvals_has_two_that_are_good() {
     }
     let mut tampered = rows.clone();
     tampered[4].approved.as_mut().unwrap().by[0].signature[9] ^= 1;
-    found(tampered, 4, "not what the operator signed");
+    found(tampered, 4, "signature is invalid");
 }
 
 #[test]
@@ -161,16 +161,16 @@ fn s34_a_change_that_its_maker_approved_or_nobody_asked_for_is_found() {
     made_anew(&keyring(1), whole.clone()).unwrap();
     let mut own = whole.clone();
     own[3].by = "C1A1".to_owned();
-    found(own, 3, "who asked for it");
+    found(own, 3, "by its own maker");
     let mut unasked = whole.clone();
     unasked[1].detail = Some("EmailSet (0a0c): another".to_owned());
-    found(unasked, 3, "nobody asked");
+    found(unasked, 3, "never made");
     let mut rejected = whole.clone();
     rejected[1].verdict = Verdict::Rejected("TooMany".to_owned());
-    found(rejected, 3, "nobody asked");
+    found(rejected, 3, "never made");
     let mut unapproved = whole;
     unapproved[3].kind = Kind::ChangeWithdrawn;
-    found(unapproved, 4, "no request for it was approved");
+    found(unapproved, 4, "without an approved change request");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::*;
 
 fn epoch_checkpoint(by: &Keyring, epoch: u64, last: &Row, claim: Claim) -> Vec<u8> {
-    let seen = Seen {
+    let seen = CheckpointBody {
         trail: Trail::Line(LineRef {
             cluster: ClusterId([7; 16]),
             line: LineId::Main,

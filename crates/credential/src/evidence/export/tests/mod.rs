@@ -1,4 +1,4 @@
-//! Trails that were tampered with, and what is found.
+//! Tests that tampering with an exported trail is detected.
 
 use domain::access::approval::{Approval, LIFE_MS_MAX, Statement};
 use domain::audit::{Kind, Verdict};
@@ -7,9 +7,9 @@ use domain::topology::cluster::KeyPin;
 use domain::{LineId, LineRef};
 
 use super::*;
-use crate::SeededEntropy;
+use crate::entropy::SeededEntropy;
 use crate::evidence::approval;
-use crate::keys::checkpoint::Seen;
+use crate::keys::checkpoint::CheckpointBody;
 use crate::keys::key_file;
 use crate::keys::keyring::Keyring;
 use crate::pki::authority::{Authority, Issued, Validity};
@@ -160,45 +160,48 @@ fn s34_an_altered_missing_or_wrongly_signed_approval_is_found_whoever_signed_the
     };
     let tampered: [(&str, Change<'_>); 13] = [
         ("has none", Box::new(|row| row.approval = None)),
+        ("signature is invalid", changed(|of| of.signature[9] ^= 1)),
         (
-            "not what the operator signed",
-            changed(|of| of.signature[9] ^= 1),
-        ),
-        (
-            "not what the operator signed",
+            "signature is invalid",
             changed(|of| of.statement.index += 1),
         ),
         (
-            "not what the operator signed",
+            "signature is invalid",
             changed(|of| of.statement.arguments = domain::Digest([4; 32])),
         ),
         (
-            "not what the operator signed",
+            "signature is invalid",
             changed(|of| of.statement.act = "session.abandon".to_owned()),
         ),
-        ("has another key", changed(|of| of.key = KeyPin([1; 32]))),
+        (
+            "has a different key",
+            changed(|of| of.key = KeyPin([1; 32])),
+        ),
         ("cannot be read", changed(|of| of.certificate.truncate(40))),
         (
-            "somebody else",
+            "a different operator",
             Box::new(|row| row.approval = approved(&chan, statement("session.open"))),
         ),
         (
-            "another key than the operator's",
+            "not signed with the operator's key",
             Box::new(|row| {
                 row.approval = approved(&operator("li.wei"), statement("session.open"));
             }),
         ),
         (
-            "of another act",
+            "for a different operation",
             Box::new(|row| row.approval = approved(&li, statement("script.grant"))),
         ),
         (
-            "another cluster",
+            "different cluster",
             Box::new(|row| row.approval = other("session.open")),
         ),
-        ("not valid then", Box::new(|row| row.approval = late(3))),
         (
-            "not valid then",
+            "not valid at that time",
+            Box::new(|row| row.approval = late(3)),
+        ),
+        (
+            "not valid at that time",
             Box::new(|row| row.approval = late(LIFE_MS_MAX + 4)),
         ),
     ];
@@ -231,7 +234,12 @@ fn s34_an_operator_who_was_registered_anew_signs_with_that_key_alone() {
     assert_eq!(made_anew(&keyring(1), rows.clone()).unwrap().approvals, 4);
     rows[3].approval = approved(&li, statement("session.open"));
     let found = made_anew(&keyring(1), rows).unwrap_err();
-    assert!(found.to_string().contains("another key"), "{found}");
+    assert!(
+        found
+            .to_string()
+            .contains("not signed with the operator's key"),
+        "{found}"
+    );
 }
 
 #[test]
@@ -258,7 +266,7 @@ mod acts;
 mod epochs;
 
 fn signed(by: &Keyring, trail: &LineId, rows: &[Row], claim: Claim) -> Vec<u8> {
-    let seen = Seen {
+    let seen = CheckpointBody {
         trail: Trail::Line(LineRef {
             cluster: ClusterId([7; 16]),
             line: trail.clone(),
