@@ -10,8 +10,7 @@ use zeroize::Zeroizing;
 
 use super::{About, DeliveryError, DeliveryStep, FailureCause, Letter, Mark, address};
 
-const DRILL_WARNING: &str = "DRILL: what is changed in this session is forgotten afterwards.\n\
-                             演習：在本節作出的變更不會保留。\n\n";
+const DRILL_WARNING: &str = "DRILL: changes made in this session are discarded afterwards.\n演習：在本節作出的變更不會保留。\n\n";
 
 /// How the body is encoded for transfer.
 #[derive(Debug, Clone, Copy)]

@@ -170,7 +170,7 @@ impl Letter {
         let About { entry, support, .. } = about;
         let [asked, asked_in_chinese] = [
             format!(
-                "If you did not ask for it, tell {} at once.\nReference: {entry}",
+                "If you did not request it, contact {} immediately.\nReference: {entry}",
                 support.english
             ),
             format!(
@@ -180,19 +180,23 @@ impl Letter {
         ];
         Zeroizing::new(match self {
             Self::LoginCode(code, ends) => format!(
-                "Your one-time password.\nCode: {code}\nIt counts once, until {ends}. Nobody will ask you for it.\n{asked}\n\n\
-                 你的一次性密碼已列於上方，\n只可使用一次，有效至 {ends}。任何人均不會向你索取。\n{asked_in_chinese}\n",
+                "Your one-time password.\nCode: {code}\nIt can be used once, until {ends}. Never \
+                 share it with anyone.\n{asked}\n\n\
+                 你的一次性密碼已列於上方，\n只可使用一次，有效至 {ends}。切勿向任何人透露。\n{asked_in_chinese}\n",
                 code = code.text(),
             ),
             Self::ConfirmationCode(code, ends) => format!(
-                "Your confirmation code.\nCode: {code}\nIt counts once, until {ends}. Nobody will ask you for it.\n{asked}\n\n\
-                 你的確認碼已列於上方，\n只可使用一次，有效至 {ends}。任何人均不會向你索取。\n{asked_in_chinese}\n",
+                "Your confirmation code.\nCode: {code}\nIt can be used once, until {ends}, and is \
+                 not a login code. Never share it with anyone.\n{asked}\n\n\
+                 你的確認碼已列於上方，\n只可使用一次，有效至 {ends}，不能用作登入。切勿向任何人透露。\n{asked_in_chinese}\n",
                 code = code.text(),
             ),
             Self::ActivationCode(half, ends) => {
                 let half = half.text();
                 format!(
-                    "Your activation code.\nCode: {}\nIt counts once, until {ends}, with your smartcard, its password, or the code that your administrator gives you.\n{asked}\n\n\
+                    "Your activation code.\nCode: {}\nIt can be used once, until {ends}. You also \
+                     need your smartcard, its password, or the code from your \
+                     administrator.\n{asked}\n\n\
                      你的啟動碼已列於上方，\n只可使用一次，有效至 {ends}，並須配合智能卡、其密碼或管理員提供的代碼。\n{asked_in_chinese}\n",
                     *half,
                 )
@@ -326,7 +330,7 @@ impl Outbox {
     fn abandon(&self, letter: &Letter, about: &About, error: &DeliveryError) {
         let (kind, reference, next) = (letter.kind(), about.entry, error.advice());
         self.stats.record_abandoned(kind);
-        tracing::warn!(kind, %reference, %error, next, "a mail was not sent");
+        tracing::warn!(kind, %reference, %error, next, "mail delivery failed");
     }
 
     async fn send_with_retries(
@@ -344,7 +348,7 @@ impl Outbox {
             let in_window = |delay: &Duration| queued_at.elapsed() + *delay < CODE_RETRY_WINDOW;
             match delays.next().filter(in_window) {
                 Some(delay) if error.is_transient() => {
-                    tracing::debug!(kind = letter.kind(), %error, "a mail will be retried");
+                    tracing::debug!(kind = letter.kind(), %error, "mail delivery will be retried");
                     tokio::time::sleep(delay).await;
                 }
                 Some(_) | None => return Err(error),

@@ -1,5 +1,6 @@
-//! What notices say: in English, which is canonical, and in Traditional Chinese (R12), with whom to
-//! ask and a reference (R11), and without a link (S29).
+//! The texts of notices, in English and Traditional Chinese (R12).
+//!
+//! Each has the support contact and a reference (R11), and none has a link (S29).
 
 use std::collections::BTreeMap;
 
@@ -64,7 +65,7 @@ impl Notice {
         let (english, chinese) = said(&self.notice.kind);
         let (warning, warned) = match &self.notice.kind {
             Kind::NotCarriedForward { .. } | Kind::Reminder => both(
-                &format!("If you have a question, ask {}.", support.english),
+                &format!("If you have any questions, contact {}.", support.english),
                 &format!("如有查詢，請聯絡：{}。", support.chinese),
             ),
             Kind::Initiated
@@ -84,7 +85,7 @@ impl Notice {
             | Kind::SuspiciousAttempts
             | Kind::Locked => both(
                 &format!(
-                    "If you do not know of this, tell {} at once.",
+                    "If you did not expect this, contact {} immediately.",
                     support.english
                 ),
                 &format!("如你不知悉此事，請立即聯絡：{}。", support.chinese),
@@ -122,8 +123,9 @@ fn message_id(notice: &notice::Notice, line: &LineRef) -> String {
 fn said(kind: &Kind) -> Both {
     match kind {
         Kind::Initiated => both(
-            "Password and one-time password were set up for your account.",
-            "你的帳戶已設定密碼及一次性密碼。",
+            "Two-factor authentication was set up for your account. The code that confirmed the \
+             set-up cannot be used to log in: use a new code.",
+            "你的帳戶已設定雙重認證。用於確認設定的驗證碼不能用作登入，請使用新的驗證碼。",
         ),
         Kind::PasswordChanged(Method::Otp) => both(
             "The password of your account was changed.",
@@ -134,7 +136,7 @@ fn said(kind: &Kind) -> Both {
             "你的智能卡登入密碼已更改。",
         ),
         Kind::ChannelReplaced => both(
-            "The way in which your account gets one-time passwords was changed.",
+            "The delivery method for your one-time passwords was changed.",
             "你的帳戶收取一次性密碼的途徑已更改。",
         ),
         Kind::EmailChanged => both(
@@ -142,19 +144,25 @@ fn said(kind: &Kind) -> Both {
             "你的帳戶電郵地址已更改。",
         ),
         Kind::PasswordReset => both(
-            "A reset of your account's password was started: the present one does not count any more.",
-            "你的帳戶密碼正在重設，現有密碼已失效。",
+            "Your password was reset and no longer works. Request an activation code on the login \
+             page to set a new one.",
+            "你的帳戶密碼已被重設，原有密碼已失效。請於登入頁面索取啟動碼，以設定新密碼。",
         ),
         Kind::ChannelReset => both(
-            "A reset of your account's one-time passwords was started: the present way to get them does not count any more.",
-            "你的帳戶一次性密碼正在重設，現有途徑已失效。",
+            "Your one-time password method was reset and no longer works. Request an activation \
+             code on the login page to set it up again.",
+            "你收取一次性密碼的途徑已被重設，原有途徑已失效。請於登入頁面索取啟動碼，以重新設定。",
         ),
         Kind::OtpRevoked => both(
-            "Password and one-time password of your account were taken away; set them up again.",
-            "你的帳戶密碼及一次性密碼已被撤銷，請重新設定。",
+            "Your password and one-time password method were revoked. Request an activation code \
+             on the login page to set them up again.",
+            "你的帳戶密碼及一次性密碼已被撤銷。請於登入頁面索取啟動碼，以重新設定。",
         ),
         Kind::Suspended => both("Your account was suspended.", "你的帳戶已被暫停使用。"),
-        Kind::Resumed => both("Your account may log in again.", "你的帳戶已恢復使用。"),
+        Kind::Resumed => both(
+            "Your account was reactivated. You can log in again.",
+            "你的帳戶已恢復使用。",
+        ),
         Kind::Deleted => both("Your account was deleted.", "你的帳戶已被刪除。"),
         Kind::CardRegistered => both(
             "A smartcard was registered for your account.",
@@ -165,29 +173,31 @@ fn said(kind: &Kind) -> Both {
             "你的帳戶智能卡已被撤銷。",
         ),
         Kind::Unlocked(Method::Otp) => both(
-            "The password of your account was unlocked: it counts again.",
+            "Your password was unlocked. You can use it again.",
             "你的帳戶密碼已解鎖，可再次使用。",
         ),
         Kind::Unlocked(Method::Smartcard) => both(
-            "The password of your smartcard login was unlocked: it counts again.",
+            "Your smartcard password was unlocked. You can use it again.",
             "你的智能卡登入密碼已解鎖，可再次使用。",
         ),
         Kind::MethodsChanged => both(
-            "A way to log in to your account was switched on or off.",
+            "A login method was enabled or disabled for your account.",
             "你的帳戶登入方式已啟用或停用。",
         ),
         Kind::SuspiciousAttempts => both(
-            "Somebody failed to log in to your account several times.",
+            "There were several failed attempts to log in to your account.",
             "有人多次嘗試登入你的帳戶但未能成功。",
         ),
         Kind::Locked => both(
-            "Too many logins to your account failed: a password is disabled until it is unlocked, or its one-time passwords until they are set up anew.",
-            "你的帳戶登入失敗次數過多，密碼已被停用，直至解鎖為止；或一次性密碼已被停用，直至重新設定為止。",
+            "Your password or your one-time passwords were locked after too many failed logins. \
+             Ask your administrator to unlock the password or reset the one-time passwords.",
+            "由於登入失敗次數過多，你的密碼或一次性密碼已被鎖定。請聯絡管理員解鎖密碼或重設一次性密碼。",
         ),
         Kind::NotCarriedForward { session, changes } => not_carried_forward(session, changes),
         Kind::Reminder => both(
-            "Your account has yet to be set up with a password and one-time passwords. Ask for an activation code where you log in.",
-            "你的帳戶尚未設定密碼及一次性密碼，請於登入頁面索取啟動碼。",
+            "You have not set up two-factor authentication yet. Request an activation code on the \
+             login page to start.",
+            "你的帳戶尚未設定雙重認證，請於登入頁面索取啟動碼。",
         ),
     }
 }
@@ -202,13 +212,15 @@ fn not_carried_forward(session: &SessionId, changes: &BTreeMap<audit::Kind, Unix
         let (what, zh) = changed(*kind);
         let time = time_of_day(*at);
         english.push_str(&format!(
-            "Your change of {time} in session {session} was not carried forward: {what}.\n"
+            "Your change at {time} in session {session} was not carried forward: {what}.\n"
         ));
         chinese.push_str(&format!(
             "你於 {session} 節 {time} 作出的變更不獲保留：{zh}。\n"
         ));
     }
-    english.push_str("Use your earlier password, and all else as it was before that session.");
+    english.push_str(
+        "Use your earlier password. All other settings are also as they were before that session.",
+    );
     chinese.push_str("請使用你原有的密碼；其他設定亦與該節之前相同。");
     (english, chinese)
 }
@@ -231,15 +243,15 @@ fn changed(kind: audit::Kind) -> (&'static str, &'static str) {
         ),
         Audited::PasswordChanged => ("password changed", "更改密碼"),
         Audited::ChannelReplaced => (
-            "way to get one-time passwords changed",
+            "one-time password method changed",
             "更改收取一次性密碼的途徑",
         ),
         Audited::OtpRevoked => (
-            "password and one-time password taken away",
+            "password and one-time password revoked",
             "撤銷密碼及一次性密碼",
         ),
-        Audited::PasswordReset => ("reset of the password", "重設密碼"),
-        Audited::ChannelReset => ("reset of one-time passwords", "重設一次性密碼"),
+        Audited::PasswordReset => ("password reset", "重設密碼"),
+        Audited::ChannelReset => ("one-time password method reset", "重設一次性密碼"),
         Audited::AccountSuspended => ("account suspended", "暫停帳戶"),
         Audited::AccountResumed => ("account resumed", "恢復帳戶"),
         Audited::AccountUnlocked => ("account unlocked", "解鎖帳戶"),

@@ -124,7 +124,7 @@ async fn each_code_is_sent_in_both_languages_with_whom_to_ask_and_a_reference_r1
 async fn mail_of_a_branch_is_marked_as_drill_mail() {
     let notice = Letter::Notice(told(Kind::PasswordChanged(Method::Otp)));
     let mail = sent(&notice, Mark::Drill).await;
-    assert!(mail.contains("DRILL: what is changed"), "{mail}");
+    assert!(mail.contains("DRILL: changes made"), "{mail}");
     assert!(mail.contains("X-Tidemark-Drill: yes"), "{mail}");
     assert!(!mail.contains("://"), "{mail}");
 }
@@ -215,9 +215,9 @@ async fn what_was_not_carried_forward_is_told_with_its_time_of_day() {
     let kind = kinds().into_iter().rev().nth(1).unwrap();
     let mail = sent(&Letter::Notice(told(kind)), Mark::Real).await;
     let english =
-        "Your change of 22:14 in session S2-2023-06-10 was not carried forward: password changed.";
+        "Your change at 22:14 in session S2-2023-06-10 was not carried forward: password changed.";
     assert!(mail.contains(english), "{mail}");
-    assert!(mail.contains("Your change of 22:15"), "{mail}");
+    assert!(mail.contains("Your change at 22:15"), "{mail}");
     assert!(mail.contains("Use your earlier password"), "{mail}");
     assert!(mail.contains("請使用你原有的密碼"), "{mail}");
 }

@@ -1,4 +1,4 @@
-//! What the rejections about callers are as statuses: operators' approvals, registrations, scripts.
+//! gRPC errors for rejections about approvals, registrations and scripts.
 
 use domain::UnixMs;
 use tonic::Code;
@@ -9,15 +9,15 @@ pub(super) fn approval_unsigned() -> Shape {
     Shape::new(
         Code::PermissionDenied,
         "APPROVAL_UNSIGNED",
-        "this act takes an operator's signed approval; nothing was changed. `tidemark` signs with \
-         the operator's key",
+        "this operation needs an operator's signed approval; nothing was changed. Run it with \
+         `tidemark`, which signs with the operator's key",
     )
 }
 
 pub(super) fn approval_expired() -> Shape {
     Shape::precondition(
         "APPROVAL_EXPIRED",
-        "the approval has expired; nothing was changed: look again, and approve anew",
+        "the approval has expired; nothing was changed. Review the operation and approve it again",
     )
     .about("approval")
 }
@@ -26,7 +26,8 @@ pub(super) fn approval_too_long() -> Shape {
     Shape::invalid(
         "APPROVAL_TOO_LONG",
         "approval",
-        "an approval is valid for at most 30 minutes by the line's clock; nothing was changed",
+        "an approval is valid for at most 30 minutes; nothing was changed. Sign it with an \
+         earlier expiry time",
     )
 }
 
@@ -34,16 +35,16 @@ pub(super) fn approval_other_key() -> Shape {
     Shape::new(
         Code::PermissionDenied,
         "APPROVAL_OTHER_KEY",
-        "the approval was signed with another key than the operator's registered one; nothing was \
-         changed",
+        "the approval was not signed with the operator's registered key; nothing was changed. \
+         Compare the keys with `tidemark caller list`",
     )
 }
 
 pub(super) fn approval_differs() -> Shape {
     Shape::precondition(
         "APPROVAL_DIFFERS",
-        "the approval is of another act, other arguments or another state than this one; nothing \
-         was changed: look again, and approve what is there now",
+        "the approval was signed for a different operation, arguments or state; nothing was \
+         changed. Review the current state and approve again",
     )
     .about("approval")
 }
@@ -52,7 +53,7 @@ pub(super) fn retired() -> Shape {
     Shape::new(
         Code::PermissionDenied,
         "CALLER_NOT_REGISTERED",
-        "the caller's access was taken away",
+        "this caller has been retired; ask the operators to register it again",
     )
 }
 
@@ -60,7 +61,7 @@ pub(super) fn absent() -> Shape {
     Shape::new(
         Code::NotFound,
         "NO_SUCH_CALLER",
-        "no such caller is registered: see them with `tidemark caller list`",
+        "no such caller is registered; list the callers with `tidemark caller list`",
     )
 }
 
@@ -68,34 +69,34 @@ pub(super) fn id_used() -> Shape {
     Shape::new(
         Code::AlreadyExists,
         "CALLER_ID_USED",
-        "the caller of this id was deleted, and nobody is called by it again: choose another",
+        "this id belonged to a deleted caller and cannot be reused; choose another",
     )
 }
 
 pub(super) fn retired_with_another_key() -> Shape {
     Shape::precondition(
         "RETIRED_WITH_ANOTHER_KEY",
-        "a retired operator comes back with the key of then alone; whoever has another key gets \
-         another id",
+        "a retired operator can be registered again only with the same key; use a new id for a \
+         new key",
     )
 }
 
 pub(super) fn not_retired() -> Shape {
     Shape::precondition(
         "CALLER_NOT_RETIRED",
-        "the caller may still call: retire it first, which takes effect at once",
+        "the caller is still active; retire it first with `tidemark caller retire`",
     )
 }
 
 pub(super) fn key_pinned(holder: &str) -> Shape {
-    let message = format!("the key is {holder}'s: each caller has a key of its own");
+    let message =
+        format!("this key is already registered to {holder}; issue a certificate with a new key");
     Shape::new(Code::AlreadyExists, "KEY_PINNED", message).with("caller", holder)
 }
 
 pub(super) fn last_operators(need: u32) -> Shape {
     let message = format!(
-        "{need} operators must stay, or nothing could be approved any more: register another one \
-         first"
+        "at least {need} operators must remain to approve changes; register another one first"
     );
     Shape::precondition("LAST_OPERATORS", message).with("need", need)
 }
@@ -104,8 +105,7 @@ pub(super) fn script_may_not() -> Shape {
     Shape::new(
         Code::PermissionDenied,
         "SCRIPT_MAY_NOT",
-        "a script opens, closes and rolls over sessions and moves the primary's role as it was granted, \
-         and reads; it does nothing else",
+        "a script may only read and run the operations in its grants; use an operator's profile",
     )
 }
 
@@ -113,12 +113,15 @@ pub(super) fn not_granted() -> Shape {
     Shape::new(
         Code::PermissionDenied,
         "NOT_GRANTED",
-        "two operators have not granted this, or one took it back; nothing was changed",
+        "no active grant covers this operation; nothing was changed. See `tidemark script list`",
     )
 }
 
 pub(super) fn outside_window(from: UnixMs, until: UnixMs) -> Shape {
-    let message = format!("the grant is for the time from {from} to {until}");
+    let message = format!(
+        "the grant is valid only from {from} to {until}; run the script then, or create a new \
+         grant with `tidemark script grant`"
+    );
     Shape::precondition("OUTSIDE_WINDOW", message)
         .about("grant")
         .with("from", from)
@@ -126,7 +129,9 @@ pub(super) fn outside_window(from: UnixMs, until: UnixMs) -> Shape {
 }
 
 pub(super) fn runs_used(runs: u32) -> Shape {
-    let message = format!("the grant's {runs} runs are used up: two operators grant more");
+    let message = format!(
+        "the grant's {runs} runs are used up; create a new grant with `tidemark script grant`"
+    );
     Shape::precondition("RUNS_USED", message)
         .about("grant")
         .with("runs", runs)

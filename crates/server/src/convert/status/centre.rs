@@ -1,4 +1,4 @@
-//! What the rejections about centres are as statuses.
+//! gRPC errors for rejections about centres.
 
 use domain::{CentreName, UnixMs};
 use tonic::Code;
@@ -11,7 +11,7 @@ pub(super) fn switching(to: &CentreName) -> Shape {
         Code::Unavailable,
         "CENTRE_CHANGING",
         RETRY_SOON,
-        format!("the service is moving to {to}; nothing was done, try again"),
+        format!("a switchover to {to} is in progress; nothing was changed. Try again shortly"),
     )
     .with("to", to)
 }
@@ -20,7 +20,7 @@ pub(super) fn absent() -> Shape {
     Shape::new(
         Code::NotFound,
         "NO_SUCH_CENTRE",
-        "there is no such centre, or it has no nodes: `tidemark status` names them",
+        "the centre does not exist or has no nodes; `tidemark status` lists the centres",
     )
     .about("centre")
 }
@@ -28,7 +28,10 @@ pub(super) fn absent() -> Shape {
 pub(super) fn empty(centre: &CentreName) -> Shape {
     Shape::precondition(
         "CENTRE_WITHOUT_NODES",
-        format!("{centre} has no nodes, and nobody could log in there; nothing was changed"),
+        format!(
+            "{centre} has no nodes to serve the session; nothing was changed. Move the session \
+             with `tidemark calendar move`"
+        ),
     )
     .about("session")
     .with("centre", centre)
@@ -38,8 +41,8 @@ pub(super) fn degraded(since: UnixMs) -> Shape {
     Shape::precondition(
         "DEGRADED",
         format!(
-            "the secondary has confirmed nothing since {since}, and lacks what was answered since; \
-             nothing was changed: bring its nodes back first"
+            "replication to the secondary has been degraded since {since}, so it lacks recent \
+             writes; nothing was changed. Bring its nodes back first"
         ),
     )
     .with("since", since)

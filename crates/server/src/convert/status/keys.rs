@@ -1,4 +1,4 @@
-//! What the rejections about keys are as statuses.
+//! gRPC errors for rejections about keys.
 
 use domain::{NodeId, UnixMs};
 use tonic::Code;
@@ -6,17 +6,22 @@ use tonic::Code;
 use super::shape::Shape;
 
 pub(super) fn absent(key: u32) -> Shape {
-    let text = format!("key {key} was not announced: do that first");
+    let text = format!("key {key} has not been announced; run `tidemark key announce` first");
     Shape::new(Code::NotFound, "NO_SUCH_KEY", text).with("key", key)
 }
 
 pub(super) fn id_used(key: u32) -> Shape {
-    let text = format!("the cluster knows another key {key}: add one with a new id");
+    let text = format!(
+        "the cluster already has a different key {key}; create one with a new id with `tidemark \
+         key add`"
+    );
     Shape::precondition("KEY_ID_USED", text).with("key", key)
 }
 
 pub(super) fn retired(key: u32) -> Shape {
-    let text = format!("key {key} is retired: nothing is made with it any more");
+    let text = format!(
+        "key {key} is retired and cannot be used again; create a new one with `tidemark key add`"
+    );
     Shape::precondition("KEY_RETIRED", text).with("key", key)
 }
 
@@ -25,22 +30,29 @@ pub(super) fn not_proved(key: u32, nodes: &[NodeId]) -> Shape {
     let names = names.join(", ");
     Shape::precondition(
         "KEY_NOT_PROVED",
-        format!("key {key} is not proved by node {names}: a key is used once every node holds it"),
+        format!("key {key} cannot be used yet: node {names} has not proved that it holds the key"),
     )
     .about("key")
     .with("key", key)
     .with("nodes", names)
     .with(
         "next",
-        "bring the key file to those nodes and see that they run: tidemark key list",
+        "copy the key file to those nodes, check that they are running, then run tidemark key list",
     )
 }
 
 pub(super) fn in_use(key: u32, values: u64, until: Option<UnixMs>) -> Shape {
     let why = match (values, until) {
-        (0, None) => "it is the key in use".to_owned(),
-        (0, Some(until)) => format!("what it made is recognised until {until}"),
-        (values, _) => format!("it seals {values} values"),
+        (0, None) => {
+            "it is the active key; activate a newer one with `tidemark key use`".to_owned()
+        }
+        (0, Some(until)) => {
+            format!("digests made with it stay valid until {until}; try again after that")
+        }
+        (values, _) => format!(
+            "{values} values are still encrypted with it; follow their re-encryption with \
+             `tidemark key list`"
+        ),
     };
     let shape = Shape::precondition("KEY_IN_USE", format!("key {key} cannot be retired: {why}"))
         .about("key")

@@ -1,5 +1,4 @@
-//! What the rejections of the migration are as statuses: methods that are off, go-live, enrolment
-//! and revocation lists.
+//! gRPC errors for rejections about login methods, go-live, enrolment and revocation lists.
 
 use domain::UnixMs;
 use domain::auth::factor::Method;
@@ -16,21 +15,28 @@ pub(super) fn revocation_list_older(number: u64) -> Shape {
     };
     Shape::precondition(
         "REVOCATION_LIST_OLDER",
-        format!("{held} of the same authority is held: a newer one has a greater number"),
+        format!(
+            "{held} from the same authority is already installed; set a list with a greater number"
+        ),
     )
     .about("revocation_list")
     .with("number", number)
 }
 
 pub(super) fn no_go_live() -> Shape {
-    Shape::precondition("NO_GO_LIVE", "no go-live is planned: schedule it first").about("go_live")
+    Shape::precondition(
+        "NO_GO_LIVE",
+        "no go-live is scheduled; schedule one with `tidemark method go-live`",
+    )
+    .about("go_live")
 }
 
 pub(super) fn go_live_scheduled(date: Day) -> Shape {
     Shape::precondition(
         "GO_LIVE_SCHEDULED",
         format!(
-            "go-live is planned for {}: postpone or withdraw it",
+            "go-live is already scheduled for {}; postpone or withdraw it with `tidemark method \
+             go-live`",
             date.long()
         ),
     )
@@ -57,16 +63,16 @@ pub(super) fn method_off(method: Method, from: Option<UnixMs>, until: Option<Uni
         Method::Smartcard => (
             "smartcard",
             "smartcard",
-            "log in with user id, password and one-time password; who has not set them up yet \
-             asks for an activation code first",
+            "log in with your user id, password and one-time password; if you have not set them \
+             up, request an activation code first",
         ),
-        Method::Otp => ("otp", "one-time password", "log in with the smartcard"),
+        Method::Otp => ("otp", "one-time password", "log in with your smartcard"),
     };
     let since = from.map_or_else(String::new, |from| format!(" since {from}"));
     let back = until.map_or_else(String::new, |until| format!(" until {until}"));
     let mut shape = Shape::precondition(
         "METHOD_OFF",
-        format!("login by {name} is switched off{since}{back}: {instead}"),
+        format!("login by {name} is disabled{since}{back}: {instead}"),
     )
     .about("method")
     .with("method", word)
@@ -82,12 +88,12 @@ pub(super) fn method_off(method: Method, from: Option<UnixMs>, until: Option<Uni
 
 pub(super) fn overdue(since: Option<UnixMs>) -> Shape {
     let why = since.map_or_else(
-        || "there is no revocation list of its authority yet".to_owned(),
-        |since| format!("its authority's next revocation list was due at {since}"),
+        || "its issuer's revocation list is missing".to_owned(),
+        |since| format!("its issuer's next revocation list was due at {since}"),
     );
     Shape::precondition(
         "REVOCATION_LIST_OVERDUE",
-        format!("the card cannot be relied on, because {why}: log in with a one-time password"),
+        format!("the smartcard cannot be verified because {why}; log in with a one-time password"),
     )
     .about("revocation_list")
 }

@@ -1,9 +1,8 @@
-//! Every refusal and every fault as a gRPC status: the one place where that is decided, by
-//! exhaustive match (AIP-193).
+//! Maps every refusal and failure to a gRPC status (AIP-193).
 //!
-//! Each status has one `ErrorInfo` with a stable reason, the support contact and a reference id
-//! (R11). What people are likely to be shown has a Traditional Chinese text beside the English
-//! one (R12). No status quotes a secret.
+//! Each status has an `ErrorInfo` with a stable reason, the support contact and a reference id
+//! (R11). Errors for end users also have a Traditional Chinese text (R12). None quotes a secret.
+//! Add each new reason to `tests/tests/all/api/reasons.txt`.
 
 use std::time::Duration;
 
@@ -293,7 +292,7 @@ pub fn of(refusal: Refusal, support: &Support) -> Status {
     #[cfg(feature = "simulation")]
     let reference = Uuid::nil();
     if let Refusal::Internal(fault) = &refusal {
-        tracing::error!(%reference, fault, "a call failed");
+        tracing::error!(%reference, fault, "internal error in a request");
     }
     let shape = shape::of(refusal);
     let mut details = ErrorDetails::new();

@@ -1,4 +1,4 @@
-//! What each rejection of the line is as a status.
+//! Maps each rejection of the state machine to a gRPC error.
 
 use std::time::Duration;
 
@@ -17,15 +17,16 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
             Code::Unavailable,
             "NOT_FOUNDED",
             RETRY_SOON,
-            "the cluster is being founded",
+            "the cluster is still initialising; try again shortly",
         ),
         R::AlreadyFounded => {
-            Shape::precondition("ALREADY_FOUNDED", "the cluster is founded already")
+            Shape::precondition("ALREADY_FOUNDED", "the cluster is already initialised")
         }
         R::LineChanged => Shape::new(
             Code::Aborted,
             "LINE_CHANGED",
-            "the service moved to another line since; nothing was done, begin again",
+            "the service changed over while the request was in progress; nothing was changed. \
+             Start again",
         ),
         R::LineEnded => {
             Shape::precondition("SESSION_CLOSED", "the session has closed").about("session")
@@ -33,7 +34,7 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         R::RequestIdMalformed => Shape::invalid(
             "MALFORMED_REQUEST_ID",
             "request_id",
-            "request_id must be a UUIDv7, made for this call",
+            "request_id must be a new UUIDv7",
         ),
         R::RequestTooOld => Shape::new(
             Code::Aborted,
@@ -44,67 +45,78 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         R::RequestFromTheFuture => Shape::invalid(
             "REQUEST_FROM_THE_FUTURE",
             "request_id",
-            "the request_id is of a time to come: set the caller's clock",
+            "the timestamp in request_id is in the future; correct the client's clock",
         ),
         R::RequestBodyDiffers => Shape::invalid(
             "REQUEST_BODY_DIFFERS",
             "request_id",
-            "the request_id was used for another call: make a new one",
+            "this request_id was used for a different request; generate a new one",
         ),
         R::AlreadyDone => Shape::new(
             Code::Aborted,
             "ALREADY_DONE",
-            "it was done, and its answer held a secret that is not kept: begin again",
+            "the request already succeeded, but its response held a secret and cannot be \
+             repeated; start again",
         ),
         R::ClockJump => Shape::precondition(
             "CLOCK_JUMP",
-            "the node's clock is further ahead than the line allows: check the nodes' clocks",
+            "the node's clock jumped further ahead than the policy allows; check the clocks with \
+             `tidemark doctor`",
         ),
         R::ClockNotSimulated => Shape::precondition(
             "CLOCK_NOT_SIMULATED",
-            "the clock of this cluster is the real one and cannot be set",
+            "this cluster uses the real clock, which cannot be advanced",
         ),
         R::SessionClosed { next } => session_closed(next),
         R::CentreNotServing { serving } => Shape::precondition(
             "CENTRE_NOT_SERVING",
-            format!("another data centre serves now: {serving}"),
+            format!("data centre {serving} is serving now"),
         )
         .about("centre")
         .with("centre", serving)
-        .with("next", "call a node of that centre"),
+        .with("next", "send the request to a node of that centre"),
         R::CentreSwitching { to } => centre::switching(&to),
         R::NoSuchCentre => centre::absent(),
         R::CentreWithoutNodes { centre } => centre::empty(&centre),
         R::Degraded { since } => centre::degraded(since),
         R::BranchOpen { session } => Shape::precondition(
             "BRANCH_OPEN",
-            format!("session {session} is on a branch: this waits for its rollover"),
+            format!(
+                "session {session} is on a branch at the secondary; try again after its rollover"
+            ),
         )
         .about("session")
         .with("session", session),
-        R::MainLineOnly => {
-            Shape::precondition("MAIN_LINE_ONLY", "this can be done on the main line alone")
-        }
-        R::BranchOnly => Shape::precondition("BRANCH_ONLY", "this can be done on a branch alone"),
+        R::MainLineOnly => Shape::precondition(
+            "MAIN_LINE_ONLY",
+            "this operation is available only on the main line; try again after the rollover",
+        ),
+        R::BranchOnly => Shape::precondition(
+            "BRANCH_ONLY",
+            "this operation is available only on a branch, during a session at the secondary",
+        ),
         R::TooMany => Shape::retry(
             Code::ResourceExhausted,
             "TOO_MANY",
             RETRY_LATER,
-            "too many are under way; try again later",
+            "too many operations are pending; try again later",
         ),
         R::RateLimited { until } => Shape::retry(
             Code::ResourceExhausted,
             "RATE_LIMITED",
             Duration::from_millis(until.since(clock)),
-            format!("too many tries; try again after {until}"),
+            format!("too many attempts; try again after {until}"),
         ),
         R::InitiationDenied => Shape::precondition(
             "INITIATION_DENIED",
-            "password and one-time password cannot be set up in this session",
+            "two-factor authentication cannot be set up in this session; try again in a later one",
         )
         .about("session"),
-        R::WrongPortal => Shape::precondition("WRONG_PORTAL", "this account uses the other portal")
-            .about("account"),
+        R::WrongPortal => Shape::precondition(
+            "WRONG_PORTAL",
+            "this account belongs to the other portal; log in there",
+        )
+        .about("account"),
         R::NotEnrolled { text, text_zh_hant } => Shape::precondition(
             "NOT_ENROLLED",
             text.unwrap_or_else(|| "the participant is not enrolled for this session".to_owned()),
@@ -129,60 +141,68 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         R::PortalNotRegistered => Shape::new(
             Code::PermissionDenied,
             "PORTAL_NOT_REGISTERED",
-            "this front end is not registered for the portal",
+            "this front end is not registered for the portal; an operator can add it with \
+             `tidemark caller register`",
         ),
         R::TokenEnded => Shape::new(
             Code::Unauthenticated,
             "TOKEN_EXPIRED",
-            "the login has ended: log in again",
+            "your login has expired or was ended; log in again",
         ),
         R::ProcedureEnded => Shape::precondition(
             "PROCEDURE_ENDED",
-            "this has ended or was never begun: begin again",
+            "this step has expired or was never started; start again",
         ),
         R::StepUpRequired => Shape::new(
             Code::PermissionDenied,
             "STEP_UP_REQUIRED",
-            "prove the current channel or card first",
+            "this operation needs a step-up; verify your current one-time password or smartcard \
+             first",
         ),
         R::InitiationRequired => Shape::precondition(
             "INITIATION_REQUIRED",
-            "set up password and one-time password first",
+            "set up your password and one-time password first",
         )
         .about("account"),
         R::AlreadyInitiated => Shape::precondition(
             "ALREADY_INITIATED",
-            "password and one-time password are set up already",
+            "two-factor authentication is already set up; log in with your password and one-time \
+             password",
         )
         .about("account"),
-        R::NoEmail => {
-            Shape::precondition("NO_EMAIL", "the account has no registered e-mail address")
-                .about("account")
-        }
+        R::NoEmail => Shape::precondition(
+            "NO_EMAIL",
+            "the account has no e-mail address; an administrator must register one first",
+        )
+        .about("account"),
         R::ParticipantSuspended => Shape::precondition(
             "PARTICIPANT_SUSPENDED",
-            "your participant is suspended: none of its people can log in until it is resumed",
+            "your participant is suspended, so none of its accounts can log in; contact support",
         )
         .about("participant"),
         R::ParticipantIdUsed => Shape::new(
             Code::AlreadyExists,
             "PARTICIPANT_ID_USED",
-            "the participant's id was another firm's, which was deleted: choose another",
+            "this id belonged to a deleted participant and cannot be reused; choose another",
         ),
         R::OtherParticipant => Shape::new(
             Code::PermissionDenied,
             "OTHER_PARTICIPANT",
-            "there is no such account or participant, or it is not your participant's",
+            "the account or participant does not exist, or is outside your participant; check the \
+             name",
         ),
         R::LookedAfterByAdmins => Shape::new(
             Code::PermissionDenied,
             "LOOKED_AFTER_BY_ADMINS",
-            "a firm's delegated administrators look after its users, operators after those",
+            "this user is managed by the participant's delegated administrators; ask one of them \
+             to do this in the DMS portal. If there is none, create one with `tidemark account \
+             create`",
         ),
         R::NoSuchChangeRequest => Shape::new(
             Code::NotFound,
             "NO_SUCH_CHANGE_REQUEST",
-            "there is no such change request, or it is another firm's",
+            "the change request does not exist or belongs to another participant; list the \
+             requests to check its name",
         ),
         R::UpgradeIncomplete { needed } => Shape::precondition(
             "UPGRADE_INCOMPLETE",
@@ -194,55 +214,56 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         R::NoSuchReview => Shape::new(
             Code::NotFound,
             "NO_SUCH_ACT_REVIEW",
-            "there is no such act to review, or it is another firm's",
+            "the review does not exist or belongs to another participant; list the reviews to \
+             check its name",
         ),
         R::ChangeRequestDecided => Shape::precondition(
             "CHANGE_REQUEST_DECIDED",
-            "the change request was decided already; nothing was changed",
+            "the change request was already approved, rejected or withdrawn; nothing was changed",
         )
         .about("change_request"),
         R::ChangeRequestExpired => Shape::precondition(
             "CHANGE_REQUEST_EXPIRED",
-            "the change request has expired: make it anew",
+            "the change request has expired; create a new one",
         )
         .about("change_request"),
         R::MakerIsChecker => Shape::new(
             Code::PermissionDenied,
             "MAKER_IS_CHECKER",
-            "who asked for a change, or took access away, cannot be the second person: ask another",
+            "you cannot approve or review your own change; ask a second person",
         ),
         R::MakerNotActive => Shape::precondition(
             "MAKER_NOT_ACTIVE",
-            "who made the change request may not any more, or was registered anew since: it is to be \
-             made anew",
+            "the request's maker has lost access or was registered again since; create a new \
+             request",
         )
         .about("change_request"),
         R::ChangeRequestOutdated => Shape::precondition(
             "CHANGE_REQUEST_OUTDATED",
-            "the account is not as it was when the request was made: look at it, and make the request \
-             anew if it is still right",
+            "the account has changed since the request was made; review it, and create a new \
+             request if the change is still needed",
         )
         .about("change_request"),
         R::AccountExists => Shape::new(
             Code::AlreadyExists,
             "ACCOUNT_EXISTS",
-            "there is an account of this user id",
+            "an account with this user id already exists; choose another id",
         ),
         R::IdUsedBefore => Shape::new(
             Code::AlreadyExists,
             "ID_USED_BEFORE",
-            "the user id was another person's, who is gone: choose another",
+            "this user id belonged to a deleted account and cannot be reused; choose another",
         ),
         R::CardInUse => Shape::new(
             Code::AlreadyExists,
             "CARD_IN_USE",
-            "the card belongs to another account",
+            "the card belongs to another account; revoke it there first",
         ),
         R::EmailJustChanged { until } => Shape::precondition(
             "EMAIL_JUST_CHANGED",
             format!(
-                "the e-mail address was changed lately: until {until} it gets no codes, and who \
-                 changed it cannot reset the account"
+                "the e-mail address was changed recently; until {until} no codes are sent to it, \
+                 and the person who changed it cannot reset the account"
             ),
         )
         .about("account")
@@ -250,50 +271,63 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         R::IssuerChoseEmail => Shape::new(
             Code::PermissionDenied,
             "ISSUER_CHOSE_EMAIL",
-            "who made or approved the account's first address cannot issue its activation code: \
-             another administrator of the firm does, or another operator where it has no other",
+            "you entered or approved this account's first e-mail address, so you cannot issue its \
+             activation code; ask another administrator of the participant, or another operator \
+             if it has none",
         ),
         R::NoSuchAccount => Shape::new(
             Code::NotFound,
             "NO_SUCH_ACCOUNT",
-            "there is no such account",
+            "there is no such account; check the user id",
         ),
         R::NotAllowed => Shape::new(
             Code::PermissionDenied,
             "NOT_ALLOWED",
-            "the caller may not do this",
+            "the caller is not permitted to do this; check its role and the account's status",
         ),
-        R::AlreadySo => Shape::precondition("ALREADY_SO", "it is so already; nothing was changed"),
+        R::AlreadySo => Shape::precondition(
+            "ALREADY_SO",
+            "already in the requested state; nothing was changed",
+        ),
         R::ImportConflicts(rows) => Shape::problems("IMPORT_CONFLICTS", listed("rows", rows)),
         R::BadValues(values) => Shape::problems("BAD_VALUES", listed("values", values)),
         R::NoSuchSession => Shape::new(
             Code::NotFound,
             "NO_SUCH_SESSION",
-            "the calendar has no such session",
+            "the calendar has no such session; see `tidemark session list`",
         ),
         R::NotAtSecondary => Shape::precondition(
             "NOT_AT_SECONDARY",
-            "the session is held at the primary: it opens by the timetable",
+            "the session is held at the primary and opens automatically by the timetable",
         )
         .about("session"),
         R::EarlierSessionOpen { session } => Shape::precondition(
             "EARLIER_SESSION_OPEN",
-            format!("session {session} has not closed: close it first, or wait for its end"),
+            format!(
+                "session {session} is still open; close it with `tidemark session close`, or wait \
+                 for its end"
+            ),
         )
         .about("session")
         .with("session", session),
         R::RolloverPending { session } => Shape::precondition(
             "ROLLOVER_PENDING",
-            format!("session {session} has not been rolled over: do that first"),
+            format!(
+                "session {session} has not been rolled over; run `tidemark session rollover \
+                 {session}` first"
+            ),
         )
         .with("session", session),
         R::OutsideSession { opens, closes } => Shape::precondition(
             "OUTSIDE_SESSION",
-            format!("the time is outside the session, {opens} to {closes}"),
+            format!("the session runs from {opens} to {closes}; try again within those times"),
         ),
         R::NotApproved { have, need } => Shape::precondition(
             "NOT_APPROVED",
-            format!("{have} of {need} operators have approved"),
+            format!(
+                "{have} of {need} operators have approved; each must run `tidemark session \
+                 approve`"
+            ),
         )
         .with("have", have)
         .with("need", need),
@@ -316,13 +350,14 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         R::ChangedSince => shape::of(Refusal::EtagMismatch),
         R::PlanDiffers => Shape::precondition(
             "PLAN_DIFFERS",
-            "the plan is not the one that was approved: look at it and approve it again",
+            "the session's plan changed after it was approved; review it and approve it again",
         ),
         R::WrongPhase { phase } => wrong_phase(phase),
         R::EvidenceDiffers => Shape::new(
             Code::DataLoss,
             "DIGEST_MISMATCH",
-            "the evidence is of another boundary than the session's",
+            "the branch's evidence does not match the session's boundary; change nothing and run \
+             `tidemark doctor`",
         ),
         R::Unanswered(items) => Shape {
             metadata: vec![
@@ -335,14 +370,17 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
             ..Shape::precondition(
                 "MUST_REPEAT_UNANSWERED",
                 format!(
-                    "items {} want an answer: repeat or waive each",
+                    "items {} need a decision; repeat or waive each",
                     joined(&items)
                 ),
             )
         },
         R::NotRepeated { item } => Shape::precondition(
             "NOT_REPEATED",
-            format!("item {item} is said to be repeated and is not so on the main line"),
+            format!(
+                "item {item} is marked as repeated, but the main line does not have the change; \
+                 make it there, or waive the item"
+            ),
         )
         .with("item", item),
     }
@@ -353,12 +391,15 @@ fn wrong_phase(phase: Phase) -> Shape {
     let (reason, message) = match phase {
         Phase::Opening => (
             "SESSION_OPENING",
-            "the session is being opened: wait for it",
+            "the session is still opening; try again shortly",
         ),
-        Phase::Open => ("SESSION_NOT_CLOSED", "the session is open: close it first"),
+        Phase::Open => (
+            "SESSION_NOT_CLOSED",
+            "the session is open; close it first with `tidemark session close`",
+        ),
         Phase::Closed => ("SESSION_CLOSED", "the session has closed"),
-        Phase::RolledOver => ("ROLLED_OVER", "the session was rolled over already"),
-        Phase::Abandoned => ("ABANDONED", "the session was given up already"),
+        Phase::RolledOver => ("ROLLED_OVER", "the session was already rolled over"),
+        Phase::Abandoned => ("ABANDONED", "the session was already abandoned"),
     };
     Shape::precondition(reason, message)
         .about("session")

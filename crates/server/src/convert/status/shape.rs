@@ -1,4 +1,4 @@
-//! What a status says: code, reason, message, and what goes beside them.
+//! The parts of a gRPC error (code, reason, message, details), and the errors raised by the server.
 
 use std::time::Duration;
 
@@ -122,7 +122,7 @@ impl Shape {
             ..Self::new(
                 Code::DeadlineExceeded,
                 "OUTCOME_UNKNOWN",
-                "the outcome is unknown: repeat the call with the same request_id",
+                "the request may or may not have been executed; repeat it with the same request_id",
             )
         }
     }
@@ -149,7 +149,8 @@ pub(super) fn of(refusal: Refusal) -> Shape {
         Refusal::CredentialsRejected => Shape::new(
             Code::Unauthenticated,
             "CREDENTIALS_REJECTED",
-            "the user id, password or code is not right",
+            "the user id, password or code is incorrect. Each code works only once: if you have \
+             just used one, wait for the next",
         ),
         Refusal::TokenExpired => rejection::of(Rejection::TokenEnded, UnixMs(0)),
         Refusal::Caller(error) => of_caller(&error),
@@ -189,7 +190,7 @@ pub(super) fn of(refusal: Refusal) -> Shape {
         ))),
         Refusal::AlreadyOpen { session } => Shape::precondition(
             "ALREADY_OPEN",
-            format!("session {session} was opened already; nothing was changed"),
+            format!("session {session} was already opened; nothing was changed"),
         )
         .about("session")
         .with("session", session),
@@ -197,7 +198,8 @@ pub(super) fn of(refusal: Refusal) -> Shape {
             Code::Unavailable,
             "CENTRE_CHANGING",
             RETRY_SOON,
-            format!("the branch of {session} is starting here; nothing was done, try again"),
+            format!("session {session} is starting at this centre; nothing was changed. Try again \
+                 shortly"),
         )
         .with("session", session),
         Refusal::NoEvidence { why } => Shape::precondition("NO_EVIDENCE", why).about("session"),
@@ -222,7 +224,8 @@ pub(super) fn of(refusal: Refusal) -> Shape {
             Shape::precondition(
                 "PRIMARY_ANSWERS",
                 format!(
-                    "node {} of {centre} answers: open it as planned; nothing was opened",
+                    "the primary is reachable (node {} of {centre}); nothing was opened. Open the \
+                     session normally with `tidemark session open`",
                     nodes.join(", ")
                 ),
             )
@@ -232,20 +235,24 @@ pub(super) fn of(refusal: Refusal) -> Shape {
         Refusal::NotFenced { centre, stopped } => Shape::precondition(
             "NOT_FENCED",
             format!(
-                "{stopped} nodes of {centre} said that they have stopped, no majority, and no fence \
-                 hook stopped it: both might go on. Nothing was promoted, and the seals stand"
+                "{centre} is not fenced: {stopped} of its nodes confirmed that they stopped, \
+                 which is not a majority, and no fence hook stopped it. Nothing was promoted, and \
+                 this centre's nodes stay frozen. Fence it and retry, or run `tidemark centre \
+                 release`"
             ),
         )
         .with("centre", centre),
         Refusal::SwitchoverGivenUp { to } => Shape::precondition(
             "SWITCHOVER_GIVEN_UP",
-            format!("{to} did not keep pace: the switchover was given up, and all is as before"),
+            format!("the switchover was cancelled because {to} did not catch up in time; the primary \
+                 is unchanged. Check `tidemark status` and try again"),
         )
         .with("to", to),
         Refusal::BranchRuns { session, nodes } => Shape::precondition(
             "BRANCH_RUNS",
             format!(
-                "the branch of {session} runs at node {}: close the session, or wait for its end",
+                "the branch of {session} is running on node {}; close the session, or wait for \
+                 its end",
                 listed_nodes(&nodes)
             ),
         )
@@ -257,8 +264,8 @@ pub(super) fn of(refusal: Refusal) -> Shape {
         } => Shape::precondition(
             "OUTSIDE_SESSION",
             format!(
-                "{session} can be given up from {until} on, or before that once a majority of its \
-                 nodes refused to start its branch; refused by node {}",
+                "{session} cannot be abandoned before {until} unless a majority of its nodes \
+                 agree not to start its branch; agreed so far: node {}",
                 listed_nodes(&nodes)
             ),
         )
@@ -266,7 +273,7 @@ pub(super) fn of(refusal: Refusal) -> Shape {
         Refusal::EtagMismatch => Shape::new(
             Code::Aborted,
             "ETAG_MISMATCH",
-            "it was changed since it was read: read it again",
+            "the resource changed since it was read; read it again and retry",
         ),
         Refusal::NotFound { what } => {
             Shape::new(Code::NotFound, "NOT_FOUND", format!("there is no {what}"))
@@ -276,7 +283,8 @@ pub(super) fn of(refusal: Refusal) -> Shape {
         Refusal::Internal(_) => Shape::new(
             Code::Internal,
             "INTERNAL",
-            "the service failed; the reference names the cause in its log",
+            "internal error; give the reference to an operator, who can find the cause in the \
+             node's log",
         ),
     }
 }
@@ -295,14 +303,14 @@ fn of_line(error: line::Error) -> Shape {
             Code::Unavailable,
             "NO_LEADER",
             RETRY_SOON,
-            "no node leads at the moment; nothing was done, try again",
+            "the cluster has no leader at the moment; nothing was changed. Try again shortly",
         ),
         line::Error::SecondaryUnreachable => Shape::retry(
             Code::Unavailable,
             "SECONDARY_UNREACHABLE",
             RETRY_SOON,
-            "the secondary centre does not confirm, and nothing is answered without it; nothing \
-             was done, try again",
+            "the secondary centre is not acknowledging writes, and the replication mode requires \
+             it; nothing was changed. Try again shortly",
         ),
         line::Error::OutcomeUnknown => Shape::unknown_outcome(String::new()),
         line::Error::WrongLine { detail } => Shape::new(Code::Aborted, "LINE_CHANGED", detail),
@@ -310,18 +318,20 @@ fn of_line(error: line::Error) -> Shape {
             Code::Unavailable,
             "CLOCK_OFF",
             RETRY_SOON,
-            "this node's clock is off; another node answers",
+            "this node's clock differs from its peers'; use another node",
         ),
         line::Error::Stopped => Shape::retry(
             Code::Unavailable,
             "CENTRE_CHANGING",
             RETRY_SOON,
-            "the line has stopped at this node; try again",
+            "this node has stopped serving the line; try again, or use another node",
         ),
         line::Error::Storage(detail) => Shape::new(Code::DataLoss, "LOG_DAMAGED", detail),
-        line::Error::TooLarge { .. } => {
-            Shape::invalid("TOO_LARGE", "", "the call is too large: split it")
-        }
+        line::Error::TooLarge { .. } => Shape::invalid(
+            "TOO_LARGE",
+            "",
+            "the request is too large; split it into smaller ones",
+        ),
     }
 }
 
@@ -330,15 +340,15 @@ fn of_unread(why: Unread) -> Shape {
         Unread::Malformed => Shape::new(
             Code::InvalidArgument,
             "MALFORMED_MESSAGE",
-            "the message cannot be read as this rpc's request; nothing was changed. Compare the \
-             client's protos with the service's (reflection is on the operators' listener)",
+            "the message is not a valid request for this RPC; nothing was changed. Compare the \
+             client's protos with the service's (the operator listener offers reflection)",
         ),
         Unread::TooLarge => Shape::new(
             Code::InvalidArgument,
             "MESSAGE_TOO_LARGE",
             format!(
-                "a message has at most {MESSAGE_BYTES_MAX} bytes; nothing was changed. Send less \
-                 at a time"
+                "the message exceeds {MESSAGE_BYTES_MAX} bytes; nothing was changed. Split it \
+                 into smaller requests"
             ),
         )
         .with("bytes_max", MESSAGE_BYTES_MAX),
@@ -350,7 +360,8 @@ fn of_unread(why: Unread) -> Shape {
         Unread::UnknownRpc => Shape::new(
             Code::Unimplemented,
             "UNKNOWN_RPC",
-            "this listener has no such rpc: each of the four has its own services",
+            "this listener has no such RPC; check the port, because each listener offers \
+             different services",
         ),
     }
 }
@@ -367,10 +378,10 @@ fn of_hashing(error: hashing::Error) -> Shape {
             Code::Unavailable,
             "NODE_STOPPING",
             RETRY_SOON,
-            "this node is stopping; another node answers",
+            "this node is shutting down; use another node",
         ),
         hashing::Error::Failed(fault) => {
-            tracing::error!(%fault, "a password was not hashed");
+            tracing::error!(%fault, "password hashing failed");
             of(Refusal::Internal(fault.to_string()))
         }
     }

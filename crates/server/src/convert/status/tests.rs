@@ -1,4 +1,4 @@
-//! What callers are told.
+//! Tests of the gRPC errors.
 
 use credential::password::rules::Refusal as Rule;
 use tonic::Code;

@@ -1,10 +1,13 @@
-//! What people are shown in their own language.
+//! Traditional Chinese texts for the errors that end users see.
 
 use credential::password::rules;
 
 /// What people are shown in Traditional Chinese, by reason; English is canonical (R12).
 const CHINESE: &[(&str, &str)] = &[
-    ("CREDENTIALS_REJECTED", "用戶識別碼、密碼或驗證碼不正確"),
+    (
+        "CREDENTIALS_REJECTED",
+        "用戶識別碼、密碼或驗證碼不正確。每個驗證碼只可使用一次；如剛已使用，請等候下一個",
+    ),
     ("TOKEN_EXPIRED", "登入已結束，請重新登入"),
     ("SESSION_CLOSED", "服務現已關閉"),
     ("BRANCH_OPEN", "服務現已關閉"),

@@ -184,7 +184,7 @@ impl NoticeSender {
             Ok(Err(error)) if error.affects_all_mail() => {
                 if self.relay.record_failure(attempt.began, self.pace) {
                     let next = error.advice();
-                    tracing::warn!(%error, next, "notices wait for the mail server");
+                    tracing::warn!(%error, next, "notices are queued until the mail server recovers");
                 }
                 progress.requeue(notice);
             }
@@ -193,7 +193,7 @@ impl NoticeSender {
                     self.relay.record_success();
                 }
                 if attempt.is_final(&error) {
-                    tracing::warn!(%notice, %account, %error, "a notice was given up");
+                    tracing::warn!(%notice, %account, %error, "a notice could not be delivered and will not be retried");
                     self.edge.parts().outbox.stats().record_abandoned("notice");
                     progress.record_given_up(notice);
                 } else {

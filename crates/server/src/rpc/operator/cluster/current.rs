@@ -85,7 +85,7 @@ pub(super) fn summary(
 ) -> String {
     if let Some(promoted) = superseded {
         return format!(
-            "{promoted} was promoted, and this node has stopped: ask a node of {promoted}"
+            "{promoted} was promoted, and this node has stopped: use a node of {promoted}"
         );
     }
     let plan = match verdict {
@@ -98,13 +98,10 @@ pub(super) fn summary(
             format!("{} session {} is open{plan}", session.role, session.id)
         }
         (Some(session), _) if session.open == Open::Unheard => format!(
-            "{} session {} should be open, and nobody is heard who serves it",
+            "{} session {} should be open, but no reachable node serves it",
             session.role, session.id
         ),
-        (_, Some(waits)) => format!(
-            "closed{plan}; session {} waits for its rollover",
-            waits.session.id
-        ),
+        (_, Some(waits)) => format!("closed{plan}; session {} awaits rollover", waits.session.id),
         (Some(session), None) => format!("closed{plan}; next is session {}", session.id),
         (None, None) => format!("closed{plan}; no session is planned"),
     }

@@ -67,7 +67,7 @@ pub(super) fn running(edge: &Edge, name: &str) -> Result<Line, Refusal> {
             LineId::Main => false,
         });
     branch.ok_or_else(|| Refusal::NotFound {
-        what: format!("line {name:?} at this node: say main, or the id of a session"),
+        what: format!("line {name:?} at this node: use main or a session id"),
     })
 }
 
@@ -96,7 +96,9 @@ async fn digests(
         }
     }
     let digests = line.digests_at(at).ok_or_else(|| Refusal::NotFound {
-        what: format!("digest of entry {at} here: it is not applied, or too long ago"),
+        what: format!(
+            "digest of entry {at} at this node: the entry is not applied yet, or is too old"
+        ),
     })?;
     Ok(operator::GetDigestsResponse {
         line: Some(convert::line_reference(&line.reference())),

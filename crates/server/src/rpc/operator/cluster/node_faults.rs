@@ -36,8 +36,8 @@ fn frozen(nodes: &[&Known]) -> Vec<Reason> {
             _ => ("nodes", "are"),
         };
         let text = format!(
-            "NODE_FROZEN: {noun} {} of {centre} {verb} frozen (sealed for a promotion), so the main \
-             line does not replicate there: finish with tidemark centre promote, or undo it with \
+            "NODE_FROZEN: {noun} {} of {centre} {verb} frozen for a promotion, so the main line \
+             does not replicate there: finish with tidemark centre promote, or undo it with \
              tidemark centre release --centre {centre}",
             listed(&ids)
         );

@@ -1,11 +1,9 @@
-//! What could be claimed if the primary were lost now (LINES.md, "Promotion"): what an operator
-//! wants to know before the night, not in it.
+//! The promotion outlook: what a failover would lose if the primary failed now.
 //!
-//! Deliberately absent: any seal. What is told here rests on what was last heard; the promotion
-//! itself seals the nodes before it claims anything.
+//! It is an estimate from the latest peer status. A real promotion freezes the nodes first.
 
 use domain::topology::centre::Centres;
-use domain::topology::promotion::{Found, Loss, Stopped};
+use domain::topology::promotion::{Loss, LossEvidence, Stopped};
 use domain::topology::protection;
 use domain::{CentreName, State};
 use proto::operator::v1 as operator;
@@ -29,7 +27,7 @@ pub(super) fn of(
     if nodes == 0 {
         return None;
     }
-    let found = Found {
+    let found = LossEvidence {
         nodes,
         sealed: reachable,
         mode: state.policy().protection,
@@ -38,7 +36,7 @@ pub(super) fn of(
         contested: is_contested,
     };
     let (claim, reason) = found.claim();
-    let (fenced, _) = Found {
+    let (fenced, _) = LossEvidence {
         // One that is not heard acknowledges nothing.
         stopped: (answering > voters / 2).then_some(Stopped {
             gave_up: false,
@@ -47,6 +45,14 @@ pub(super) fn of(
         ..found
     }
     .claim();
+    // `claim` words its reason for a primary that has failed. Here the primary is still running.
+    let reason = match (claim, fenced) {
+        (Loss::Unknown, Loss::None) => format!(
+            "replication is synchronous; fencing {primary} during a promotion confirms that \
+             nothing is lost"
+        ),
+        _ => reason.to_owned(),
+    };
     let count = |nodes: usize| u32::try_from(nodes).unwrap_or(u32::MAX);
     Some(operator::PromotionOutlook {
         primary: primary.to_string(),
@@ -56,7 +62,7 @@ pub(super) fn of(
         ready: reachable >= protection::quorum(nodes),
         loses_nothing: claim == Loss::None,
         loses_nothing_if_fenced: fenced == Loss::None,
-        reason: reason.to_owned(),
+        reason,
     })
 }
 
@@ -105,6 +111,8 @@ mod tests {
             let known: Vec<Known> = east.chain(west).collect();
             let told = of(&centres, &State::default(), &known, false).unwrap();
             assert!(told.ready && !told.loses_nothing);
+            let reads_healthy = told.reason.starts_with("replication is synchronous");
+            assert_eq!(reads_healthy, told.loses_nothing_if_fenced);
             told.loses_nothing_if_fenced
         };
         assert!(if_fenced([Some(0), Some(0), None]));

@@ -1,4 +1,4 @@
-//! What stands behind the verdict of a status, each with what to do about it.
+//! The reasons behind the status verdict, each with the next step.
 
 use std::cmp::{Ordering, Reverse};
 
@@ -22,7 +22,7 @@ fn held(of: &Whose) -> String {
     match of {
         Whose::Account(id) => format!("account {id}"),
         Whose::Participant(id) => format!("participant {id}"),
-        Whose::Cards => "smartcards that a branch's lists revoked".to_owned(),
+        Whose::Cards => "the set of smartcards revoked on a branch".to_owned(),
     }
 }
 
@@ -41,7 +41,9 @@ pub(super) fn all(
     let mut reasons: Vec<Reason> = differing
         .iter()
         .map(|what| {
-            let text = format!("digests differ on {what}: wake someone, and change nothing");
+            let text = format!(
+                "digests differ on {what}: the replicas have diverged; change nothing and escalate"
+            );
             (Verdict::Error, text)
         })
         .collect();
@@ -51,7 +53,7 @@ pub(super) fn all(
     of_centres(edge, state, known, &mut reasons);
     of_lines(known, state.header().epoch, &mut reasons);
     if state.primary().is_none() {
-        let text = "the cluster is not founded yet".to_owned();
+        let text = "the cluster is not initialised yet: start all of its nodes".to_owned();
         reasons.insert(0, (Verdict::Error, text));
         return reasons;
     }
@@ -69,8 +71,8 @@ pub(super) fn all(
             .map(|(session, item)| format!("{session} item {item}"))
             .collect();
         let text = format!(
-            "{} is held since a rollover that ran by itself: answer {} with tidemark \
-             session answer-holds",
+            "{} is on hold after an automatic rollover: repeat or waive {} with tidemark session \
+             answer-holds",
             held(&hold.of),
             items.join(", ")
         );
@@ -99,11 +101,15 @@ fn of_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
     if let Some(text) = stands_still(node) {
         reasons.push((Verdict::Error, text));
     } else if node.standing().releasable().is_none() && !edge.answers(&node.main()) {
-        let text = "the main line has no leader here: nothing can be changed".to_owned();
+        let text =
+            "the main line has no leader that this node can reach, so writes fail: check the \
+             primary's nodes"
+                .to_owned();
         reasons.push((Verdict::Error, text));
     }
     if !node.clock_verdict().is_good() {
-        let text = "this node's clock is off, or not compared yet: it neither leads nor serves";
+        let text = "this node's clock differs from its peers' or has not been compared yet, so it does \
+             not lead or serve: check time synchronisation";
         reasons.push((Verdict::Error, text.to_owned()));
     }
 }
@@ -128,9 +134,9 @@ fn stands_still(node: &consensus::Node) -> Option<String> {
             format!("{} with node {}", one.terms.centre, listed(&voters))
         };
         return Some(format!(
-            "node {id} has stopped: there are two certificates for epoch {}, here {}, and {}. Wake \
-             someone: decide which of them goes on, and there tidemark centre promote --to CENTRE \
-             --node NODE; docs/runbooks/promotion.md says the rest",
+            "node {id} has stopped: there are two promotion orders for epoch {}: {} (accepted \
+             here) and {}. Escalate, choose the one to keep, and run tidemark centre promote --to \
+             CENTRE --node NODE there; see docs/runbooks/promotion.md",
             other.terms.epoch,
             of(known),
             of(other)
@@ -144,7 +150,10 @@ fn stands_still(node: &consensus::Node) -> Option<String> {
             let is_apart = standing.apart >= accepted.terms.epoch;
             let (centre, epoch) = (accepted.terms.centre, accepted.terms.epoch);
             let next = match is_apart {
-                true => ", from another line than is here: tidemark node replace, or add",
+                true => {
+                    ", from a line that this node does not have: use tidemark node replace or \
+                     tidemark node add"
+                }
                 false => "",
             };
             Some(format!(
@@ -181,7 +190,7 @@ fn of_centres(edge: &Edge, state: &State, known: &[Known], reasons: &mut Vec<Rea
             centre.name,
             edge.node().id(),
             if votes && lost {
-                ": no majority is left there"
+                ", so that centre has no quorum"
             } else {
                 ""
             }
@@ -203,12 +212,12 @@ fn left_behind(node: &Known, epoch: u64) -> Option<String> {
         .filter(|its| *its < epoch)?;
     match node.runs_as.cmp(&node.id) {
         Ordering::Greater => Some(format!(
-            "runs as node {}, which this main line does not have",
+            "runs as node {}, which is not a member of the current main line",
             node.runs_as
         )),
-        Ordering::Equal if node.is_fenced => Some(format!(
-            "has stopped for good under this id, in epoch {older}"
-        )),
+        Ordering::Equal if node.is_fenced => {
+            Some(format!("was fenced under this id in epoch {older}"))
+        }
         Ordering::Equal | Ordering::Less => None,
     }
 }
@@ -224,7 +233,10 @@ fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
     };
     for node in known {
         if let Some(refusal) = &node.refusal {
-            let text = format!("node {} does not talk to this one: {refusal}", node.id);
+            let text = format!(
+                "node {} refuses connections from this node: {refusal}",
+                node.id
+            );
             reasons.push((Verdict::Error, text));
         }
     }
@@ -236,7 +248,10 @@ fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
             continue;
         }
         if node.clock_is_off {
-            let text = format!("node {}: its clock is off its peers'", node.id);
+            let text = format!(
+                "node {}: its clock differs from its peers'; check time synchronisation",
+                node.id
+            );
             reasons.push((Verdict::Warning, text));
         }
         for line in &node.lines {
@@ -247,7 +262,7 @@ fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
             }
             if !line.running && line.reference.epoch < epoch {
                 let text = format!(
-                    "node {}: {name} stands there in epoch {}, and has yet to begin in epoch {epoch}",
+                    "node {}: {name} is stopped in epoch {} and has not joined epoch {epoch} yet",
                     node.id, line.reference.epoch
                 );
                 reasons.push((Verdict::Warning, text));
@@ -266,7 +281,7 @@ fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
                 .unwrap_or(0)
                 .saturating_sub(applied);
             if trails > BEHIND_MAX {
-                let text = format!("node {}: {name} trails by {trails} entries", node.id);
+                let text = format!("node {}: {name} is {trails} entries behind", node.id);
                 reasons.push((Verdict::Warning, text));
             }
         }
@@ -311,7 +326,8 @@ fn of_plan(state: &State, known: &[Known], now: domain::UnixMs, reasons: &mut Ve
         && consensus::follow::rollover_due(plan, state).is_some_and(|due| due <= now);
     if overdue {
         let text = format!(
-            "the rollover of {id} is overdue: tidemark session rollover {id} says what is missing"
+            "the rollover of {id} is overdue: run tidemark session rollover {id} to see what \
+             blocks it"
         );
         reasons.push((Verdict::Error, text));
     }
@@ -324,10 +340,12 @@ fn of_protection(state: &State, reasons: &mut Vec<Reason>) {
     };
     let text = match state.policy().protection {
         Mode::Sync | Mode::Strict => format!(
-            "degraded since {since}: the secondary confirms nothing, and what is answered now is \
-             lost if the primary is lost"
+            "degraded since {since}: replication is asynchronous, so new writes are lost if the \
+             primary fails; check the secondary's nodes"
         ),
-        Mode::Async => format!("the secondary has confirmed nothing since {since}"),
+        Mode::Async => {
+            format!("the secondary has acknowledged no writes since {since}: check its nodes")
+        }
     };
     reasons.push((Verdict::Warning, text));
 }
@@ -346,11 +364,11 @@ fn of_mail(edge: &Edge, now: UnixMs, reasons: &mut Vec<Reason>) {
         let Some(oldest) = late else { continue };
         let lost = match outbox.counts().dropped {
             0 => String::new(),
-            dropped => format!("; {dropped} in all were dropped for want of room"),
+            dropped => format!("; {dropped} were dropped because the queue was full"),
         };
         let text = format!(
-            "{} notices of {name} wait for their mail, the oldest since {}: see the mail server, \
-             and the log of the node that leads{lost}",
+            "{} notices of {name} are waiting to be mailed, the oldest since {}: check the mail \
+             server and the leader's log{lost}",
             outbox.len(),
             oldest.at,
         );
@@ -362,8 +380,8 @@ fn of_mail(edge: &Edge, now: UnixMs, reasons: &mut Vec<Reason>) {
 fn of_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
     if let Some(date) = state.migration().unapproved(now) {
         let text = format!(
-            "go-live was planned for {} and is not approved: smartcards are on; postpone or \
-             withdraw it with tidemark method go-live",
+            "go-live was planned for {} but is not approved, so smartcards still work: postpone \
+             or withdraw it with tidemark method go-live",
             date.long()
         );
         reasons.push((Verdict::Warning, text));
@@ -391,7 +409,8 @@ fn of_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut Ve
     let anchors = anchors.issuers().iter();
     for anchor in anchors.filter(|anchor| state.revocation_list(&anchor.id).is_none()) {
         let text = format!(
-            "no revocation list of {anchor} was set: its smartcards are refused until one is"
+            "no revocation list of {anchor} is installed, so its smartcards are refused: run \
+             tidemark revocation set"
         );
         reasons.push((Verdict::Error, text));
     }
@@ -467,7 +486,7 @@ mod tests {
         ];
         let mut reasons = Vec::new();
         of_lines(&known, 2, &mut reasons);
-        let text = "node 1001: its machine has stopped for good under this id, in epoch 1: \
+        let text = "node 1001: its machine was fenced under this id in epoch 1: \
                     tidemark node replace 1001";
         assert_eq!(reasons, [(Verdict::Warning, text.to_owned())]);
     }

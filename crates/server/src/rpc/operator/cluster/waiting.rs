@@ -1,4 +1,4 @@
-//! What waits for somebody: notices for their mail, acts for another operator, holds for an answer.
+//! Pending work in the status: queued notices, approvals, reviews and holds.
 
 use domain::access::approval::Act;
 use domain::{State, UnixMs};
@@ -65,11 +65,11 @@ pub(super) fn reviews(state: &State, now: UnixMs) -> Option<String> {
     let unreviewed = state.reviews(now).filter(|act| act.reviewed.is_none());
     let acts = match unreviewed.count() {
         0 => return None,
-        1 => "1 act that took access away waits".to_owned(),
-        acts => format!("{acts} acts that took access away wait"),
+        1 => "1 removal of access awaits".to_owned(),
+        acts => format!("{acts} removals of access await"),
     };
     Some(format!(
-        "{acts} for another person's look: tidemark account reviews"
+        "{acts} review by a second person: tidemark account reviews"
     ))
 }
 

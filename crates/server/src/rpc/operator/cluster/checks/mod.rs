@@ -1,4 +1,4 @@
-//! What is looked at before an act on the centres, each by itself: an operator sees all of it.
+//! Pre-checks for a switchover. All of them run, so the operator sees every problem at once.
 
 use consensus::clockwatch::AHEAD_MS_MAX;
 use domain::{CentreName, LineId, Rejection, State, UnixMs};
@@ -72,14 +72,19 @@ pub(in crate::rpc) async fn of_nodes(edge: &Edge, centre: &CentreName) -> Check 
 fn plan(state: &State, to: &CentreName) -> Check {
     let text = match state.may_switch(to) {
         Ok(()) => return check("PLAN", Verdict::Ok, format!("{to} can become the primary")),
-        Err(Rejection::AlreadySo) => format!("{to} is the primary, or is becoming it"),
-        Err(Rejection::BranchOpen { session }) => {
-            format!("session {session} is not rolled over: that comes first")
+        Err(Rejection::AlreadySo) => {
+            format!("{to} is already the primary, or is becoming the primary")
         }
-        Err(Rejection::CentreSwitching { to }) => format!("a switchover to {to} is under way"),
+        Err(Rejection::BranchOpen { session }) => {
+            format!(
+                "session {session} is not rolled over: run tidemark session rollover {session} \
+                 first"
+            )
+        }
+        Err(Rejection::CentreSwitching { to }) => format!("a switchover to {to} is in progress"),
         Err(Rejection::NoSuchCentre) => format!("there is no centre {to} with nodes"),
         Err(Rejection::Degraded { since }) => {
-            format!("degraded since {since}: {to} lacks what was answered since")
+            format!("replication is degraded since {since}: {to} lacks the writes since then")
         }
         Err(other) => format!("{to} cannot become the primary: {}", other.code()),
     };
@@ -95,14 +100,16 @@ fn nodes(there: &[&Known], to: &CentreName) -> Check {
     let reached = there.len().saturating_sub(away.len());
     let away = away.join(", ");
     if reached <= there.len() / 2 {
-        let text = format!("node {away} of {to} cannot be reached: no majority is left there");
+        let text = format!(
+            "node {away} of {to} cannot be reached, so {to} has no quorum: restart or replace it"
+        );
         return check("NODES", Verdict::Error, text);
     }
     if away.is_empty() {
-        let text = format!("all {reached} nodes of {to} answer");
+        let text = format!("all {reached} nodes of {to} are reachable");
         return check("NODES", Verdict::Ok, text);
     }
-    let text = format!("node {away} of {to} cannot be reached: replace it soon");
+    let text = format!("node {away} of {to} cannot be reached: restart or replace it soon");
     check("NODES", Verdict::Warning, text)
 }
 
@@ -115,7 +122,10 @@ fn lag(last: u64, there: &[&Known]) -> Check {
             .iter()
             .find(|line| line.reference.line == LineId::Main && line.running);
         let Some(applied) = main.and_then(|line| line.applied) else {
-            let text = format!("node {} does not follow the main line", node.id);
+            let text = format!(
+                "node {} is not replicating the main line: see tidemark status",
+                node.id
+            );
             return check("LAG", Verdict::Error, text);
         };
         if !node.stalls.is_empty() {
@@ -125,7 +135,8 @@ fn lag(last: u64, there: &[&Known]) -> Check {
         furthest = furthest.max(last.saturating_sub(applied.index));
     }
     if furthest > LAG_MAX {
-        let text = format!("a node there lacks {furthest} entries: wait until it has caught up");
+        let text =
+            format!("a target node is {furthest} entries behind: wait until it has caught up");
         return check("LAG", Verdict::Error, text);
     }
     check(
@@ -137,9 +148,12 @@ fn lag(last: u64, there: &[&Known]) -> Check {
 
 fn digests(differing: &[String]) -> Check {
     if differing.is_empty() {
-        return check("DIGESTS", Verdict::Ok, "no digests differ");
+        return check("DIGESTS", Verdict::Ok, "state digests match");
     }
-    let text = format!("digests differ on {}: wake someone", differing.join(", "));
+    let text = format!(
+        "digests differ on {}: the replicas have diverged; change nothing and escalate",
+        differing.join(", ")
+    );
     check("DIGESTS", Verdict::Error, text)
 }
 
@@ -158,7 +172,10 @@ fn clocks(known: &[Known]) -> Check {
     if off.is_empty() {
         return check("CLOCKS", Verdict::Ok, "the clocks agree");
     }
-    let text = format!("the clock of node {} is off its peers'", off.join(", "));
+    let text = format!(
+        "the clock of node {} differs from its peers': check time synchronisation",
+        off.join(", ")
+    );
     check("CLOCKS", Verdict::Error, text)
 }
 
@@ -168,7 +185,7 @@ fn versions(known: &[Known]) -> Check {
     versions.sort_unstable();
     versions.dedup();
     match versions.as_slice() {
-        [] | [_] => check("VERSIONS", Verdict::Ok, "all nodes run the same program"),
+        [] | [_] => check("VERSIONS", Verdict::Ok, "all nodes run the same version"),
         several => {
             let text = format!(
                 "nodes run {}: finish the upgrade soon",
@@ -185,7 +202,7 @@ fn keys(there: &[&Known]) -> Check {
         Some(format!("node {}: {problem}", node.id))
     });
     match problem {
-        None => check("KEYS", Verdict::Ok, "no node there misses a key in use"),
+        None => check("KEYS", Verdict::Ok, "the target nodes hold all active keys"),
         Some(problem) => check("KEYS", Verdict::Error, problem),
     }
 }
@@ -202,10 +219,10 @@ fn certificates(now: UnixMs, there: &[&Known]) -> Check {
         return check(
             "CERTIFICATES",
             Verdict::Warning,
-            "no node there says when they end",
+            "no target node reports its certificate expiry",
         );
     };
-    let text = format!("{name} of node {node} ends first: {ends}");
+    let text = format!("earliest expiry: {name} of node {node}, at {ends}");
     let verdict = match ends.since(now) {
         0 => Verdict::Error,
         left if left <= CERTIFICATE_SOON_MS => Verdict::Warning,
@@ -224,10 +241,10 @@ fn disks(there: &[&Known]) -> Check {
         return check(
             "DISK",
             Verdict::Warning,
-            "no node there says how much room it has",
+            "no target node reports its free disk space",
         );
     };
-    let text = format!("at least {percent} % free, least at node {node}");
+    let text = format!("at least {percent} % free (lowest: node {node})");
     let verdict = match percent {
         0..DISK_FULL_PERCENT => Verdict::Error,
         DISK_FULL_PERCENT..DISK_LITTLE_PERCENT => Verdict::Warning,

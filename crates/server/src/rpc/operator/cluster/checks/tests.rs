@@ -1,4 +1,4 @@
-//! Each check refuses by itself; what they are made of is built here.
+//! Tests that each pre-check refuses on its own.
 
 use consensus::facts::{Certificate, Facts, Room};
 use domain::{Digest, Digests, LineRef, LogId, NodeId};
