@@ -368,7 +368,10 @@ fn a_chain_that_was_made_anew_fits_no_signature() {
     records.pop();
     records.push(signed(&theirs, &LineId::Main, &forged, ALL));
     let found = read(&records, key(&ours)).unwrap_err();
-    assert!(found.to_string().contains("no key"), "{found}");
+    assert!(
+        found.to_string().contains("not signed by a trusted key"),
+        "{found}"
+    );
 }
 
 #[test]

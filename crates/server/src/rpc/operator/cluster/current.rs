@@ -1,4 +1,4 @@
-//! The session that a status speaks of, and what it says of it first.
+//! The current or next session, and the one-sentence summary of the status.
 
 use domain::schedule::calendar::Session;
 use domain::schedule::session::Phase;

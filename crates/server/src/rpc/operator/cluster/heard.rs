@@ -1,4 +1,4 @@
-//! The nodes and their lines: this one's own, and what the others last said of themselves.
+//! The latest known state of each node and its lines, from local data and peer reports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The status: one verdict, what stands behind it, and the facts.
+//! Builds the status response: the verdict, its reasons and the details.
 
 use domain::primitives::id::NodeId;
 use domain::schedule::session::Plan;

@@ -1,4 +1,4 @@
-//! How much a branch will have forgotten: counted from its audit rows, each of which is read once.
+//! Counts the changes that a rollover will discard, reading each audit row once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
