@@ -49,6 +49,10 @@ fn is_public(name: &str) -> bool {
 fn describe(field: &FieldDescriptor) -> String {
     let kind = field.kind();
     let name = match (kind.as_message(), kind.as_enum()) {
+        (Some(entry), _) if field.is_map() => {
+            let (key, value) = (entry.map_entry_key_field(), entry.map_entry_value_field());
+            format!("map of {:?} to {:?}", key.kind(), value.kind())
+        }
         (Some(message), _) => message.name().to_owned(),
         (_, Some(values)) => values.name().to_owned(),
         // The `Debug` form of a scalar kind is its name in the proto language.
