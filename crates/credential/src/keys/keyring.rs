@@ -309,7 +309,7 @@ impl Keyring {
     /// Signs what was seen of an audit chain; none if the key in use is not held, which `parse`
     /// and `use_key` see to.
     #[must_use]
-    pub fn sign_checkpoint(&self, seen: Seen) -> Option<Checkpoint> {
+    pub fn sign_checkpoint(&self, seen: CheckpointBody) -> Option<Checkpoint> {
         let id = self.digesting.load(Ordering::Acquire);
         Some(self.get(id)?.signer.sign(id, seen))
     }

@@ -150,8 +150,8 @@ fn detail(command: &Command) -> String {
         Command::Abandon { reason, .. } => format!("{session}: {reason}"),
         Command::BeginUnplanned { order } => order.to_string(),
         Command::Adopt { order, found } => match found {
-            Found::OnMainLine => format!("{order}; boundary on the main line"),
-            Found::NotOnMainLine { from } => {
+            BoundaryOutcome::OnMainLine => format!("{order}; boundary on the main line"),
+            BoundaryOutcome::NotOnMainLine { from } => {
                 format!("{order}; boundary not on the main line, from entry {from} on")
             }
         },

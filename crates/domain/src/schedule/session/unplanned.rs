@@ -138,7 +138,7 @@ impl fmt::Display for Order {
 
 /// What became on the main line of the entries that an order used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Found {
+pub enum BoundaryOutcome {
     /// All of them are there, and the state was the same.
     OnMainLine,
     /// The boundary is not on the main line: what was used from this entry on is not.
@@ -154,7 +154,7 @@ pub struct Unplanned {
     /// The order.
     pub order: Order,
     /// What the main line found as it took the plan over; none before, and on the branch.
-    pub found: Option<Found>,
+    pub found: Option<BoundaryOutcome>,
 }
 
 impl Unplanned {
@@ -162,16 +162,16 @@ impl Unplanned {
     #[must_use]
     pub fn is_off_main_line(&self) -> bool {
         match self.found {
-            Some(Found::NotOnMainLine { .. }) => true,
-            Some(Found::OnMainLine) | None => false,
+            Some(BoundaryOutcome::NotOnMainLine { .. }) => true,
+            Some(BoundaryOutcome::OnMainLine) | None => false,
         }
     }
 
     /// What was used and is not on the main line, as far as the order names it.
     pub fn lost(&self) -> impl Iterator<Item = &Used> {
         let from = match self.found {
-            Some(Found::NotOnMainLine { from }) => Some(from),
-            Some(Found::OnMainLine) | None => None,
+            Some(BoundaryOutcome::NotOnMainLine { from }) => Some(from),
+            Some(BoundaryOutcome::OnMainLine) | None => None,
         };
         let used = self.order.used.iter();
         used.filter(move |used| from.is_some_and(|from| from <= used.at.index))
@@ -367,7 +367,7 @@ pub(super) fn adopt(
     state: &mut State,
     context: &Context<'_>,
     order: &Order,
-    found: Found,
+    found: BoundaryOutcome,
 ) -> Moved {
     let moved = take_over(state, context, order, found)?;
     let session = Some(&order.session.id);
@@ -375,7 +375,12 @@ pub(super) fn adopt(
     Ok(moved)
 }
 
-fn take_over(state: &mut State, context: &Context<'_>, order: &Order, found: Found) -> Moved {
+fn take_over(
+    state: &mut State,
+    context: &Context<'_>,
+    order: &Order,
+    found: BoundaryOutcome,
+) -> Moved {
     if !matches!(context.actor, Actor::Node(_)) {
         return Err(Rejection::NotAllowed);
     }
