@@ -4,11 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::de::{Deserializer, Visitor};
-
-use crate::primitives::time::UnixMs;
 use serde::{Deserialize, Serialize};
 
 pub use crate::primitives::card_number::CardNumber;
+use crate::primitives::time::UnixMs;
 
 /// Longest name that any identifier may have, in bytes.
 pub const NAME_BYTES_MAX: usize = 48;

@@ -10,7 +10,8 @@ use zeroize::Zeroizing;
 
 use super::{About, DeliveryError, DeliveryStep, FailureCause, Letter, Mark, address};
 
-const DRILL_WARNING: &str = "DRILL: changes made in this session are discarded afterwards.\n演習：在本節作出的變更不會保留。\n\n";
+const DRILL_WARNING: &str = "DRILL: changes made in this session are discarded afterwards.\n\
+    演習：在本節作出的變更不會保留。\n\n";
 
 /// How the body is encoded for transfer.
 #[derive(Debug, Clone, Copy)]
