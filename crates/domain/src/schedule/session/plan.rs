@@ -1,10 +1,10 @@
-//! How plans move up to the close. What comes after is in `rollover`.
+//! Session transitions up to the close. Later ones are in `rollover`.
 
 use std::collections::BTreeSet;
 
 use super::agreed::{approve, approved, may, operator, operator_or_node};
 use super::rollover::{abandon, answer_holds, roll_over};
-use super::unplanned::{self, Found};
+use super::unplanned::{self, BoundaryOutcome};
 use super::{Act, Boundary, Command, PLANS_MAX, Phase, Plan};
 use crate::access::approval;
 use crate::access::script::{self, Deed};
@@ -150,8 +150,8 @@ fn detail(command: &Command) -> String {
         Command::Abandon { reason, .. } => format!("{session}: {reason}"),
         Command::BeginUnplanned { order } => order.to_string(),
         Command::Adopt { order, found } => match found {
-            Found::OnMainLine => format!("{order}; boundary on the main line"),
-            Found::NotOnMainLine { from } => {
+            BoundaryOutcome::OnMainLine => format!("{order}; boundary on the main line"),
+            BoundaryOutcome::NotOnMainLine { from } => {
                 format!("{order}; boundary not on the main line, from entry {from} on")
             }
         },

@@ -1,11 +1,8 @@
-//! Opening a session at the secondary while the primary cannot be asked (LINES.md, "Opening,
-//! unplanned"; R41).
+//! Opens a session at the secondary while the primary is unreachable (R41).
 //!
-//! The branch leaves the main line at the last entry that the best node of the secondary has,
-//! whether it is known to be committed or not. An operator orders it, and the order is a record of
-//! its own: the branch begins with it, and the main line takes it over once it can be asked again.
-//! From there on it is a plan like any other. Deliberately absent: which node is the best, and how
-//! nodes agree on one order.
+//! The branch forks at the last entry of the secondary's most advanced node, committed or not. It
+//! starts with the operator's order, which the main line adopts when it returns. The nodes agree on
+//! the order with Paxos, outside this crate.
 
 use std::fmt;
 
@@ -141,7 +138,7 @@ impl fmt::Display for Order {
 
 /// What became on the main line of the entries that an order used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Found {
+pub enum BoundaryOutcome {
     /// All of them are there, and the state was the same.
     OnMainLine,
     /// The boundary is not on the main line: what was used from this entry on is not.
@@ -157,7 +154,7 @@ pub struct Unplanned {
     /// The order.
     pub order: Order,
     /// What the main line found as it took the plan over; none before, and on the branch.
-    pub found: Option<Found>,
+    pub found: Option<BoundaryOutcome>,
 }
 
 impl Unplanned {
@@ -165,16 +162,16 @@ impl Unplanned {
     #[must_use]
     pub fn is_off_main_line(&self) -> bool {
         match self.found {
-            Some(Found::NotOnMainLine { .. }) => true,
-            Some(Found::OnMainLine) | None => false,
+            Some(BoundaryOutcome::NotOnMainLine { .. }) => true,
+            Some(BoundaryOutcome::OnMainLine) | None => false,
         }
     }
 
     /// What was used and is not on the main line, as far as the order names it.
     pub fn lost(&self) -> impl Iterator<Item = &Used> {
         let from = match self.found {
-            Some(Found::NotOnMainLine { from }) => Some(from),
-            Some(Found::OnMainLine) | None => None,
+            Some(BoundaryOutcome::NotOnMainLine { from }) => Some(from),
+            Some(BoundaryOutcome::OnMainLine) | None => None,
         };
         let used = self.order.used.iter();
         used.filter(move |used| from.is_some_and(|from| from <= used.at.index))
@@ -370,7 +367,7 @@ pub(super) fn adopt(
     state: &mut State,
     context: &Context<'_>,
     order: &Order,
-    found: Found,
+    found: BoundaryOutcome,
 ) -> Moved {
     let moved = take_over(state, context, order, found)?;
     let session = Some(&order.session.id);
@@ -378,7 +375,12 @@ pub(super) fn adopt(
     Ok(moved)
 }
 
-fn take_over(state: &mut State, context: &Context<'_>, order: &Order, found: Found) -> Moved {
+fn take_over(
+    state: &mut State,
+    context: &Context<'_>,
+    order: &Order,
+    found: BoundaryOutcome,
+) -> Moved {
     if !matches!(context.actor, Actor::Node(_)) {
         return Err(Rejection::NotAllowed);
     }
