@@ -1,0 +1,92 @@
+//! Mutual-TLS channels to nodes.
+
+use std::fmt;
+use std::time::Duration;
+
+use tonic::transport::{self, Certificate, Channel, ClientTlsConfig, Identity};
+
+/// How long a node may take to accept a TCP connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A connection to one listener of one node.
+#[derive(Debug, Clone)]
+pub struct Endpoint {
+    /// The node's id.
+    pub node: u64,
+    /// The name of the node's centre, as the cluster spells it.
+    pub centre: String,
+    /// The channel. It connects on first use and reconnects after a failure.
+    pub channel: Channel,
+}
+
+/// An address or a PEM file is invalid. An unreachable node is reported by the first call instead.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot connect to {address}: {cause}")]
+pub struct ConnectError {
+    address: String,
+    cause: String,
+}
+
+/// A caller's client certificate, and the CA and name that nodes must present.
+#[derive(Clone)]
+pub struct Tls(ClientTlsConfig);
+
+impl Tls {
+    /// Builds the settings from PEM texts. `server_name` is the DNS name in the nodes' certificates.
+    #[must_use]
+    pub fn from_pem(ca: &str, certificate: &str, key: &str, server_name: &str) -> Self {
+        let config = ClientTlsConfig::new()
+            .ca_certificate(Certificate::from_pem(ca))
+            .identity(Identity::from_pem(certificate, key))
+            .domain_name(server_name);
+        Self(config)
+    }
+
+    /// Returns tonic's channel builder for `host:port`, for callers that need their own connector.
+    ///
+    /// # Errors
+    /// If the address or a PEM text is invalid.
+    pub fn builder(&self, address: &str) -> Result<transport::Endpoint, ConnectError> {
+        let builder = transport::Endpoint::from_shared(format!("https://{address}"))
+            .and_then(|builder| builder.tls_config(self.0.clone()))
+            .map_err(|error| ConnectError {
+                address: address.to_owned(),
+                // tonic's own text is only "transport error".
+                cause: std::error::Error::source(&error)
+                    .map_or_else(|| error.to_string(), ToString::to_string),
+            })?;
+        Ok(builder.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true))
+    }
+
+    /// Returns a channel to `host:port` that connects on first use. Needs a Tokio runtime.
+    ///
+    /// # Errors
+    /// If the address or a PEM text is invalid.
+    pub fn channel(&self, address: &str) -> Result<Channel, ConnectError> {
+        Ok(self.builder(address)?.connect_lazy())
+    }
+
+    /// Like [`Tls::channel`], labelled with the node and its centre for use in a pool.
+    ///
+    /// # Errors
+    /// If the address or a PEM text is invalid.
+    pub fn endpoint(
+        &self,
+        node: u64,
+        centre: &str,
+        address: &str,
+    ) -> Result<Endpoint, ConnectError> {
+        Ok(Endpoint {
+            node,
+            centre: centre.to_owned(),
+            channel: self.channel(address)?,
+        })
+    }
+}
+
+/// Hides the private key.
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tls").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,213 @@
+//! A pool of connections that retries calls and follows the serving centre.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout_at};
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+
+use crate::connect::Endpoint;
+use crate::error::Error;
+use crate::request::{ATTEMPT_TIMEOUT, bearer};
+use crate::retry::{Decision, decide};
+
+/// The pause between two rounds over the nodes, if no node asked for a longer one.
+const ROUND_PAUSE: Duration = Duration::from_millis(100);
+
+/// The time limits of a pool's calls.
+#[derive(Debug, Clone, Copy)]
+pub struct Timeouts {
+    /// The limit for a whole call, including its retries. Default: 20 s.
+    pub call: Duration,
+    /// The limit for one attempt at one node. Default: 8 s.
+    pub attempt: Duration,
+    /// The longest pause between rounds, whatever delay the nodes ask for. Default: 1 s.
+    pub pause: Duration,
+}
+
+impl Default for Timeouts {
+    fn default() -> Self {
+        Self {
+            call: Duration::from_secs(20),
+            attempt: ATTEMPT_TIMEOUT,
+            pause: Duration::from_secs(1),
+        }
+    }
+}
+
+/// Connections to the same listener of several nodes, usually all nodes of both centres.
+///
+/// A call starts at the node that responded last. It moves past dead nodes, and follows the serving
+/// centre through drills, switchovers and promotions. Clones are cheap and share the connections.
+#[derive(Debug, Clone)]
+pub struct Pool {
+    endpoints: Arc<[Endpoint]>,
+    /// The index of the endpoint that the next call tries first.
+    preferred: Arc<AtomicUsize>,
+    timeouts: Timeouts,
+    bearer: Option<AsciiMetadataValue>,
+    at_most_once: bool,
+}
+
+impl Pool {
+    /// Creates a pool with the default time limits. Nothing is sent yet.
+    pub fn new(endpoints: impl IntoIterator<Item = Endpoint>) -> Self {
+        Self {
+            endpoints: endpoints.into_iter().collect(),
+            preferred: Arc::default(),
+            timeouts: Timeouts::default(),
+            bearer: None,
+            at_most_once: false,
+        }
+    }
+
+    /// Returns a handle with other time limits.
+    #[must_use]
+    pub fn with_timeouts(&self, timeouts: Timeouts) -> Self {
+        Self {
+            timeouts,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a handle whose [`Pool::send`] and [`Pool::request`] attach this bearer token.
+    #[must_use]
+    pub fn with_token(&self, token: &str) -> Self {
+        Self {
+            bearer: bearer(token),
+            ..self.clone()
+        }
+    }
+
+    /// Returns a handle that does not retry after an unknown outcome. Use it for `VerifyFactor` and
+    /// the other calls that spend a one-time code.
+    #[must_use]
+    pub fn at_most_once(&self) -> Self {
+        Self {
+            at_most_once: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a pool of one centre's nodes. It returns `CENTRE_NOT_SERVING` instead of following it.
+    #[must_use]
+    pub fn in_centre(&self, centre: &str) -> Self {
+        let endpoints = self.endpoints.iter().filter(|at| at.centre == centre);
+        Self {
+            endpoints: endpoints.cloned().collect(),
+            preferred: Arc::default(),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the endpoints, in the order in which they were given.
+    #[must_use]
+    pub fn endpoints(&self) -> &[Endpoint] {
+        &self.endpoints
+    }
+
+    /// Wraps a message in a request with this handle's attempt timeout and token.
+    pub fn request<M>(&self, message: M) -> Request<M> {
+        let mut request = Request::new(message);
+        request.set_timeout(self.timeouts.attempt);
+        if let Some(bearer) = &self.bearer {
+            request
+                .metadata_mut()
+                .insert("authorization", bearer.clone());
+        }
+        request
+    }
+
+    /// Sends a message with `rpc`. Every attempt gets a copy of it, and so the same request id.
+    ///
+    /// # Errors
+    /// As [`Pool::call`].
+    pub async fn send<M, T, F, Fut>(&self, message: M, rpc: F) -> Result<T, Error>
+    where
+        M: Clone,
+        F: Fn(Channel, Request<M>) -> Fut,
+        Fut: Future<Output = Result<Response<T>, Status>>,
+    {
+        self.call(move |channel| rpc(channel, self.request(message.clone())))
+            .await
+    }
+
+    /// Runs `attempt` at one node after another until it succeeds. Mint the request id outside
+    /// `attempt`, or a retry could apply the change twice.
+    ///
+    /// # Errors
+    /// The first error that a retry cannot fix, or the last one when the call's time is up.
+    pub async fn call<T, F, Fut>(&self, attempt: F) -> Result<T, Error>
+    where
+        F: Fn(Channel) -> Fut,
+        Fut: Future<Output = Result<Response<T>, Status>>,
+    {
+        let deadline = Instant::now() + self.timeouts.call;
+        let mut round = self.round();
+        let mut pause = ROUND_PAUSE;
+        let mut maybe_applied = false;
+        while let Some((index, endpoint)) = round.pop_front() {
+            // A frozen node ignores the request's own timeout.
+            let limit = deadline.min(Instant::now() + self.timeouts.attempt);
+            let error = match timeout_at(limit, attempt(endpoint.channel.clone())).await {
+                Ok(Ok(response)) => {
+                    self.preferred.store(index, Ordering::Relaxed);
+                    return Ok(response.into_inner());
+                }
+                Ok(Err(status)) => Error::from(status),
+                Err(_) => {
+                    let text = format!("node {} did not respond in time", endpoint.node);
+                    Status::deadline_exceeded(text).into()
+                }
+            };
+            let retry = match decide(&error, self.at_most_once) {
+                Decision::Stop => false,
+                Decision::NextNode => true,
+                Decision::Redirect(centre) => {
+                    round
+                        .make_contiguous()
+                        .sort_by_key(|(_, at)| at.centre != centre);
+                    self.endpoints.iter().any(|at| at.centre == centre)
+                }
+            };
+            // Later calls skip a node that failed, even if this call ends here.
+            let next = index + usize::from(error.is_transient());
+            self.preferred.store(next, Ordering::Relaxed);
+
+            pause = pause.max(error.retry_delay().unwrap_or_default());
+            let wait = if round.is_empty() {
+                pause.min(self.timeouts.pause)
+            } else {
+                Duration::ZERO
+            };
+            if !retry || Instant::now() + wait >= deadline {
+                return Err(if maybe_applied {
+                    error.after_unknown_outcome()
+                } else {
+                    error
+                });
+            }
+            maybe_applied |= error.outcome_unknown();
+            if round.is_empty() {
+                sleep(wait).await;
+                (round, pause) = (self.round(), ROUND_PAUSE);
+            }
+        }
+        Err(Status::failed_precondition("no node address is configured for this call").into())
+    }
+
+    /// Returns every endpoint with its index, starting at the preferred one.
+    fn round(&self) -> VecDeque<(usize, &Endpoint)> {
+        let mut round: VecDeque<_> = self.endpoints.iter().enumerate().collect();
+        let first = self.preferred.load(Ordering::Relaxed);
+        round.rotate_left(first.checked_rem(round.len()).unwrap_or(0));
+        round
+    }
+}
+
+#[cfg(test)]
+mod tests;

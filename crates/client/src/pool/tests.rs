@@ -1,0 +1,137 @@
+//! Tests of the retry decisions, against scripted responses.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+
+use tonic::Code;
+use tonic_types::{ErrorDetails, StatusExt as _};
+
+use super::*;
+
+/// Nodes 1 to 3 in east and 4 to 6 in west. Their channels are never used.
+fn pool() -> Pool {
+    Pool::new((1..=6).map(|node| Endpoint {
+        node,
+        centre: if node <= 3 { "east" } else { "west" }.to_owned(),
+        channel: Channel::from_static("http://127.0.0.1:0").connect_lazy(),
+    }))
+}
+
+fn rejection(code: Code, reason: &str) -> Status {
+    let metadata = HashMap::from([("centre".to_owned(), "west".to_owned())]);
+    let details = ErrorDetails::with_error_info(reason, "tidemark", metadata);
+    Status::with_error_details(code, "rejected", details)
+}
+
+fn refused_connection() -> Status {
+    Status::from_error(Box::new(tonic::ConnectError("refused".into())))
+}
+
+/// Fails with each status in turn and then succeeds. Also returns the number of attempts.
+async fn run(pool: &Pool, failures: Vec<Status>) -> (Result<(), Error>, usize) {
+    let attempts = AtomicUsize::new(0);
+    let result = pool.call(|_| {
+        let failure = failures
+            .get(attempts.fetch_add(1, Ordering::Relaxed))
+            .cloned();
+        async move { failure.map_or(Ok(Response::new(())), Err) }
+    });
+    (result.await, attempts.load(Ordering::Relaxed))
+}
+
+fn first_node(pool: &Pool) -> u64 {
+    pool.round()[0].1.node
+}
+
+#[tokio::test]
+async fn dead_and_leaderless_nodes_are_skipped_by_later_calls_too() {
+    let pool = pool();
+    let failures = vec![
+        refused_connection(),
+        rejection(Code::Unavailable, "NO_LEADER"),
+    ];
+    assert!(run(&pool.at_most_once(), failures).await.0.is_ok());
+    assert_eq!(first_node(&pool), 3);
+}
+
+#[tokio::test]
+async fn redirect_is_followed_only_to_a_centre_in_the_pool() {
+    let pool = pool();
+    let moved = || vec![rejection(Code::FailedPrecondition, "CENTRE_NOT_SERVING")];
+    assert!(run(&pool, moved()).await.0.is_ok());
+    assert_eq!(first_node(&pool), 4);
+    let (result, attempts) = run(&pool.in_centre("east"), moved()).await;
+    assert!(result.unwrap_err().is("CENTRE_NOT_SERVING"));
+    assert_eq!(attempts, 1);
+}
+
+#[tokio::test]
+async fn rejections_are_not_retried() {
+    for (code, reason) in [
+        (Code::Aborted, "LINE_CHANGED"),
+        (Code::ResourceExhausted, "RATE_LIMITED"),
+        (Code::Unauthenticated, "CREDENTIALS_REJECTED"),
+    ] {
+        let (result, attempts) = run(&pool(), vec![rejection(code, reason)]).await;
+        assert!(!result.unwrap_err().outcome_unknown());
+        assert_eq!(attempts, 1, "{reason}");
+    }
+}
+
+#[tokio::test]
+async fn unknown_outcome_is_retried_unless_the_call_is_at_most_once() {
+    for lost in [
+        rejection(Code::DeadlineExceeded, "OUTCOME_UNKNOWN"),
+        Status::unknown("connection reset"),
+        Status::unavailable("keep-alive timed out"),
+    ] {
+        assert!(run(&pool(), vec![lost.clone()]).await.0.is_ok());
+        let (result, attempts) = run(&pool().at_most_once(), vec![lost]).await;
+        assert!(result.unwrap_err().outcome_unknown());
+        assert_eq!(attempts, 1);
+    }
+}
+
+#[tokio::test]
+async fn outcome_stays_unknown_when_the_retry_meets_another_line() {
+    for (reason, unknown) in [("LINE_CHANGED", true), ("ALREADY_DONE", false)] {
+        let failures = vec![
+            Status::cancelled("timeout"),
+            rejection(Code::Aborted, reason),
+        ];
+        let error = run(&pool(), failures).await.0.unwrap_err();
+        assert_eq!(
+            (error.reason(), error.outcome_unknown()),
+            (Some(reason), unknown)
+        );
+    }
+}
+
+#[tokio::test]
+async fn frozen_nodes_end_the_call_at_its_deadline() {
+    let pool = pool().with_timeouts(Timeouts {
+        call: Duration::from_millis(50),
+        ..Timeouts::default()
+    });
+    let began = Instant::now();
+    let result: Result<(), _> = pool.call(|_| std::future::pending()).await;
+    assert!(result.unwrap_err().outcome_unknown());
+    assert!(began.elapsed() < ATTEMPT_TIMEOUT);
+    assert_eq!(first_node(&pool), 2);
+}
+
+#[tokio::test]
+async fn every_attempt_carries_the_same_message_and_token() {
+    let sent = Mutex::new(Vec::new());
+    let pool = pool().with_token("t");
+    let result = pool.send("id-1", |_, request| {
+        let mut sent = sent.lock().unwrap();
+        assert_eq!(request.metadata().get("authorization").unwrap(), "Bearer t");
+        sent.push(request.into_inner());
+        // The seventh attempt is in the second round.
+        let response = (sent.len() == 7).then(|| Response::new(()));
+        std::future::ready(response.ok_or_else(refused_connection))
+    });
+    result.await.unwrap();
+    assert_eq!(*sent.lock().unwrap(), ["id-1"; 7]);
+}
