@@ -8,7 +8,7 @@
 //! 4. Match on an error's reason, never on its text ([`Error`]).
 //!
 //! ```no_run
-//! use client::{Pool, RequestIds, Tls};
+//! use client::{Pool, RequestIds, Tls, rpc};
 //! use proto::auth::v1::{LogoutRequest, auth_service_client::AuthServiceClient};
 //!
 //! # async fn log_out(ca: &str, cert: &str, key: &str, token: &str) -> Result<(), Box<dyn std::error::Error>> {
@@ -21,11 +21,7 @@
 //!     request_id: RequestIds::default().mint().to_string(),
 //!     ..LogoutRequest::default()
 //! };
-//! pool.with_token(token)
-//!     .send(message, |channel, request| async move {
-//!         AuthServiceClient::new(channel).logout(request).await
-//!     })
-//!     .await?;
+//! pool.with_token(token).send(message, rpc!(AuthServiceClient::logout)).await?;
 //! # Ok(())
 //! # }
 //! ```

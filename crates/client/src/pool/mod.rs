@@ -18,6 +18,14 @@ use crate::retry::{Decision, decide};
 /// The pause between two rounds over the nodes, if no node asked for a longer one.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
+/// Names a method of a generated client for [`Pool::send`]: `rpc!(AuthServiceClient::logout)`.
+#[macro_export]
+macro_rules! rpc {
+    ($client:ident :: $method:ident) => {
+        |channel, request| async move { $client::new(channel).$method(request).await }
+    };
+}
+
 /// The time limits of a pool's calls.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
@@ -51,6 +59,7 @@ pub struct Pool {
     timeouts: Timeouts,
     bearer: Option<AsciiMetadataValue>,
     at_most_once: bool,
+    follow_redirects: bool,
 }
 
 impl Pool {
@@ -62,6 +71,7 @@ impl Pool {
             timeouts: Timeouts::default(),
             bearer: None,
             at_most_once: false,
+            follow_redirects: true,
         }
     }
 
@@ -89,6 +99,15 @@ impl Pool {
     pub fn at_most_once(&self) -> Self {
         Self {
             at_most_once: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a handle that reports `CENTRE_NOT_SERVING` instead of following it.
+    #[must_use]
+    pub fn without_redirects(&self) -> Self {
+        Self {
+            follow_redirects: false,
             ..self.clone()
         }
     }
@@ -140,7 +159,7 @@ impl Pool {
     /// `attempt`, or a retry could apply the change twice.
     ///
     /// # Errors
-    /// The first error that a retry cannot fix, or the last one when the call's time is up.
+    /// The first error that a retry cannot fix, or the last rejection when the call's time is up.
     pub async fn call<T, F, Fut>(&self, attempt: F) -> Result<T, Error>
     where
         F: Fn(Channel) -> Fut,
@@ -150,6 +169,7 @@ impl Pool {
         let mut round = self.round();
         let mut pause = ROUND_PAUSE;
         let mut maybe_applied = false;
+        let mut last_rejection = None;
         while let Some((index, endpoint)) = round.pop_front() {
             // A frozen node ignores the request's own timeout.
             let limit = deadline.min(Instant::now() + self.timeouts.attempt);
@@ -171,7 +191,7 @@ impl Pool {
                     round
                         .make_contiguous()
                         .sort_by_key(|(_, at)| at.centre != centre);
-                    self.endpoints.iter().any(|at| at.centre == centre)
+                    self.follow_redirects && self.endpoints.iter().any(|at| at.centre == centre)
                 }
             };
             // Later calls skip a node that failed, even if this call ends here.
@@ -184,14 +204,20 @@ impl Pool {
             } else {
                 Duration::ZERO
             };
+            maybe_applied |= error.outcome_unknown();
             if !retry || Instant::now() + wait >= deadline {
+                // A node's reason, such as NO_LEADER, explains more than a timeout does.
+                let explained = last_rejection.filter(|_| retry && error.reason().is_none());
+                let error = explained.unwrap_or(error);
                 return Err(if maybe_applied {
                     error.after_unknown_outcome()
                 } else {
                     error
                 });
             }
-            maybe_applied |= error.outcome_unknown();
+            if error.reason().is_some() {
+                last_rejection = Some(error);
+            }
             if round.is_empty() {
                 sleep(wait).await;
                 (round, pause) = (self.round(), ROUND_PAUSE);

@@ -60,9 +60,11 @@ async fn redirect_is_followed_only_to_a_centre_in_the_pool() {
     let moved = || vec![rejection(Code::FailedPrecondition, "CENTRE_NOT_SERVING")];
     assert!(run(&pool, moved()).await.0.is_ok());
     assert_eq!(first_node(&pool), 4);
-    let (result, attempts) = run(&pool.in_centre("east"), moved()).await;
-    assert!(result.unwrap_err().is("CENTRE_NOT_SERVING"));
-    assert_eq!(attempts, 1);
+    for pool in [pool.in_centre("east"), pool.without_redirects()] {
+        let (result, attempts) = run(&pool, moved()).await;
+        assert!(result.unwrap_err().is("CENTRE_NOT_SERVING"));
+        assert_eq!(attempts, 1);
+    }
 }
 
 #[tokio::test]
@@ -134,4 +136,20 @@ async fn every_attempt_carries_the_same_message_and_token() {
     });
     result.await.unwrap();
     assert_eq!(*sent.lock().unwrap(), ["id-1"; 7]);
+}
+
+#[tokio::test]
+async fn last_rejection_is_reported_when_time_is_up() {
+    // The pause after the first round would pass the deadline.
+    let pool = pool().in_centre("east").with_timeouts(Timeouts {
+        call: Duration::from_secs(30),
+        pause: Duration::from_secs(60),
+        ..Timeouts::default()
+    });
+    let mut details = ErrorDetails::with_retry_info(Some(Duration::from_secs(60)));
+    details.set_error_info("NO_LEADER", "tidemark", HashMap::new());
+    let no_leader = Status::with_error_details(Code::Unavailable, "rejected", details);
+    let failures = vec![no_leader, refused_connection(), refused_connection()];
+    let error = run(&pool, failures).await.0.unwrap_err();
+    assert!(error.is("NO_LEADER") && !error.outcome_unknown());
 }
