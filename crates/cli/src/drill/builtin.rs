@@ -34,7 +34,9 @@ impl BuiltinDrill {
         let folder = tempfile::Builder::new()
             .prefix("tidemark-drill-")
             .tempdir()
-            .map_err(|error| Failure::internal(format!("no temporary folder: {error}")))?;
+            .map_err(|error| {
+                Failure::internal(format!("cannot create a temporary folder: {error}"))
+            })?;
         for (name, text) in DATA.into_iter().chain([DRILL]) {
             let path = folder.path().join(name);
             path.parent()

@@ -1,96 +1,129 @@
-//! What the report takes from the cluster at the end: the sealed evidence, the timetable, the
-//! matrix.
+//! Reads the cluster's own records of a drill, and converts them to report rows.
 
+use client::{Pool, rpc};
 use proto::account::v1::{AccountClass, Method};
+use proto::audit::v1::GetCompletionMatrixRequest;
+use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
-use proto::operator::v1::{Answer, Evidence, ListSessionsRequest, SessionEntry};
+use proto::operator::v1::{
+    Answer, Evidence, GetEvidenceRequest, ListSessionsRequest, SessionEntry,
+};
 
-use super::play::{Player, Trouble};
-use super::report::{Answered, Cell, Change, SessionRow};
-use super::stage::{call, request};
+use super::context::DrillContext;
+use super::report::{Answered, Boundary, Cell, Change, SessionRow};
+use super::step::StepError;
 use super::words;
 use crate::exit::Failure;
-use crate::render::refusal::{self, Asked};
 
-/// What was gathered.
+/// The most sessions or accounts that a drill lists.
+pub(super) const PAGE_SIZE: i32 = 500;
+
+/// The parts of a report that come from the cluster at the end of a drill.
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
-    pub(crate) timetable: Vec<SessionRow>,
-    pub(crate) approved_by: Vec<String>,
-    pub(crate) forgotten: Vec<Change>,
-    pub(crate) must_repeat: Vec<Answered>,
-    pub(crate) matrix: Vec<Cell>,
+pub(super) struct ClusterRecords {
+    pub(super) timetable: Vec<SessionRow>,
+    pub(super) approved_by: Vec<String>,
+    pub(super) forgotten: Vec<Change>,
+    pub(super) must_repeat: Vec<Answered>,
+    pub(super) matrix: Vec<Cell>,
 }
 
-impl From<Trouble> for Failure {
-    fn from(trouble: Trouble) -> Self {
-        match trouble {
-            Trouble::Refused(status) => refusal::failure(&status, Asked::Read),
-            Trouble::Failed(failure) => failure,
-        }
-    }
-}
-
-impl Player {
-    /// Asks for everything that the report needs and the steps did not bring.
-    pub(super) async fn gather(&self) -> Result<Seen, Failure> {
-        let mut seen = Seen::default();
-        let listed = call(self.stage.operator(None)?, |channel| async move {
-            SessionServiceClient::new(channel)
-                .list_sessions(request(ListSessionsRequest {
-                    page_size: 500,
-                    page_token: String::new(),
-                }))
-                .await
-        })
-        .await
-        .map_err(Trouble::from)?;
-        let ours = [
-            self.drill.first_session.as_str(),
-            self.drill.second_session.as_str(),
-        ];
-        for entry in &listed.sessions {
-            let Some(row) = session_row(entry) else {
-                continue;
-            };
-            if ours.contains(&row.session.as_str()) {
-                seen.approved_by.extend(entry.approvers.iter().cloned());
-                seen.timetable.push(row);
+impl ClusterRecords {
+    pub(super) async fn fetch(
+        context: &DrillContext,
+        rolled_over: bool,
+    ) -> Result<Self, StepError> {
+        let (nodes, drill) = (context.operator()?, &context.drill);
+        let ours = [drill.first_session.as_str(), drill.second_session.as_str()];
+        let mut records = Self::default();
+        for entry in sessions(&nodes).await? {
+            if let Some(row) =
+                session_row(&entry).filter(|row| ours.contains(&row.session.as_str()))
+            {
+                records.approved_by.extend(entry.approvers);
+                records.timetable.push(row);
             }
         }
-        seen.matrix = self.matrix().await?;
-        if self.rolled_over {
-            let evidence = self.evidence(self.drill.second_session.as_str()).await?;
-            seen.forgotten = evidence.forgotten.iter().map(change).collect();
-            seen.must_repeat = answered(&evidence);
+        records.matrix = matrix(&nodes).await?;
+        if rolled_over {
+            let evidence = session_evidence(&nodes, drill.second_session.as_str()).await?;
+            records.forgotten = evidence.forgotten.iter().map(change).collect();
+            records.must_repeat = answered(&evidence);
         }
-        Ok(seen)
-    }
-
-    /// The matrix of the drill's sessions.
-    pub(super) async fn matrix(&self) -> Result<Vec<Cell>, Trouble> {
-        let mut cells: Vec<Cell> = self
-            .completions()
-            .await?
-            .iter()
-            .map(|completion| Cell {
-                session: completion.session.clone(),
-                participant: words::last(&completion.participant).to_owned(),
-                class: class(completion.account_class()).to_owned(),
-                account: words::last(&completion.account).to_owned(),
-                method: method(completion.method()).to_owned(),
-                tried: completion.tried_count,
-                passed: completion.passed_count,
-                completed: completion.completed,
-            })
-            .collect();
-        cells.sort();
-        Ok(cells)
+        Ok(records)
     }
 }
 
-/// A class in words.
-pub(crate) fn class(class: AccountClass) -> &'static str {
+/// Lists the sessions.
+pub(super) async fn sessions(nodes: &Pool) -> Result<Vec<SessionEntry>, StepError> {
+    let message = ListSessionsRequest {
+        page_size: PAGE_SIZE,
+        page_token: String::new(),
+    };
+    let response = nodes
+        .send(message, rpc!(SessionServiceClient::list_sessions))
+        .await?;
+    Ok(response.sessions)
+}
+
+/// Reads every page of a session's finalised evidence.
+pub(super) async fn session_evidence(nodes: &Pool, session: &str) -> Result<Evidence, StepError> {
+    let mut message = GetEvidenceRequest {
+        session: session.to_owned(),
+        ..GetEvidenceRequest::default()
+    };
+    let missing = || Failure::pre_check(format!("session {session} has no evidence"));
+    let mut forgotten = Vec::new();
+    loop {
+        let page = nodes
+            .send(message.clone(), rpc!(SessionServiceClient::get_evidence))
+            .await?;
+        let mut evidence = page.evidence.ok_or_else(missing)?;
+        forgotten.append(&mut evidence.forgotten);
+        message.page_token = std::mem::take(&mut evidence.next_page_token);
+        if message.page_token.is_empty() {
+            evidence.forgotten = forgotten;
+            return Ok(evidence);
+        }
+    }
+}
+
+/// Reads the completion matrix of all sessions.
+pub(super) async fn matrix(nodes: &Pool) -> Result<Vec<Cell>, StepError> {
+    let message = GetCompletionMatrixRequest::default();
+    let response = nodes
+        .send(message, rpc!(AuditServiceClient::get_completion_matrix))
+        .await?;
+    let cells = response.completions.iter().map(|completion| Cell {
+        session: completion.session.clone(),
+        participant: words::last(&completion.participant).to_owned(),
+        class: class(completion.account_class()).to_owned(),
+        account: words::last(&completion.account).to_owned(),
+        method: method(completion.method()).to_owned(),
+        tried: completion.tried_count,
+        passed: completion.passed_count,
+        completed: completion.completed,
+    });
+    let mut cells: Vec<Cell> = cells.collect();
+    cells.sort();
+    Ok(cells)
+}
+
+/// Converts a boundary to its report form.
+pub(super) fn boundary(boundary: &proto::line::v1::Boundary) -> Boundary {
+    Boundary {
+        log_id: boundary
+            .log_id
+            .as_ref()
+            .map(words::log_id)
+            .unwrap_or_default(),
+        epoch: boundary.line.as_ref().map_or(0, |line| line.epoch),
+        digest: boundary.digests.clone().unwrap_or_default().full,
+    }
+}
+
+/// Returns the report's name for an account class.
+fn class(class: AccountClass) -> &'static str {
     match class {
         AccountClass::User => "user",
         AccountClass::DelegatedAdmin => "DA",
@@ -98,8 +131,8 @@ pub(crate) fn class(class: AccountClass) -> &'static str {
     }
 }
 
-/// A method in words.
-pub(crate) fn method(method: Method) -> &'static str {
+/// Returns the report's name for a login method.
+fn method(method: Method) -> &'static str {
     match method {
         Method::Smartcard => "smartcard",
         Method::Otp => "OTP",
@@ -107,7 +140,7 @@ pub(crate) fn method(method: Method) -> &'static str {
     }
 }
 
-/// A listed session as a row of the report.
+/// Converts a listed session to a report row.
 pub(crate) fn session_row(entry: &SessionEntry) -> Option<SessionRow> {
     let session = entry.session.as_ref()?;
     Some(SessionRow {
@@ -121,7 +154,7 @@ pub(crate) fn session_row(entry: &SessionEntry) -> Option<SessionRow> {
     })
 }
 
-/// A change as the report shows it.
+/// Converts a discarded change to a report row.
 pub(crate) fn change(change: &proto::operator::v1::Change) -> Change {
     Change {
         kind: change.kind.clone(),
@@ -131,7 +164,7 @@ pub(crate) fn change(change: &proto::operator::v1::Change) -> Change {
     }
 }
 
-/// The must-repeat list with its answers.
+/// Converts the must-repeat list and its answers to report rows.
 pub(crate) fn answered(evidence: &Evidence) -> Vec<Answered> {
     evidence
         .answered

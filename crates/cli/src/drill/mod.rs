@@ -1,35 +1,32 @@
-//! Drills: a file says who does what and when and what must come of it; the player does it as
-//! registered front ends, back ends and operators, through the gRPC API and nothing else, and
-//! leaves an evidence report. Mail is read from the folder where nodes leave it, as its people
-//! would read it.
+//! Runs drill files against a cluster and writes evidence reports.
+//!
+//! A drill file lists timed steps and their expected results. The runner acts as a registered front
+//! end, back end and operator, and uses only the gRPC API. It reads mail from the nodes' outbox
+//! folders.
 
-pub mod action;
-mod branch_tokens;
 mod builtin;
-mod change;
 pub(crate) mod clock;
+mod connections;
+mod context;
 pub(crate) mod evidence;
 pub mod file;
-mod import;
-mod initiation;
-pub mod markdown;
-mod operator;
+mod journal;
+mod operators;
 mod people;
-mod person;
-mod play;
-mod proof;
-mod replay;
+mod proofs;
 pub mod report;
-mod rpc_catalog;
-mod stage;
+mod runner;
+mod step;
 pub(crate) mod words;
 
 pub(crate) use builtin::BuiltinDrill;
 pub use clock::Clock;
+pub use connections::{Connections, at, pool, seen};
+pub use context::Setting;
 pub use file::Drill;
-pub use people::Mailbox;
-pub use person::read_challenge;
-pub use play::{Setting, failure, play};
-pub use replay::Replayed;
+pub(crate) use operators::import_rows;
+pub use people::{Mailbox, read_challenge};
+pub use proofs::Replayed;
 pub use report::Report;
-pub use stage::{Door, Stage, again, at, call, request, request_as, seen};
+pub use runner::{failure, play};
+pub use step::SETTLING_REASONS;

@@ -1,350 +1,339 @@
-//! What operators do in a drill: accounts, timetable, emergency, and the session's plan.
+//! The operators' steps: imports, the timetable, emergency suspensions and session control.
 
 use std::time::Instant;
 
+use client::rpc;
+use domain::OperatorId;
 use proto::admin::v1::account_service_client::AccountServiceClient;
+use proto::admin::v1::import_service_client::ImportServiceClient;
 use proto::admin::v1::readiness_service_client::ReadinessServiceClient;
-use proto::admin::v1::{ListUnreadyAccountsRequest, SuspendAccountRequest};
+use proto::admin::v1::{
+    ApproveImportRequest, ImportAccountsRequest, ImportAccountsResponse,
+    ListUnreadyAccountsRequest, SuspendAccountRequest,
+};
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
 use proto::operator::v1::emergency_service_client::EmergencyServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
 use proto::operator::v1::{
-    Answer, ApprovePlanRequest, CloseSessionRequest, ListSessionsRequest, MustRepeatAnswer,
-    OpenSessionRequest, PlanAct, PreviewRolloverRequest, RollOverRequest, SetTimetableRequest,
-    SuspendOnMainLineRequest,
+    Answer, ApprovePlanRequest, CloseSessionRequest, MustRepeatAnswer, OpenSessionRequest, PlanAct,
+    PreviewRolloverRequest, RollOverRequest, SetTimetableRequest, SuspendOnMainLineRequest,
 };
-use server::config::input_file::InputFile;
 
-use super::action::{
-    Approve, Close, EmergencySuspend, Import, Open, Rollover, SetTimetable, Unready, Where,
+use super::clock::Clock;
+use super::connections::{Connections, pool};
+use super::context::DrillContext;
+use super::evidence::{self, PAGE_SIZE};
+use super::file::action::{
+    Approve, EmergencySuspend, Import, Rollover, SessionArgs, SetTimetable, TargetLine, Unready,
 };
-use super::people::resource;
-use super::play::{Done, Player, Told, Trouble, full_digest, millis};
-use super::stage::{at, call, request, seen};
+use super::journal::Journal;
+use super::step::{StepError, StepOutput, StepResult};
 use super::words;
-use crate::exit::{Failure, file_failure};
-use crate::import;
-use crate::render::refusal;
+use crate::exit::Failure;
+use crate::import::{self, Rows};
 
-/// Most sessions that are looked at.
-const SESSIONS_MAX: i32 = 500;
+/// Performs steps as the profile's operators.
+pub(super) struct Operators<'a> {
+    context: &'a DrillContext,
+}
 
-impl Player {
-    pub(super) async fn import(&mut self, act: &Import) -> Done {
-        let folder = &self.setting.folder;
+impl<'a> Operators<'a> {
+    pub(super) fn new(context: &'a DrillContext) -> Self {
+        Self { context }
+    }
+
+    pub(super) async fn import(&self, args: &Import) -> StepResult {
+        let DrillContext {
+            drill,
+            setting,
+            connections,
+            clock,
+            ..
+        } = self.context;
         let rows = import::read(
-            &folder.join(&self.drill.data.accounts),
-            Some(&folder.join(&self.drill.data.participants)),
+            &setting.folder.join(&drill.data.accounts),
+            Some(&setting.folder.join(&drill.data.participants)),
         )?;
-        let answer = self
-            .stage
-            .import(&self.clock, act.operator.as_ref(), rows)
-            .await?;
-        Ok(Told::new(format!(
+        let response = import_rows(connections, clock, args.operator.as_ref(), rows).await?;
+        Ok(StepOutput::new(format!(
             "{} participants, {} accounts",
-            answer.participant_count, answer.account_count
+            response.participant_count, response.account_count
         )))
     }
 
-    pub(super) async fn set_timetable(&mut self, act: &SetTimetable) -> Done {
-        let path = self.setting.folder.join(&self.drill.data.timetable);
-        let mut text = InputFile::Calendar
-            .read_text(&path)
-            .map_err(|error| file_failure("read", &path, &error))?;
-        if let Some((right, wrong)) = &act.replace {
-            text = text.replace(right.as_str(), wrong);
-        }
+    pub(super) async fn set_timetable(&self, args: &SetTimetable) -> StepResult {
+        let text = &self.context.timetable_toml;
         let message = SetTimetableRequest {
-            request_id: self.clock.request_id(),
-            timetable_toml: text,
-            dry_run: false,
+            request_id: self.context.clock.request_id(),
+            timetable_toml: match &args.replace {
+                Some((from, to)) => text.replace(from.as_str(), to),
+                None => text.clone(),
+            },
             ..SetTimetableRequest::default()
         };
-        let answer = call(self.stage.operator(None)?, |channel| {
-            let message = message.clone();
-            async move {
-                CalendarServiceClient::new(channel)
-                    .set_timetable(request(message))
-                    .await
-            }
-        })
-        .await?;
-        Ok(Told::new(format!("{} sessions", answer.sessions.len())))
+        let nodes = self.context.operator()?;
+        let response = nodes
+            .send(message, rpc!(CalendarServiceClient::set_timetable))
+            .await?;
+        Ok(StepOutput::new(format!(
+            "{} sessions",
+            response.sessions.len()
+        )))
     }
 
-    pub(super) async fn unready(&mut self, act: &Unready) -> Done {
-        let person = self.drill.person(&act.person)?.clone();
+    pub(super) async fn find_unready(&self, args: &Unready) -> StepResult {
+        let person = self.context.drill.person(&args.person)?;
         let message = ListUnreadyAccountsRequest {
             parent: format!("participants/{}", person.participant),
-            page_size: SESSIONS_MAX,
+            page_size: PAGE_SIZE,
             page_token: String::new(),
         };
-        let answer = call(self.stage.operator(None)?, |channel| {
-            let message = message.clone();
-            async move {
-                ReadinessServiceClient::new(channel)
-                    .list_unready_accounts(request(message))
-                    .await
-            }
-        })
-        .await?;
-        let listed = answer
+        let (nodes, id) = (self.context.operator()?, &person.account);
+        let response = nodes
+            .send(message, rpc!(ReadinessServiceClient::list_unready_accounts))
+            .await?;
+        let mut accounts = response
             .accounts
             .iter()
-            .filter_map(|row| row.account.as_ref())
-            .any(|account| account.user_id == person.account.as_str());
-        if listed {
-            Ok(Told::new(format!("{} is listed", person.account)))
+            .filter_map(|row| row.account.as_ref());
+        if accounts.any(|account| account.user_id == id.as_str()) {
+            Ok(StepOutput::new(format!("{id} is listed as not ready")))
         } else {
-            Err(Failure::pre_check(format!("{} is not listed", person.account)).into())
+            Err(Failure::pre_check(format!("{id} is not in the readiness report")).into())
         }
     }
 
-    pub(super) async fn emergency_suspend(&mut self, act: &EmergencySuspend) -> Done {
-        let person = self.drill.person(&act.person)?.clone();
-        let doors = self.stage.operator(act.operator.as_ref())?;
-        let (carry, notice) = match act.on {
-            Where::Main => {
+    pub(super) async fn suspend(
+        &self,
+        args: &EmergencySuspend,
+        journal: &mut Journal,
+    ) -> StepResult {
+        let person = self.context.drill.person(&args.person)?;
+        let nodes = pool(self.context.connections.operator(args.operator.as_ref())?);
+        let request_id = self.context.clock.request_id();
+        let (name, reason) = (person.resource_name(), args.reason.clone());
+        let (notice, carry) = match args.on {
+            TargetLine::Main => {
                 let message = SuspendOnMainLineRequest {
-                    request_id: self.clock.request_id(),
-                    name: resource(&person),
-                    reason: act.reason.clone(),
-                    ..SuspendOnMainLineRequest::default()
+                    request_id,
+                    name,
+                    reason,
+                    ..Default::default()
                 };
-                let answer = call(doors, |channel| {
-                    let message = message.clone();
-                    async move {
-                        EmergencyServiceClient::new(channel)
-                            .suspend_on_main_line(request(message))
-                            .await
-                    }
-                })
-                .await?;
-                (answer.carry_forward, answer.notice)
+                let response = nodes
+                    .send(message, rpc!(EmergencyServiceClient::suspend_on_main_line))
+                    .await?;
+                (response.notice, response.carry_forward)
             }
-            Where::Serving => {
+            TargetLine::Serving => {
                 let message = SuspendAccountRequest {
-                    request_id: self.clock.request_id(),
-                    name: resource(&person),
-                    reason: act.reason.clone(),
-                    client_address: String::new(),
-                    ..SuspendAccountRequest::default()
+                    request_id,
+                    name,
+                    reason,
+                    ..Default::default()
                 };
-                let answer = call(&at(doors, &self.centre), |channel| {
-                    let message = message.clone();
-                    async move {
-                        AccountServiceClient::new(channel)
-                            .suspend_account(request(message))
-                            .await
-                    }
-                })
-                .await?;
-                (answer.carry_forward, answer.notice)
+                let nodes = nodes.in_centre(journal.centre.as_str());
+                let response = nodes
+                    .send(message, rpc!(AccountServiceClient::suspend_account))
+                    .await?;
+                (response.notice, response.carry_forward)
             }
         };
-        let carry = words::carry(carry);
-        self.note("AccountSuspended", person.account.as_str(), carry);
-        Ok(Told::new(notice).carried(carry))
+        Ok(journal.record_change("AccountSuspended", person, notice, carry))
     }
 
-    pub(super) async fn approve(&mut self, act: &Approve) -> Done {
-        let doors = self.stage.operator_number(act.operator)?;
-        let seen = seen(doors).await?;
-        let listed = call(doors, |channel| async move {
-            SessionServiceClient::new(channel)
-                .list_sessions(request(ListSessionsRequest {
-                    page_size: SESSIONS_MAX,
-                    page_token: String::new(),
-                }))
-                .await
-        })
-        .await?;
-        let plan = listed
-            .sessions
-            .into_iter()
-            .find(|entry| {
-                let session = entry.session.as_ref();
-                session.is_some_and(|session| session.session == act.session.as_str())
-            })
-            .ok_or_else(|| Failure::pre_check(format!("{} is not listed", act.session)))?;
+    pub(super) async fn approve(&self, args: &Approve) -> StepResult {
+        let connections = &self.context.connections;
+        let nodes = pool(connections.operator_number(args.operator)?);
+        let plan = evidence::sessions(&nodes).await?.into_iter().find(|entry| {
+            let session = entry.session.as_ref();
+            session.is_some_and(|session| session.session == args.session.as_str())
+        });
+        let plan = plan.ok_or_else(|| {
+            Failure::pre_check(format!("the cluster has no session {}", args.session))
+        })?;
         let digest = plan
             .plan_digest
             .parse()
-            .map_err(|_| Failure::mismatch("the plan's digest is none"))?;
-        let opening = domain::schedule::session::Act::Open(act.session.clone());
-        let signed = domain::access::approval::Act::Session(opening, digest);
-        let approval = self.stage.pen(act.operator)?.sign(&signed, &seen)?;
+            .map_err(|_| Failure::mismatch("the node sent an invalid plan digest"))?;
+        let opening = domain::schedule::session::Act::Open(args.session.clone());
+        let act = domain::access::approval::Act::Session(opening, digest);
         let message = ApprovePlanRequest {
-            request_id: self.clock.request_id(),
-            session: act.session.to_string(),
+            approval: Some(connections.sign(args.operator, &act).await?),
+            request_id: self.context.clock.request_id(),
+            session: args.session.to_string(),
             act: PlanAct::Open.into(),
             plan_digest: plan.plan_digest,
-            approval: Some(approval),
             validate_only: false,
         };
-        let answer = call(doors, |channel| {
-            let message = message.clone();
-            async move {
-                SessionServiceClient::new(channel)
-                    .approve_plan(request(message))
-                    .await
-            }
-        })
-        .await?;
-        Ok(Told::new(format!(
+        let response = nodes
+            .send(message, rpc!(SessionServiceClient::approve_plan))
+            .await?;
+        Ok(StepOutput::new(format!(
             "{} of {} approvals",
-            answer.approval_count, answer.needed_count
+            response.approval_count, response.needed_count
         )))
     }
 
-    pub(super) async fn open(&mut self, act: &Open) -> Done {
+    pub(super) async fn open(&self, args: &SessionArgs, journal: &mut Journal) -> StepResult {
         let began = Instant::now();
         let message = OpenSessionRequest {
-            request_id: self.clock.request_id(),
-            session: act.session.to_string(),
+            request_id: self.context.clock.request_id(),
+            session: args.session.to_string(),
             validate_only: false,
         };
-        let answer = call(self.stage.operator(None)?, |channel| {
-            let message = message.clone();
-            async move {
-                SessionServiceClient::new(channel)
-                    .open_session(request(message))
-                    .await
-            }
-        })
-        .await?;
-        self.measured_ms
-            .insert("opening".to_owned(), millis(began.elapsed()));
-        let boundary = answer
+        let nodes = self.context.operator()?;
+        let response = nodes
+            .send(message, rpc!(SessionServiceClient::open_session))
+            .await?;
+        journal.record_time("opening", began);
+        let boundary = response
             .boundary
             .ok_or_else(|| Failure::pre_check("the session has no boundary"))?;
-        let place = boundary
-            .log_id
-            .as_ref()
-            .map(words::log_id)
-            .unwrap_or_default();
-        let epoch = boundary.line.as_ref().map_or(0, |line| line.epoch);
-        let told = format!(
-            "boundary at entry {place}, epoch {epoch}, digest {}",
-            full_digest(&boundary)
-        );
-        self.boundary = Some(boundary);
-        self.centre = self.centre_of(&act.session)?;
-        Ok(Told::new(told))
+        let row = evidence::boundary(&boundary);
+        journal.boundary = Some(boundary);
+        journal.centre = self.context.centre_of(&args.session)?;
+        Ok(StepOutput::new(format!(
+            "boundary at entry {}, epoch {}, digest {}",
+            row.log_id, row.epoch, row.digest
+        )))
     }
 
-    pub(super) async fn close(&mut self, act: &Close) -> Done {
+    pub(super) async fn close(&self, args: &SessionArgs, journal: &mut Journal) -> StepResult {
         let began = Instant::now();
-        let doors = at(self.stage.operator(None)?, &self.centre_of(&act.session)?);
+        let centre = self.context.centre_of(&args.session)?;
+        let nodes = self.context.operator()?.in_centre(centre.as_str());
         let message = CloseSessionRequest {
-            request_id: self.clock.request_id(),
-            session: act.session.to_string(),
+            request_id: self.context.clock.request_id(),
+            session: args.session.to_string(),
             validate_only: false,
         };
-        let answer = call(&doors, |channel| {
-            let message = message.clone();
-            async move {
-                SessionServiceClient::new(channel)
-                    .close_session(request(message))
-                    .await
+        let text = match nodes
+            .send(message, rpc!(SessionServiceClient::close_session))
+            .await
+        {
+            Ok(response) => {
+                let entry = response.closed_log_id.as_ref().map(words::log_id);
+                format!("closed at entry {}", entry.unwrap_or_default())
             }
-        })
-        .await;
-        let told = match answer {
-            Ok(answer) => {
-                let place = answer.closed_log_id.as_ref().map(words::log_id);
-                format!("closed at entry {}", place.unwrap_or_default())
-            }
-            // The timetable was faster than the operator.
-            Err(status)
-                if refusal::reason(&status)
+            Err(error)
+                if error
+                    .reason()
                     .is_some_and(|reason| reason.starts_with("ALREADY_")) =>
             {
-                "closed by the timetable".to_owned()
+                "already closed by the timetable".to_owned()
             }
-            Err(status) => return Err(status.into()),
+            Err(error) => return Err(error.into()),
         };
-        self.measured_ms
-            .insert("closing".to_owned(), millis(began.elapsed()));
-        Ok(Told::new(told))
+        journal.record_time("closing", began);
+        Ok(StepOutput::new(text))
     }
 
-    pub(super) async fn roll_over(&mut self, act: &Rollover) -> Done {
-        let answers = self.answers(act).await?;
+    pub(super) async fn roll_over(&self, args: &Rollover, journal: &mut Journal) -> StepResult {
+        let answers = self.must_repeat_answers(args).await?;
         let began = Instant::now();
         let message = RollOverRequest {
-            request_id: self.clock.request_id(),
-            session: act.session.to_string(),
+            request_id: self.context.clock.request_id(),
+            session: args.session.to_string(),
             answers,
             ..RollOverRequest::default()
         };
-        let answer = call(self.stage.operator(None)?, |channel| {
-            let message = message.clone();
-            async move {
-                SessionServiceClient::new(channel)
-                    .roll_over(request(message))
-                    .await
+        let nodes = self.context.operator()?;
+        let response = nodes
+            .send(message, rpc!(SessionServiceClient::roll_over))
+            .await?;
+        match (response.already_done, args.already_done) {
+            (true, false) => {
+                return Err(Failure::mismatch("the session was already rolled over").into());
             }
-        })
-        .await?;
-        if answer.already_done != act.already_done {
-            return Err(Failure::mismatch(if answer.already_done {
-                "it had been rolled over before"
-            } else {
-                "it was rolled over a second time"
-            })
-            .into());
+            (false, true) => return Err(Failure::mismatch("the rollover ran a second time").into()),
+            (false, false) => journal.record_time("rollover", began),
+            (true, true) => {}
         }
-        if !act.already_done {
-            self.measured_ms
-                .insert("rollover".to_owned(), millis(began.elapsed()));
-        }
-        self.rolled_over = true;
-        self.centre = self.centre_of(&self.drill.first_session)?;
-        Ok(Told::new(format!("business day {}", answer.business_day)))
+        journal.rolled_over = true;
+        journal.centre = self.context.centre_of(&self.context.drill.first_session)?;
+        Ok(StepOutput::new(format!(
+            "business day {}",
+            response.business_day
+        )))
     }
 
-    /// An answer for each item of the people that the step names.
-    async fn answers(&self, act: &Rollover) -> Result<Vec<MustRepeatAnswer>, Trouble> {
-        if act.repeat.is_empty() && act.waive.is_empty() {
+    /// Answers the must-repeat items of the people that the step names.
+    async fn must_repeat_answers(
+        &self,
+        args: &Rollover,
+    ) -> Result<Vec<MustRepeatAnswer>, StepError> {
+        if args.repeat.is_empty() && args.waive.is_empty() {
             return Ok(Vec::new());
         }
         let message = PreviewRolloverRequest {
-            session: act.session.to_string(),
+            session: args.session.to_string(),
             ..PreviewRolloverRequest::default()
         };
-        let preview = call(self.stage.operator(None)?, |channel| {
-            let message = message.clone();
-            async move {
-                SessionServiceClient::new(channel)
-                    .preview_rollover(request(message))
-                    .await
-            }
-        })
-        .await?;
-        let account = |person: &String| {
-            let person = self.drill.person(person)?;
-            Ok::<String, Failure>(person.account.to_string())
-        };
-        let repeat: Vec<String> = act.repeat.iter().map(account).collect::<Result<_, _>>()?;
-        let waive: Vec<String> = act.waive.iter().map(account).collect::<Result<_, _>>()?;
+        let nodes = self.context.operator()?;
+        let preview = nodes
+            .send(message, rpc!(SessionServiceClient::preview_rollover))
+            .await?;
         let mut answers = Vec::new();
         for item in preview.must_repeat {
-            let of = item.change.map(|change| change.account).unwrap_or_default();
-            let of = words::last(&of).to_owned();
-            let (answer, reason) = if repeat.contains(&of) {
-                (Answer::Repeat, String::new())
-            } else if waive.contains(&of) {
-                (Answer::Waive, "told by the drill".to_owned())
+            let account = item.change.map(|change| change.account).unwrap_or_default();
+            let owns_item = |id: &String| {
+                let person = self.context.drill.person(id);
+                person.is_ok_and(|person| person.account.as_str() == words::last(&account))
+            };
+            let (answer, reason) = if args.repeat.iter().any(owns_item) {
+                (Answer::Repeat, "")
+            } else if args.waive.iter().any(owns_item) {
+                (Answer::Waive, "waived by the drill file")
             } else {
                 continue;
             };
             answers.push(MustRepeatAnswer {
                 item: item.item,
                 answer: answer.into(),
-                reason,
+                reason: reason.to_owned(),
             });
         }
         Ok(answers)
     }
+}
+
+/// Collects the required approvals for rows that fit one log entry, then imports them as this
+/// operator or the first one.
+pub(crate) async fn import_rows(
+    connections: &Connections,
+    clock: &Clock,
+    operator: Option<&OperatorId>,
+    rows: Rows,
+) -> Result<ImportAccountsResponse, StepError> {
+    let parts = [(rows.participants.as_slice(), rows.accounts.as_slice())];
+    let terms = server::convert::import::terms(rows.participants.len(), parts);
+    // Ends with an error when the profile runs out of operators.
+    for number in 1.. {
+        let message = ApproveImportRequest {
+            approval: Some(connections.sign(number, &terms.act()).await?),
+            request_id: clock.request_id(),
+            participant_count: terms.participants,
+            account_count: terms.accounts,
+            part_digests: terms.parts.iter().map(|part| part.0.to_vec()).collect(),
+        };
+        let nodes = pool(connections.operator_number(number)?);
+        let response = nodes
+            .send(message, rpc!(ImportServiceClient::approve_import))
+            .await?;
+        if response.approval_count >= response.needed_count {
+            break;
+        }
+    }
+    let message = ImportAccountsRequest {
+        request_id: clock.request_id(),
+        import_digest: terms.id().to_string(),
+        participants: rows.participants,
+        accounts: rows.accounts,
+        ..ImportAccountsRequest::default()
+    };
+    let nodes = pool(connections.operator(operator)?);
+    Ok(nodes
+        .send(message, rpc!(ImportServiceClient::import_accounts))
+        .await?)
 }

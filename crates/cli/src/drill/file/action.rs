@@ -1,26 +1,28 @@
-//! What a step of a drill can do, one type an act. Everything here is what somebody outside the
-//! cluster does: a person at a front end, a back end, an operator.
+//! The actions that a drill step can perform, and their arguments.
 
 use domain::{CentreName, OperatorId, SessionId};
 use serde::Deserialize;
 
-/// The act of a step.
+/// The name of an app key, if a step gives none.
+pub(crate) const DEFAULT_APP_KEY: &str = "app";
+
+/// The action of a step: its `do` table.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Action {
     /// An operator imports the drill's participants and accounts.
     Import(Import),
-    /// An operator sets the drill's timetable, or a spoilt copy of it.
+    /// An operator sets the drill's timetable, or a modified copy of it.
     SetTimetable(SetTimetable),
-    /// An operator looks for an account in the readiness report.
+    /// An operator checks that the readiness report lists an account as not ready.
     Unready(Unready),
     /// A person logs in.
     Login(Login),
     /// A person logs out.
     Logout(Logout),
-    /// A person asks for an activation code; the answer is the same for everybody.
+    /// A person requests an activation code. The response must be the same for everybody.
     AskActivation(AskActivation),
-    /// An administrator has the second half of an activation code made, to pass on by voice.
+    /// An administrator issues the second half of an activation code, to pass on by voice.
     IssueHalf(IssueHalf),
     /// A person sets up password and OTP channel.
     Initiate(Initiate),
@@ -30,65 +32,65 @@ pub enum Action {
     ReplaceChannel(ReplaceChannel),
     /// A delegated administrator suspends a user.
     Suspend(Suspend),
-    /// An operator suspends somebody in an emergency, on the main line or where people log in.
+    /// An operator suspends an account in an emergency, on the main line or the serving line.
     EmergencySuspend(EmergencySuspend),
     /// A back end checks a token at every node of the serving centre.
     Introspect(Introspect),
-    /// An operator approves that a session be opened.
+    /// An operator approves the opening of a session.
     Approve(Approve),
     /// An operator opens a session.
-    Open(Open),
+    Open(SessionArgs),
     /// An operator closes a session.
-    Close(Close),
+    Close(SessionArgs),
     /// An operator rolls a session over.
     Rollover(Rollover),
-    /// The branch's digest on each node of its centre is the main line's at the boundary (I1).
-    BranchIsBoundary(OfSession),
-    /// What the evidence says is forgotten is what the drill's people did (I5).
-    ForgottenIsDone(OfSession),
+    /// Proves that each node starts the branch from the main line's state at the boundary (I1).
+    BranchIsBoundary(SessionArgs),
+    /// Proves that the evidence lists exactly the drill's changes on the branch as discarded (I5).
+    ForgottenIsDone(SessionArgs),
     /// Records which tokens the open branch accepts, and when each would expire.
-    BranchTokensLive(Nothing),
+    BranchTokensLive(NoArgs),
     /// No node holds the branch, and no RPC accepts one of its tokens (I6). After
     /// `branch-tokens-live`, the recorded tokens are tried, and must not have expired yet.
-    BranchSecretsDead(OfSession),
-    /// The digests of all nodes are equal at one entry of the main line.
-    NodesAgree(Nothing),
-    /// A process of its own gets the same account digest from the exported log alone (I4).
-    ReplayAgrees(Nothing),
-    /// The server's own records show each login of the drill (R51, R56).
-    MatrixAgrees(Nothing),
+    BranchSecretsDead(SessionArgs),
+    /// Proves that all nodes have the same digests at one entry of the main line.
+    NodesAgree(NoArgs),
+    /// Proves that replaying the exported log gives the same account digest (I4).
+    ReplayAgrees(NoArgs),
+    /// Proves that the audit records show every login of the drill (R51, R56).
+    MatrixAgrees(NoArgs),
 }
 
-/// An act that needs no words.
+/// The arguments of an action that takes none.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Nothing {}
+pub struct NoArgs {}
 
-/// `import`.
+/// The arguments of `import`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Import {
-    /// The operator; the profile's first one if not said.
+    /// The operator. Default: the first one in the profile.
     pub operator: Option<OperatorId>,
 }
 
-/// `set-timetable`.
+/// The arguments of `set-timetable`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SetTimetable {
-    /// A text of the file and what stands in its place, to spoil it.
+    /// A text in the timetable and its replacement, to test that an invalid timetable is rejected.
     pub replace: Option<(String, String)>,
 }
 
-/// `unready`.
+/// The arguments of `unready`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Unready {
-    /// Who is to be in the report.
+    /// The person who must be listed.
     pub person: String,
 }
 
-/// How a login proves its second factor.
+/// The second factor of a login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Factor {
@@ -100,61 +102,61 @@ pub enum Factor {
     Email,
 }
 
-/// `login`.
+/// The arguments of `login`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Login {
-    /// Who.
+    /// The person's `id`.
     pub person: String,
     /// The landing option.
     pub option: String,
-    /// Which of the person's passwords.
+    /// The name of one of the person's passwords.
     pub password: String,
     /// The second factor.
     pub factor: Factor,
-    /// Which of the person's app keys, where there are several.
+    /// The name of the app key. Default: `app`.
     pub key: Option<String>,
-    /// The centre to go to; the one that serves if not said.
+    /// The centre to connect to. Default: the serving centre.
     pub centre: Option<CentreName>,
-    /// What the token is called afterwards; it is forgotten if not said.
+    /// A name under which later steps can use the token.
     pub token: Option<String>,
     /// Whether "Function not available" must show (R27), or must not (R28).
     pub function_not_available: Option<bool>,
 }
 
-/// `logout`.
+/// The arguments of `logout`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Logout {
-    /// Which token.
+    /// The token's name.
     pub token: String,
 }
 
-/// `ask-activation`.
+/// The arguments of `ask-activation`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AskActivation {
-    /// Who.
+    /// The person's `id`.
     pub person: String,
-    /// Whether a code comes by e-mail.
+    /// Whether to wait for a mailed code.
     pub mail: bool,
 }
 
-/// `issue-half`.
+/// The arguments of `issue-half`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct IssueHalf {
-    /// For whom.
+    /// The `id` of the person who receives it.
     pub person: String,
     /// The token of the delegated administrator.
     pub token: String,
 }
 
-/// What an activation code alone does not prove (S24).
+/// The proof that accompanies an activation code (S24).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Proof {
-    /// The card's password, the person's `card`.
+pub enum InitiationProof {
+    /// The person's password named `card`.
     CardPassword,
     /// The half that an administrator passed on by voice.
     SecondHalf,
@@ -170,114 +172,114 @@ pub enum OtpChannel {
     Email,
 }
 
-/// `initiate`.
+/// The arguments of `initiate`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Initiate {
-    /// Who.
+    /// The person's `id`.
     pub person: String,
     /// The channel to set up.
     pub channel: OtpChannel,
-    /// What proves more than the code.
-    pub proof: Proof,
-    /// Which of the person's passwords to set.
+    /// The proof that accompanies the activation code.
+    pub proof: InitiationProof,
+    /// The name of the password to set.
     pub password: String,
-    /// What the app's key is called afterwards; `app` if not said.
+    /// A name for the new app key. Default: `app`.
     pub key: Option<String>,
 }
 
-/// Why somebody changes a factor.
+/// The reason for changing a password or channel.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Why {
-    /// Of their own wish.
+pub enum ChangeCause {
+    /// A voluntary change.
     #[default]
     Routine,
-    /// The old one may be in other hands.
+    /// The old one may be known to somebody else.
     LostOrCompromised,
 }
 
-/// `change-password`.
+/// The arguments of `change-password`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChangePassword {
-    /// Whose, by the token.
+    /// The name of the person's token.
     pub token: String,
-    /// Which password it is now.
+    /// The name of the current password.
     pub current: String,
-    /// Which it is to be.
+    /// The name of the new password.
     pub new: String,
-    /// Why.
+    /// The reason. Default: `routine`.
     #[serde(default)]
-    pub why: Why,
+    pub why: ChangeCause,
 }
 
-/// `replace-channel`.
+/// The arguments of `replace-channel`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplaceChannel {
-    /// Whose, by the token.
+    /// The name of the person's token.
     pub token: String,
-    /// Which of the person's passwords is the current one.
+    /// The name of the current password.
     pub current: String,
-    /// Which app key proves the current channel; `app` if not said.
+    /// The name of the current app key. Default: `app`.
     pub key: Option<String>,
-    /// What the new app key is called afterwards.
+    /// A name for the new app key.
     pub new_key: String,
-    /// Why.
+    /// The reason. Default: `routine`.
     #[serde(default)]
-    pub why: Why,
+    pub why: ChangeCause,
 }
 
-/// `suspend`.
+/// The arguments of `suspend`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Suspend {
-    /// Whom.
+    /// The `id` of the person to suspend.
     pub person: String,
     /// The token of the delegated administrator.
     pub token: String,
-    /// Why, for the audit.
+    /// The reason, for the audit trail.
     pub reason: String,
 }
 
-/// Where an emergency suspension acts.
+/// The line that an emergency suspension applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Where {
-    /// On the main line: it stays.
+pub enum TargetLine {
+    /// The main line. The suspension survives the rollover.
     Main,
-    /// On the open branch: it acts where people are logging in.
+    /// The line that serves logins now. The suspension takes effect at once.
     Serving,
 }
 
-/// `emergency-suspend`.
+/// The arguments of `emergency-suspend`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EmergencySuspend {
-    /// Whom.
+    /// The `id` of the person to suspend.
     pub person: String,
-    /// Where.
-    pub on: Where,
-    /// Why, for the audit.
+    /// The line to suspend the account on.
+    pub on: TargetLine,
+    /// The reason, for the audit trail.
     pub reason: String,
-    /// The operator; the profile's first one if not said.
+    /// The operator. Default: the first one in the profile.
     pub operator: Option<OperatorId>,
 }
 
-/// `introspect`.
+/// The arguments of `introspect`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Introspect {
-    /// Which token.
+    /// The token's name.
     pub token: String,
     /// The scope that it must have.
     pub scope: String,
-    /// Whether it must be good. If not, it must be dead everywhere within a second (S32).
+    /// Whether it must be active. If not, every node must reject it within a second (S32).
     pub active: bool,
 }
 
-/// `approve`.
+/// The arguments of `approve`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Approve {
@@ -287,43 +289,27 @@ pub struct Approve {
     pub operator: usize,
 }
 
-/// `open`.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Open {
-    /// The session.
-    pub session: SessionId,
-}
-
-/// `close`.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Close {
-    /// The session.
-    pub session: SessionId,
-}
-
-/// `rollover`.
+/// The arguments of `rollover`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rollover {
     /// The session.
     pub session: SessionId,
-    /// People whose items are repeated on the main line.
+    /// The people whose must-repeat items are repeated on the main line.
     #[serde(default)]
     pub repeat: Vec<String>,
-    /// People whose items stay forgotten.
+    /// The people whose must-repeat items are waived.
     #[serde(default)]
     pub waive: Vec<String>,
-    /// Whether it must have been done before.
+    /// Whether the session must already have been rolled over.
     #[serde(default)]
     pub already_done: bool,
 }
 
-/// An act on a session's branch.
+/// The arguments of an action on one session.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct OfSession {
+pub struct SessionArgs {
     /// The session.
     pub session: SessionId,
 }

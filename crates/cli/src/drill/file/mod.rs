@@ -1,47 +1,50 @@
-//! The drill file: who takes part, what they do and when, and what must come of it. Every name
-//! that a step uses is checked before anything is played.
+//! The drill file format: people, timed steps and expected results. All names are validated
+//! before any step runs.
+
+pub mod action;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use domain::schedule::calendar::Day;
 use domain::{AccountId, CardNumber, ParticipantId, SessionId, UnixMs};
+use proto::account::v1::Portal;
 use serde::Deserialize;
 use server::config::input_file::InputFile;
 
-use super::action::Action;
+use self::action::{Action, DEFAULT_APP_KEY};
 use crate::exit::{Failure, file_failure};
 
-/// The version of the form that this binary reads.
+/// The file format version that this binary reads.
 pub const VERSION: u32 = 1;
 
-/// A drill.
+/// A parsed drill file.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Drill {
-    /// The version of the form.
+    /// The file format version.
     pub version: u32,
-    /// Its name.
+    /// The drill's id.
     pub id: String,
-    /// What it is called.
+    /// The drill's title.
     pub title: String,
-    /// The circular or order that asks for it (R57).
+    /// The circular or order that requires the drill (R57).
     pub source: String,
-    /// The local time at which it begins: a simulated clock is founded with it.
+    /// The local start time. `demo` sets its simulated clock to it.
     pub begins: LocalTime,
     /// The session at the primary.
     pub first_session: SessionId,
     /// The session at the secondary, whose changes are discarded.
     pub second_session: SessionId,
-    /// The files beside it.
+    /// The data files.
     pub data: Data,
-    /// Who takes part.
+    /// The people who take part.
     pub person: Vec<Person>,
-    /// What happens.
+    /// The groups of steps, in order.
     pub part: Vec<Part>,
 }
 
-/// The files that a drill needs, relative to its own.
+/// The paths of a drill's data files, relative to the drill file.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Data {
@@ -55,29 +58,54 @@ pub struct Data {
     pub holidays: PathBuf,
 }
 
-/// Somebody with an account.
+/// A person with an account.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Person {
-    /// What steps call the person.
+    /// The name that steps use for this person.
     pub id: String,
     /// The user id.
     pub account: AccountId,
-    /// The firm.
+    /// The participant that owns the account.
     pub participant: ParticipantId,
-    /// Whose account it is.
+    /// The account's class.
     pub class: Class,
     /// The registered e-mail address.
     pub email: Option<String>,
     /// The card's number.
     pub card: Option<CardNumber>,
-    /// The passwords that the person knows or will set, by what steps call them. Of a drill, not
-    /// of a person: this is the one place where passwords stand in a file.
+    /// The person's current and future passwords, by name. They are stored in plain text, so use
+    /// test passwords only.
     #[serde(default)]
     pub passwords: BTreeMap<String, String>,
 }
 
-/// Whose account it is (R50).
+impl Person {
+    /// Returns the password with this name.
+    pub(super) fn password(&self, name: &str) -> Result<String, Failure> {
+        let missing = || Failure::internal(format!("{} has no password {name}", self.id));
+        self.passwords.get(name).cloned().ok_or_else(missing)
+    }
+
+    /// Returns the portal of the person's account class (R50).
+    pub(super) fn portal(&self) -> Portal {
+        match self.class {
+            Class::User => Portal::Ccms,
+            Class::Da => Portal::Dms,
+        }
+    }
+
+    /// Returns the API resource name of the account.
+    pub(super) fn resource_name(&self) -> String {
+        let class = match self.class {
+            Class::User => "users",
+            Class::Da => "delegatedAdmins",
+        };
+        format!("participants/{}/{class}/{}", self.participant, self.account)
+    }
+}
+
+/// The class of an account (R50).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Class {
@@ -87,11 +115,11 @@ pub enum Class {
     Da,
 }
 
-/// Some steps that belong together.
+/// A group of steps.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Part {
-    /// What they are called.
+    /// The group's heading.
     pub title: String,
     /// The steps, in order.
     pub step: Vec<Step>,
@@ -101,31 +129,31 @@ pub struct Part {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Step {
-    /// What happens, for people.
+    /// The description shown in the output and the report.
     pub title: String,
-    /// The local time before which it does not happen.
+    /// The earliest local time for the step.
     pub at: Option<LocalTime>,
-    /// The rows of the requirements that it shows.
+    /// The ids of the requirements that the step demonstrates.
     #[serde(default)]
     pub shows: Vec<String>,
-    /// What is done.
+    /// The action.
     #[serde(rename = "do")]
     pub action: Action,
-    /// The reason with which it must be refused; it must be done if not said.
+    /// The expected error reason. Without it, the step must succeed.
     pub refused: Option<String>,
-    /// A text that the answer or refusal must hold.
+    /// A text that the response or error must contain.
     pub says: Option<String>,
-    /// What the answer must say about the next business day.
+    /// The expected `carry_forward` of the response.
     pub carry: Option<Carry>,
 }
 
-/// What becomes of a change.
+/// Whether a change survives the rollover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Carry {
-    /// It stays.
+    /// It is carried forward to the next business day.
     Carried,
-    /// The rollover throws it away.
+    /// It is discarded at rollover.
     Discarded,
 }
 
@@ -145,7 +173,7 @@ impl TryFrom<String> for LocalTime {
         };
         read()
             .map(Self)
-            .ok_or_else(|| format!("\"{text}\" is no local time: write it as 2023-06-10 17:55"))
+            .ok_or_else(|| format!("\"{text}\" is not a local time; use the form 2023-06-10 17:55"))
     }
 }
 
@@ -153,7 +181,7 @@ impl Drill {
     /// Reads a drill, and checks every name in it.
     ///
     /// # Errors
-    /// If it cannot be read; or all that is wrong with it.
+    /// If the file cannot be read or is invalid. The error lists every problem.
     pub fn read(path: &Path) -> Result<Self, Failure> {
         let text = InputFile::Drill
             .read_text(path)
@@ -165,7 +193,7 @@ impl Drill {
             Ok(drill)
         } else {
             Err(Failure::pre_check(format!(
-                "{} cannot be played:\n  {}",
+                "{} is not a valid drill:\n  {}",
                 path.display(),
                 problems.join("\n  ")
             )))
@@ -178,7 +206,7 @@ impl Drill {
             Ok(drill)
         } else {
             Err(format!(
-                "version {} is not read here, only {VERSION}",
+                "unsupported drill file version {}; this binary reads version {VERSION}",
                 drill.version
             ))
         }
@@ -203,11 +231,10 @@ impl Drill {
             .ok_or_else(|| Failure::internal(format!("the drill has no person {id}")))
     }
 
-    /// What is wrong with the drill: names that nobody has, tokens before their login, times
-    /// that run backwards.
+    /// Lists unknown names, tokens used before their login, and times that run backwards.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        let mut check = Check {
+        let mut check = StepValidator {
             drill: self,
             tokens: BTreeSet::new(),
             keys: BTreeSet::new(),
@@ -218,7 +245,7 @@ impl Drill {
             if !ids.insert(&person.id) {
                 check
                     .problems
-                    .push(format!("person {} is there twice", person.id));
+                    .push(format!("person {} is defined twice", person.id));
             }
         }
         let mut clock = self.begins;
@@ -228,7 +255,7 @@ impl Drill {
                 if time < clock {
                     check
                         .problems
-                        .push(format!("{at}: its time is before that of an earlier step"));
+                        .push(format!("{at}: its time is earlier than a previous step's"));
                 }
                 clock = time;
             }
@@ -238,15 +265,15 @@ impl Drill {
     }
 }
 
-/// Walks through the steps and keeps what each leaves behind.
-struct Check<'d> {
+/// Validates the steps in order, tracking the tokens and app keys that each one creates.
+struct StepValidator<'d> {
     drill: &'d Drill,
     tokens: BTreeSet<&'d str>,
     keys: BTreeSet<(&'d str, &'d str)>,
     problems: Vec<String>,
 }
 
-impl<'d> Check<'d> {
+impl<'d> StepValidator<'d> {
     fn step(&mut self, at: &str, action: &'d Action) {
         match action {
             Action::Login(login) => {
@@ -260,13 +287,13 @@ impl<'d> Check<'d> {
             }
             Action::Initiate(initiate) => {
                 self.password(at, &initiate.person, &initiate.password);
-                let key = initiate.key.as_deref().unwrap_or("app");
+                let key = initiate.key.as_deref().unwrap_or(DEFAULT_APP_KEY);
                 self.keys.insert((&initiate.person, key));
             }
             Action::ChangePassword(change) => self.token(at, &change.token),
             Action::ReplaceChannel(replace) => {
                 self.token(at, &replace.token);
-                // Whose it is, only the token says; any person's will do here.
+                // The owner is known only at run time, so allow the key for everybody.
                 for person in &self.drill.person {
                     self.keys.insert((&person.id, &replace.new_key));
                 }
@@ -333,7 +360,7 @@ impl<'d> Check<'d> {
 
     fn token(&mut self, at: &str, token: &str) {
         if !self.tokens.contains(token) {
-            self.wrong(at, &format!("no login before it keeps a token {token}"));
+            self.wrong(at, &format!("no earlier login saves a token named {token}"));
         }
     }
 }

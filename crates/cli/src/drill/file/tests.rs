@@ -1,4 +1,4 @@
-//! Drill files: the one that is delivered, and some that are wrong.
+//! Tests of drill file parsing, with the shipped drill and invalid variants of it.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -93,11 +93,11 @@ fn names_that_nobody_has_are_all_listed() {
     let problems = Drill::parse(&text).unwrap().problems().join("\n");
     assert!(problems.contains("there is no person hu"), "{problems}");
     assert!(
-        problems.contains("no login before it keeps a token chan-s1"),
+        problems.contains("no earlier login saves a token named chan-s1"),
         "{problems}"
     );
     assert!(
-        problems.contains("before that of an earlier step"),
+        problems.contains("earlier than a previous step"),
         "{problems}"
     );
 }

@@ -1,171 +1,134 @@
-//! How people set up 2FA: an activation code, what the code alone does not prove, and a code of
-//! the new channel (R30, S24).
+//! The steps that set up 2FA: an activation code, a second proof, and a code from the new channel
+//! (R30, S24).
 
-use credential::secret::Seed;
-use proto::account::v1::{Channel as OtpKind, Portal};
+use client::{Pool, rpc};
+use proto::account::v1::Channel;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof as WireProof;
-use proto::auth::v1::{
-    AuthenticatorEnrolment, BeginInitiationRequest, ConfirmInitiationRequest,
-    RequestActivationRequest,
-};
+use proto::auth::v1::{BeginInitiationRequest, ConfirmInitiationRequest, RequestActivationRequest};
 
-use super::action::{AskActivation, Initiate, OtpChannel, Proof};
-use super::file::{Carry, Person};
-use super::people::{portal, resource};
-use super::person::ADDRESS;
-use super::play::{Done, Player, Told, Trouble};
-use super::report::Carried;
-use super::stage::{call, request};
-use super::words;
+use super::{ADDRESS, People};
+use crate::drill::file::action::{
+    AskActivation, DEFAULT_APP_KEY, Initiate, InitiationProof, OtpChannel,
+};
+use crate::drill::file::{Carry, Person};
+use crate::drill::journal::Journal;
+use crate::drill::report::Carried;
+use crate::drill::step::{StepError, StepOutput, StepResult};
 use crate::exit::Failure;
 
-impl Player {
-    async fn request_activation(&mut self, person: &Person) -> Result<(), Trouble> {
-        self.mailbox.forget();
+const ACTIVATION_MAIL: &str = "activation-code";
+
+impl People<'_> {
+    /// Requests an activation code, and checks that the response is the same for every account.
+    async fn request_activation(
+        &mut self,
+        front: &Pool,
+        person: &Person,
+    ) -> Result<String, StepError> {
+        self.credentials.discard_mail();
         let message = RequestActivationRequest {
-            request_id: self.clock.request_id(),
+            request_id: self.context.clock.request_id(),
             user_id: person.account.to_string(),
-            portal: Portal::into(portal(person.class)),
+            portal: person.portal().into(),
             client_address: ADDRESS.to_owned(),
         };
-        let answer = call(&self.front(), |channel| {
-            let message = message.clone();
-            async move {
-                AuthServiceClient::new(channel)
-                    .request_activation(request(message))
-                    .await
-            }
-        })
-        .await?;
-        let said = answer.message.map(|text| text.en).unwrap_or_default();
-        let known = self.activation_answer.get_or_insert_with(|| said.clone());
-        if *known == said {
-            Ok(())
-        } else {
-            Err(Failure::mismatch(format!(
-                "not everybody is told the same: \"{known}\" and \"{said}\""
-            ))
-            .into())
-        }
-    }
-
-    pub(super) async fn ask_activation(&mut self, act: &AskActivation) -> Done {
-        let person = self.drill.person(&act.person)?.clone();
-        self.request_activation(&person).await?;
-        if act.mail {
-            self.mailed(&person, "activation-code").await?;
-        }
-        Ok(Told::new(
-            self.activation_answer.clone().unwrap_or_default(),
-        ))
-    }
-
-    pub(super) async fn initiate(&mut self, act: &Initiate) -> Done {
-        let person = self.drill.person(&act.person)?.clone();
-        self.request_activation(&person).await?;
-        let code = match self.mailed(&person, "activation-code").await {
-            Ok(code) => code,
-            // Lost with a node: the person asks again.
-            Err(_) => {
-                self.request_activation(&person).await?;
-                self.mailed(&person, "activation-code").await?
-            }
-        };
-        let proof = match act.proof {
-            Proof::CardPassword => WireProof::CardPassword(Self::password(&person, "card")?),
-            Proof::SecondHalf => {
-                WireProof::SecondHalf(self.people.halves.remove(&person.id).ok_or_else(|| {
-                    Failure::pre_check(format!("nobody told {} a second half", person.id))
-                })?)
-            }
-        };
-        self.mailbox.forget();
-        let message = BeginInitiationRequest {
-            request_id: self.clock.request_id(),
-            user_id: person.account.to_string(),
-            portal: Portal::into(portal(person.class)),
-            activation_code: code,
-            proof: Some(proof),
-            channel: i32::from(wire_channel(act.channel)),
-            client_address: ADDRESS.to_owned(),
-        };
-        let begun = call(&self.front(), |channel| {
-            let message = message.clone();
-            async move {
-                AuthServiceClient::new(channel)
-                    .begin_initiation(request(message))
-                    .await
-            }
-        })
-        .await?;
-        let key = act.key.as_deref().unwrap_or("app");
-        let code = self
-            .channel_code(&person, act.channel, key, begun.authenticator.as_ref())
+        let response = front
+            .send(message, rpc!(AuthServiceClient::request_activation))
             .await?;
+        let text = response.message.unwrap_or_default().en;
+        let first = self.activation_response.get_or_insert_with(|| text.clone());
+        if *first != text {
+            let problem =
+                format!("the response differs between accounts: \"{first}\" and \"{text}\"");
+            return Err(Failure::mismatch(problem).into());
+        }
+        Ok(text)
+    }
+
+    pub(in crate::drill) async fn ask_activation(
+        &mut self,
+        args: &AskActivation,
+        journal: &Journal,
+    ) -> StepResult {
+        let person = self.context.drill.person(&args.person)?;
+        let front = self.context.front(&journal.centre);
+        let text = self.request_activation(&front, person).await?;
+        if args.mail {
+            self.credentials
+                .mailed_code(person, ACTIVATION_MAIL)
+                .await?;
+        }
+        Ok(StepOutput::new(text))
+    }
+
+    pub(in crate::drill) async fn initiate(
+        &mut self,
+        args: &Initiate,
+        journal: &mut Journal,
+    ) -> StepResult {
+        let person = self.context.drill.person(&args.person)?;
+        let front = self.context.front(&journal.centre);
+        self.request_activation(&front, person).await?;
+        let mut code = self.credentials.mailed_code(person, ACTIVATION_MAIL).await;
+        if code.is_err() {
+            // The mail may have been lost when a node failed.
+            self.request_activation(&front, person).await?;
+            code = self.credentials.mailed_code(person, ACTIVATION_MAIL).await;
+        }
+        let activation_code = code?;
+        let proof = match args.proof {
+            InitiationProof::CardPassword => WireProof::CardPassword(person.password("card")?),
+            InitiationProof::SecondHalf => {
+                let missing = format!("no second half was issued to {}", person.id);
+                let half = self.second_halves.remove(&person.id);
+                WireProof::SecondHalf(half.ok_or_else(|| Failure::pre_check(missing))?)
+            }
+        };
+        self.credentials.discard_mail();
+        let message = BeginInitiationRequest {
+            request_id: self.context.clock.request_id(),
+            user_id: person.account.to_string(),
+            portal: person.portal().into(),
+            activation_code,
+            proof: Some(proof),
+            channel: i32::from(match args.channel {
+                OtpChannel::App => Channel::Authenticator,
+                OtpChannel::Email => Channel::Email,
+            }),
+            client_address: ADDRESS.to_owned(),
+        };
+        let begun = front
+            .send(message, rpc!(AuthServiceClient::begin_initiation))
+            .await?;
+        let key = args.key.as_deref().unwrap_or(DEFAULT_APP_KEY);
+        let credentials = &mut self.credentials;
+        let code = match args.channel {
+            OtpChannel::App => {
+                credentials
+                    .enrol_app(person, key, begun.authenticator)
+                    .await?
+            }
+            OtpChannel::Email => credentials.mailed_code(person, "channel-code").await?,
+        };
         let message = ConfirmInitiationRequest {
-            request_id: self.clock.request_id(),
+            request_id: self.context.clock.request_id(),
             initiation_id: begun.initiation_id,
             code,
-            new_password: Self::password(&person, &act.password)?,
+            new_password: person.password(&args.password)?,
             client_address: ADDRESS.to_owned(),
         };
-        let answer = call(&self.front(), |channel| {
-            let message = message.clone();
-            async move {
-                AuthServiceClient::new(channel)
-                    .confirm_initiation(request(message))
-                    .await
-            }
-        })
-        .await?;
-        let carry = words::carry(answer.carry_forward);
-        self.initiated(&person, carry).await?;
-        Ok(Told::new(answer.notice).carried(carry))
-    }
-
-    async fn initiated(&mut self, person: &Person, carry: Option<Carry>) -> Result<(), Failure> {
-        match carry {
-            Some(Carry::Discarded) => self
-                .branch_changes
-                .push(("Initiated", person.account.to_string())),
-            Some(Carry::Carried) | None => {
-                let acknowledged = self.now().await?.to_string();
-                self.carried.push(Carried {
-                    account: resource(person),
-                    acknowledged,
-                    found_after: false,
-                });
-            }
+        let done = front
+            .send(message, rpc!(AuthServiceClient::confirm_initiation))
+            .await?;
+        let output = journal.record_change("Initiated", person, done.notice, done.carry_forward);
+        if output.carry != Some(Carry::Discarded) {
+            journal.carried.push(Carried {
+                account: person.resource_name(),
+                acknowledged: self.context.clock.now().await?.to_string(),
+                found_after: false,
+            });
         }
-        Ok(())
-    }
-
-    /// A code of a channel that is being set up.
-    pub(super) async fn channel_code(
-        &mut self,
-        person: &Person,
-        channel: OtpChannel,
-        key: &str,
-        enrolment: Option<&AuthenticatorEnrolment>,
-    ) -> Result<String, Failure> {
-        match channel {
-            OtpChannel::Email => self.mailed(person, "channel-code").await,
-            OtpChannel::App => {
-                let secret = enrolment.map(|enrolment| enrolment.secret_base32.as_str());
-                let seed = Seed::parse(secret.unwrap_or_default())
-                    .map_err(|error| Failure::internal(format!("no key for the app: {error}")))?;
-                self.people.keep_key(&person.id, key, seed);
-                self.app_code(&person.id, key).await
-            }
-        }
-    }
-}
-
-/// The API's name of a channel.
-pub(super) fn wire_channel(channel: OtpChannel) -> OtpKind {
-    match channel {
-        OtpChannel::App => OtpKind::Authenticator,
-        OtpChannel::Email => OtpKind::Email,
+        Ok(output)
     }
 }

@@ -1,323 +1,254 @@
-//! What people do at a front end: log in, set up 2FA, and change what is theirs.
+//! The steps that users and delegated administrators perform at a front end. This file has login
+//! and logout.
 
-use credential::pki::card::Challenge;
-use domain::{CentreName, LineRef, UnixMs};
-use proto::account::v1::Portal;
+mod change;
+mod credentials;
+mod initiation;
+mod mailbox;
+
+use std::collections::BTreeMap;
+
+use client::{Pool, rpc};
+use domain::CentreName;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor as WireFactor;
 use proto::auth::v1::{
-    BeginLoginRequest, BeginLoginResponse, CardChallenge, CardProof, LogoutRequest,
-    ResendCodeRequest, VerifyFactorRequest, VerifyFactorResponse,
+    BeginLoginRequest, BeginLoginResponse, LogoutRequest, ResendCodeRequest, VerifyFactorRequest,
 };
 
-use super::action::{Factor, Login, Logout};
+use super::context::DrillContext;
+use super::file::action::{DEFAULT_APP_KEY, Factor, Login, Logout};
 use super::file::{Carry, Person};
-use super::people::{Held, portal, resource, step_at};
-use super::play::{Done, Passed, Player, Told, Trouble};
-use super::stage::{Door, call, request, request_as};
+use super::journal::{Journal, LoginKey};
+use super::step::{StepError, StepOutput, StepResult};
 use super::words;
 use crate::exit::Failure;
-use crate::render::refusal;
+use credentials::Credentials;
+pub use credentials::read_challenge;
+pub use mailbox::Mailbox;
 
-/// The address that the front end reports of its people.
-pub(super) const ADDRESS: &str = "192.0.2.10";
+/// The client address that the front end reports for every person.
+const ADDRESS: &str = "192.0.2.10";
 /// The text that CCMS shows in a test session (R27).
 const NOT_AVAILABLE: &str = "Function not available";
 
-impl Player {
-    /// The password that the drill calls so.
-    pub(super) fn password(person: &Person, name: &str) -> Result<String, Failure> {
-        person
-            .passwords
-            .get(name)
-            .cloned()
-            .ok_or_else(|| Failure::internal(format!("{} has no password {name}", person.id)))
-    }
+/// A token from a successful login.
+#[derive(Clone)]
+pub(super) struct HeldToken<'a> {
+    pub(super) text: String,
+    pub(super) person: &'a Person,
+    pub(super) scopes: Vec<String>,
+    /// The centre that issued it.
+    pub(super) centre: CentreName,
+    /// Whether a branch issued it.
+    pub(super) of_branch: bool,
+}
 
-    /// The next code of the person's app. One that was shown to the service is not shown again:
-    /// the person waits for the next.
-    pub(super) async fn app_code(&mut self, person: &str, key: &str) -> Result<String, Failure> {
-        let next = self.people.next_step(person, key);
-        self.clock
-            .until(UnixMs(next.saturating_mul(30_000)))
-            .await?;
-        let step = step_at(self.now().await?);
-        self.people.code(person, key, step)
-    }
+/// Tokens by their name in the drill file.
+pub(super) type HeldTokens<'a> = BTreeMap<String, HeldToken<'a>>;
 
-    /// The next mail's code.
-    pub(super) async fn mailed(&mut self, person: &Person, kind: &str) -> Result<String, Failure> {
-        let address = person
-            .email
-            .clone()
-            .ok_or_else(|| Failure::internal(format!("{} has no e-mail", person.id)))?;
-        self.mailbox.code(&address, kind).await
-    }
+/// Performs steps as the drill's people, and keeps their credentials and tokens.
+pub(super) struct People<'a> {
+    context: &'a DrillContext,
+    credentials: Credentials<'a>,
+    tokens: HeldTokens<'a>,
+    /// Each person's second half of an activation code, as passed on by an administrator.
+    second_halves: BTreeMap<String, String>,
+    /// The first response to `RequestActivation`. All later ones must equal it.
+    activation_response: Option<String>,
+}
 
-    /// The front-end doors of the centre that people are sent to.
-    pub(super) fn front(&self) -> Vec<Door> {
-        self.stage.front(&self.centre)
-    }
-
-    pub(super) async fn login(&mut self, act: &Login, refused: bool) -> Done {
-        let person = self.drill.person(&act.person)?.clone();
-        let centre = act.centre.clone().unwrap_or_else(|| self.centre.clone());
-        self.mailbox.forget();
-        let begun = self.begin_login(act, &person, &centre).await;
-        let (begun, centre) = match begun {
-            Ok(begun) => (begun, centre),
-            // A client whose name service is stale is told where to go (R19).
-            Err(status) if act.centre.is_none() => {
-                let told = refusal::fact(&status, "centre")
-                    .and_then(|name| CentreName::parse(&name).ok())
-                    .filter(|told| *told != centre);
-                let Some(told) = told else {
-                    return Err(status.into());
-                };
-                self.centre = told.clone();
-                (self.begin_login(act, &person, &told).await?, told)
-            }
-            Err(status) => return Err(status.into()),
-        };
-        let factor = self.factor(act, &person, &begun, refused).await?;
-        let answer = self.verify(&begun, factor, &centre).await?;
-        self.logged_in(act, &person, &centre, answer)
-    }
-
-    async fn begin_login(
-        &self,
-        act: &Login,
-        person: &Person,
-        centre: &CentreName,
-    ) -> Result<BeginLoginResponse, tonic::Status> {
-        let message = BeginLoginRequest {
-            request_id: self.clock.request_id(),
-            user_id: person.account.to_string(),
-            option: act.option.clone(),
-            password: person
-                .passwords
-                .get(&act.password)
-                .cloned()
-                .unwrap_or_default(),
-            client_address: ADDRESS.to_owned(),
-        };
-        call(&self.stage.front(centre), |channel| {
-            let message = message.clone();
-            async move {
-                AuthServiceClient::new(channel)
-                    .begin_login(request(message))
-                    .await
-            }
+impl<'a> People<'a> {
+    pub(super) fn new(context: &'a DrillContext) -> Result<Self, Failure> {
+        Ok(Self {
+            context,
+            credentials: Credentials::new(context)?,
+            tokens: BTreeMap::new(),
+            second_halves: BTreeMap::new(),
+            activation_response: None,
         })
-        .await
     }
 
-    async fn factor(
+    pub(super) fn tokens(&self) -> &HeldTokens<'a> {
+        &self.tokens
+    }
+
+    pub(super) fn token(&self, name: &str) -> Result<HeldToken<'a>, Failure> {
+        let missing =
+            || Failure::pre_check(format!("token {name} is missing because its login failed"));
+        self.tokens.get(name).cloned().ok_or_else(missing)
+    }
+
+    /// Returns a pool that presents the token to the centre that issued it.
+    fn front_as(&self, token: &HeldToken<'_>) -> Pool {
+        self.context.front(&token.centre).with_token(&token.text)
+    }
+
+    pub(super) async fn login(
         &mut self,
-        act: &Login,
-        person: &Person,
-        begun: &BeginLoginResponse,
-        refused: bool,
-    ) -> Result<WireFactor, Trouble> {
-        Ok(match act.factor {
+        args: &Login,
+        expect_rejection: bool,
+        journal: &mut Journal,
+    ) -> StepResult {
+        let person = self.context.drill.person(&args.person)?;
+        self.credentials.discard_mail();
+        let (begun, centre) = self.begin_login(args, person, journal).await?;
+        let front = self.context.front(&centre);
+        let factor = match args.factor {
             Factor::Card => {
                 let challenge = begun.card_challenge.as_ref();
                 let challenge = challenge
-                    .ok_or_else(|| Failure::internal("the login has no challenge for a card"))?;
-                WireFactor::Card(self.sign(person, challenge)?)
+                    .ok_or_else(|| Failure::internal("the node sent no card challenge"))?;
+                WireFactor::Card(self.credentials.sign(person, challenge)?)
             }
             Factor::App => {
-                let key = act.key.as_deref().unwrap_or("app");
-                WireFactor::Code(self.app_code(&person.id, key).await?)
+                let key = args.key.as_deref().unwrap_or(DEFAULT_APP_KEY);
+                WireFactor::Code(self.credentials.app_code(person, key).await?)
             }
-            // No mail comes after a wrong password, so nobody waits for it.
-            Factor::Email if refused => WireFactor::Code("000000".to_owned()),
-            Factor::Email => WireFactor::Code(self.login_code(person, begun).await?),
-        })
-    }
-
-    /// The mailed code of a login. One that was lost with a node is asked for again.
-    async fn login_code(
-        &mut self,
-        person: &Person,
-        begun: &BeginLoginResponse,
-    ) -> Result<String, Trouble> {
-        if let Ok(code) = self.mailed(person, "login-code").await {
-            return Ok(code);
-        }
-        let message = ResendCodeRequest {
-            request_id: self.clock.request_id(),
-            login_id: begun.login_id.clone(),
-            client_address: ADDRESS.to_owned(),
+            // No mail is sent after a wrong password, so do not wait for one.
+            Factor::Email if expect_rejection => WireFactor::Code("000000".to_owned()),
+            Factor::Email => {
+                WireFactor::Code(self.login_code(&front, person, &begun, journal).await?)
+            }
         };
-        call(&self.front(), |channel| {
-            let message = message.clone();
-            async move {
-                AuthServiceClient::new(channel)
-                    .resend_code(request(message))
-                    .await
-            }
-        })
-        .await?;
-        self.anomalies.push(format!(
-            "a code for {} was lost and asked for again",
-            person.account
-        ));
-        Ok(self.mailed(person, "login-code").await?)
-    }
-
-    /// The card's signature over a challenge.
-    pub(super) fn sign(
-        &self,
-        person: &Person,
-        challenge: &CardChallenge,
-    ) -> Result<CardProof, Failure> {
-        let card = self.people.card(&person.id)?;
-        let signature = card
-            .sign(&read_challenge(challenge)?)
-            .map_err(|error| Failure::internal(format!("the card did not sign: {error}")))?;
-        Ok(CardProof {
-            certificate_chain_der: card.chain().iter().map(|der| der.to_vec()).collect(),
-            signature,
-        })
-    }
-
-    async fn verify(
-        &self,
-        begun: &BeginLoginResponse,
-        factor: WireFactor,
-        centre: &CentreName,
-    ) -> Result<VerifyFactorResponse, tonic::Status> {
         let message = VerifyFactorRequest {
-            request_id: self.clock.request_id(),
-            login_id: begun.login_id.clone(),
+            request_id: self.context.clock.request_id(),
+            login_id: begun.login_id,
             factor: Some(factor),
             client_address: ADDRESS.to_owned(),
         };
-        call(&self.stage.front(centre), |channel| {
-            let message = message.clone();
-            async move {
-                AuthServiceClient::new(channel)
-                    .verify_factor(request(message))
-                    .await
-            }
-        })
-        .await
-    }
-
-    fn logged_in(
-        &mut self,
-        act: &Login,
-        person: &Person,
-        centre: &CentreName,
-        answer: VerifyFactorResponse,
-    ) -> Done {
-        let carry = words::carry(answer.carry_forward);
-        let session = match carry {
-            Some(Carry::Discarded) => Some(self.drill.second_session.to_string()),
-            Some(Carry::Carried) | None if !self.rolled_over => {
-                Some(self.drill.first_session.to_string())
-            }
-            Some(Carry::Carried) | None => None,
-        };
-        let method = match act.factor {
-            Factor::Card => "smartcard",
-            Factor::App | Factor::Email => "OTP",
-        };
-        self.passed.extend(session.map(|session| Passed {
-            session,
-            account: person.account.to_string(),
-            method: method.to_owned(),
-        }));
-        if self.rolled_over && method == "OTP" {
-            for carried in &mut self.carried {
-                if carried.account == resource(person) {
-                    carried.found_after = true;
-                }
-            }
-        }
-        if let Some(token) = &act.token {
-            let held = Held {
-                text: answer.access_token,
-                person: person.id.clone(),
-                portal: portal(person.class),
-                scopes: answer.scopes.clone(),
-                centre: centre.clone(),
-                of_branch: carry == Some(Carry::Discarded),
+        let response = front
+            .send(message, rpc!(AuthServiceClient::verify_factor))
+            .await?;
+        let of_branch = words::carry(response.carry_forward) == Some(Carry::Discarded);
+        self.record_login(person, args.factor, of_branch, journal);
+        let scopes = response.scopes.join(", ");
+        if let Some(name) = &args.token {
+            let token = HeldToken {
+                text: response.access_token,
+                person,
+                scopes: response.scopes,
+                centre,
+                of_branch,
             };
-            self.people.tokens.insert(token.clone(), held);
+            self.tokens.insert(name.clone(), token);
         }
-        let shown = answer.function_status.as_str();
-        match act.function_not_available {
-            Some(true) if shown != NOT_AVAILABLE => Err(Failure::pre_check(format!(
-                "\"{NOT_AVAILABLE}\" must show, and what shows is \"{shown}\""
-            ))
-            .into()),
-            Some(false) if !shown.is_empty() => {
-                Err(Failure::pre_check(format!("\"{shown}\" shows, and nothing must")).into())
-            }
-            Some(_) | None => {
-                let shown = if shown.is_empty() { "logged in" } else { shown };
-                Ok(Told::new(format!("{shown} ({})", answer.scopes.join(", "))).carried(carry))
-            }
+        let status = response.function_status.as_str();
+        let expected = args
+            .function_not_available
+            .map(|shown| if shown { NOT_AVAILABLE } else { "" });
+        if let Some(expected) = expected.filter(|expected| *expected != status) {
+            let text = format!("expected the function status \"{expected}\", got \"{status}\"");
+            return Err(Failure::pre_check(text).into());
         }
+        let status = if status.is_empty() {
+            "logged in"
+        } else {
+            status
+        };
+        Ok(StepOutput::change(
+            format!("{status} ({scopes})"),
+            response.carry_forward,
+        ))
     }
 
-    pub(super) async fn logout(&mut self, act: &Logout) -> Done {
-        let held = self.people.token(&act.token)?;
-        let message = LogoutRequest {
-            request_id: self.clock.request_id(),
+    /// Begins a login. Unless the step names a centre, follows one redirect, as a client with a stale
+    /// DNS entry would (R19).
+    async fn begin_login(
+        &self,
+        args: &Login,
+        person: &Person,
+        journal: &mut Journal,
+    ) -> Result<(BeginLoginResponse, CentreName), StepError> {
+        let password = person.password(&args.password)?;
+        let begin = async |centre: &CentreName| {
+            let message = BeginLoginRequest {
+                request_id: self.context.clock.request_id(),
+                user_id: person.account.to_string(),
+                option: args.option.clone(),
+                password: password.clone(),
+                client_address: ADDRESS.to_owned(),
+            };
+            self.context
+                .front(centre)
+                .send(message, rpc!(AuthServiceClient::begin_login))
+                .await
+        };
+        let centre = args.centre.as_ref().unwrap_or(&journal.centre).clone();
+        let error = match begin(&centre).await {
+            Ok(begun) => return Ok((begun, centre)),
+            Err(error) => error,
+        };
+        let serving = error
+            .metadata("centre")
+            .and_then(|name| CentreName::parse(name).ok());
+        let serving = serving.filter(|serving| args.centre.is_none() && *serving != centre);
+        journal.centre = serving.ok_or(error)?;
+        Ok((begin(&journal.centre).await?, journal.centre.clone()))
+    }
+
+    /// Waits for the mailed login code. Requests it again if it was lost when a node failed.
+    async fn login_code(
+        &mut self,
+        front: &Pool,
+        person: &Person,
+        begun: &BeginLoginResponse,
+        journal: &mut Journal,
+    ) -> Result<String, StepError> {
+        if let Ok(code) = self.credentials.mailed_code(person, "login-code").await {
+            return Ok(code);
+        }
+        let message = ResendCodeRequest {
+            request_id: self.context.clock.request_id(),
+            login_id: begun.login_id.clone(),
             client_address: ADDRESS.to_owned(),
         };
-        call(&self.stage.front(&held.centre), |channel| {
-            let (message, token) = (message.clone(), held.text.clone());
-            async move {
-                AuthServiceClient::new(channel)
-                    .logout(request_as(message, &token))
-                    .await
-            }
-        })
-        .await?;
-        Ok(Told::new("logged out"))
+        front
+            .send(message, rpc!(AuthServiceClient::resend_code))
+            .await?;
+        let account = &person.account;
+        journal
+            .anomalies
+            .push(format!("a login code for {account} was lost and resent"));
+        Ok(self.credentials.mailed_code(person, "login-code").await?)
     }
-}
 
-/// What the card signs, from what the node sent.
-///
-/// # Errors
-/// If a part of it is missing.
-pub fn read_challenge(wire: &CardChallenge) -> Result<Challenge, Failure> {
-    let broken = |what: &str| Failure::internal(format!("the card's challenge has no {what}"));
-    let line = wire.line.as_ref().ok_or_else(|| broken("line"))?;
-    let id = if line.line == "main" {
-        domain::LineId::Main
-    } else {
-        let mut parts = line.line.split('/').skip(1);
-        let session = parts.next().and_then(|text| text.parse().ok());
-        let genesis = parts.next().and_then(|text| text.parse().ok());
-        domain::LineId::Branch {
-            session: session.ok_or_else(|| broken("session"))?,
-            genesis: genesis.ok_or_else(|| broken("genesis"))?,
+    fn record_login(
+        &self,
+        person: &Person,
+        factor: Factor,
+        of_branch: bool,
+        journal: &mut Journal,
+    ) {
+        let drill = &self.context.drill;
+        let by_card = factor == Factor::Card;
+        if of_branch || !journal.rolled_over {
+            let session = if of_branch {
+                &drill.second_session
+            } else {
+                &drill.first_session
+            };
+            let key = LoginKey {
+                session: session.to_string(),
+                account: person.account.to_string(),
+                method: if by_card { "smartcard" } else { "OTP" },
+            };
+            *journal.logins.entry(key).or_default() += 1;
         }
-    };
-    Ok(Challenge {
-        line: LineRef {
-            cluster: line.cluster.parse().map_err(|_| broken("cluster"))?,
-            line: id,
-            epoch: line.epoch,
-        },
-        portal: match wire.portal() {
-            Portal::Ccms => domain::auth::portal::Portal::Ccms,
-            Portal::Dms => domain::auth::portal::Portal::Dms,
-            Portal::Unspecified => return Err(broken("portal")),
-        },
-        option: wire.option.clone(),
-        user_id: wire.user_id.clone(),
-        nonce: wire
-            .nonce
-            .as_slice()
-            .try_into()
-            .map_err(|_| broken("nonce"))?,
-        expires_at: UnixMs(wire.expire_unix_ms),
-    })
+        if journal.rolled_over && !by_card {
+            for carried in &mut journal.carried {
+                carried.found_after |= carried.account == person.resource_name();
+            }
+        }
+    }
+
+    pub(super) async fn logout(&self, args: &Logout) -> StepResult {
+        let front = self.front_as(&self.token(&args.token)?);
+        let message = LogoutRequest {
+            request_id: self.context.clock.request_id(),
+            client_address: ADDRESS.to_owned(),
+        };
+        front.send(message, rpc!(AuthServiceClient::logout)).await?;
+        Ok(StepOutput::new("logged out"))
+    }
 }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use client::{Endpoint, Error, Pool, request_as, rpc};
 use domain::UnixMs;
 use futures::future::join_all;
 use prost_reflect::{DynamicMessage, MethodDescriptor};
@@ -19,14 +20,14 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 use tonic_prost::ProstCodec;
 
-use super::clock::Clock;
-use super::people::{Held, resource};
-use super::play::{Player, Trouble};
 use super::rpc_catalog::{SampleValues, TokenPlacement, all_rpcs};
-use super::stage::{Door, again, call, request, request_as};
-use super::words;
+use crate::drill::clock::Clock;
+use crate::drill::connections::pool;
+use crate::drill::context::DrillContext;
+use crate::drill::people::{HeldToken, HeldTokens};
+use crate::drill::step::StepError;
+use crate::drill::words;
 use crate::exit::Failure;
-use crate::render::refusal;
 
 /// The reason for every token that the server does not know or accept.
 const TOKEN_REFUSED: &str = "TOKEN_EXPIRED";
@@ -43,23 +44,22 @@ pub(super) struct LiveTokens {
 
 impl LiveTokens {
     /// Presents each token of the branch to the centre that issued it.
-    pub(super) async fn query(player: &Player) -> Result<Self, Trouble> {
+    pub(super) async fn query(
+        context: &DrillContext,
+        tokens: &HeldTokens<'_>,
+    ) -> Result<Self, StepError> {
         let mut names = Vec::new();
         let mut expiries = Vec::new();
-        let tokens = player.people.tokens.iter();
-        for (name, held) in tokens.filter(|(_, held)| held.of_branch) {
-            let listed = call(&player.stage.front(&held.centre), |channel| async move {
-                AuthServiceClient::new(channel)
-                    .list_own_tokens(request_as(ListOwnTokensRequest::default(), &held.text))
-                    .await
-            })
-            .await;
-            let listed = match listed {
+        for (name, held) in tokens.iter().filter(|(_, held)| held.of_branch) {
+            let front = context.front(&held.centre).with_token(&held.text);
+            let message = ListOwnTokensRequest::default();
+            let listed = match front
+                .send(message, rpc!(AuthServiceClient::list_own_tokens))
+                .await
+            {
                 Ok(listed) => listed.tokens,
-                Err(status) if refusal::reason(&status).as_deref() == Some(TOKEN_REFUSED) => {
-                    continue;
-                }
-                Err(status) => return Err(status.into()),
+                Err(error) if error.is(TOKEN_REFUSED) => continue,
+                Err(error) => return Err(error.into()),
             };
             if let Some(token) = listed.iter().find(|token| token.current) {
                 names.push(name.clone());
@@ -89,12 +89,10 @@ pub(super) struct TokenTrial {
     pub(super) problems: Vec<String>,
 }
 
-/// A token to try, and the resources that its requests name.
+/// A token to try.
 struct TrialToken<'a> {
     name: &'a str,
-    held: &'a Held,
-    account: String,
-    participant: String,
+    held: &'a HeldToken<'a>,
     /// Differs between tokens, so that the refusals stay within the rate limit per address.
     client_address: String,
 }
@@ -109,18 +107,18 @@ enum CallOutcome {
     NotServed,
     Accepted,
     /// An error that does not show whether the token would be accepted.
-    Inconclusive(Status),
+    Inconclusive(Error),
 }
 
 impl CallOutcome {
-    fn from_status(status: Status) -> Self {
-        match refusal::reason(&status).as_deref() {
+    fn from_error(error: Error) -> Self {
+        match error.reason() {
             Some(TOKEN_REFUSED) => Self::TokenRefused,
             Some("SESSION_CLOSED" | "CENTRE_NOT_SERVING" | "BRANCH_OPEN" | "NOT_ALLOWED") => {
                 Self::CallRefused
             }
             Some("UNKNOWN_RPC") => Self::NotServed,
-            Some(_) | None => Self::Inconclusive(status),
+            Some(_) | None => Self::Inconclusive(error),
         }
     }
 }
@@ -134,26 +132,26 @@ struct NodeTally {
 }
 
 /// Tries the recorded live tokens, or all tokens of the branch if the drill recorded none.
-pub(super) async fn try_all(player: &Player) -> Result<TokenTrial, Failure> {
-    let live = player.live_tokens.as_ref();
+pub(super) async fn try_all(
+    context: &DrillContext,
+    held_tokens: &HeldTokens<'_>,
+    live: Option<&LiveTokens>,
+) -> Result<TokenTrial, Failure> {
     let mut tokens = Vec::new();
-    for (name, held) in &player.people.tokens {
+    for (name, held) in held_tokens {
         if held.of_branch && live.is_none_or(|live| live.names.contains(name)) {
-            let person = player.drill.person(&held.person)?;
             tokens.push(TrialToken {
                 name,
                 held,
-                account: resource(person),
-                participant: format!("participants/{}", person.participant),
                 client_address: format!("198.51.100.{}", tokens.len() % 256),
             });
         }
     }
     let rpcs = all_rpcs()?;
-    let nodes = player.stage.back();
+    let nodes = context.connections.back();
     let tallies = nodes
         .iter()
-        .map(|back| try_node(player, back, &rpcs, &tokens));
+        .map(|back| try_node(context, back, &rpcs, &tokens));
     let tallies = join_all(tallies).await;
 
     let calls: usize = tallies.iter().map(|tally| tally.calls).sum();
@@ -166,7 +164,7 @@ pub(super) async fn try_all(player: &Player) -> Result<TokenTrial, Failure> {
         problems.push("no node looked up a token of the branch and refused it".to_owned());
     }
     if let Some(expiry) = live.and_then(|live| live.first_expiry)
-        && player.clock.now().await? >= expiry
+        && context.clock.now().await? >= expiry
     {
         problems.push(format!(
             "a token expired at {expiry}, before the check ended: its refusal proves nothing"
@@ -189,20 +187,19 @@ pub(super) async fn try_all(player: &Player) -> Result<TokenTrial, Failure> {
 
 /// Tries every RPC at the node of this back-end listener. Reports one problem per RPC at most.
 async fn try_node(
-    player: &Player,
-    back: &Door,
+    context: &DrillContext,
+    back: &Endpoint,
     rpcs: &[MethodDescriptor],
     tokens: &[TrialToken<'_>],
 ) -> NodeTally {
-    let mut front = player.stage.front(&back.centre);
-    front.retain(|door| door.node == back.node);
+    let front = context.connections.front_of_node(back.node);
     let mut tally = NodeTally::default();
     for rpc in rpcs {
         for token in tokens {
             let outcome = match TokenPlacement::for_rpc(rpc) {
                 TokenPlacement::PreLogin => break,
                 TokenPlacement::Body => try_in_body(back, rpc, token.held).await,
-                TokenPlacement::Header => try_in_header(&front, &player.clock, rpc, token).await,
+                TokenPlacement::Header => try_in_header(&front, &context.clock, rpc, token).await,
             };
             tally.calls += 1;
             let place = || format!("{} with {} at node {}", rpc.name(), token.name, back.node);
@@ -214,10 +211,10 @@ async fn try_node(
                     tally.problems.push(format!("accepted: {}", place()));
                     break;
                 }
-                CallOutcome::Inconclusive(status) => {
-                    let problem = format!("inconclusive: {}: {}", place(), status.message());
+                CallOutcome::Inconclusive(error) => {
+                    let problem = format!("inconclusive: {}: {}", place(), error.message());
                     tally.problems.push(problem);
-                    if again(&status) {
+                    if error.is_transient() {
                         // The node is unreachable: each further call would wait as long.
                         return tally;
                     }
@@ -229,64 +226,59 @@ async fn try_node(
     tally
 }
 
-async fn try_in_body(back: &Door, rpc: &MethodDescriptor, held: &Held) -> CallOutcome {
-    let back = std::slice::from_ref(back);
-    let single = &IntrospectTokenRequest {
+async fn try_in_body(back: &Endpoint, rpc: &MethodDescriptor, held: &HeldToken<'_>) -> CallOutcome {
+    let node = pool(std::slice::from_ref(back));
+    let for_scope = |scope: &str| IntrospectTokenRequest {
         access_token: held.text.clone(),
-        portal: held.portal.into(),
-        scope: held.scopes.first().cloned().unwrap_or_default(),
+        portal: held.person.portal().into(),
+        scope: scope.to_owned(),
         ..IntrospectTokenRequest::default()
     };
     let results = match rpc.name() {
-        "IntrospectToken" => call(back, |channel| async move {
-            TokenServiceClient::new(channel)
-                .introspect_token(request(single.clone()))
-                .await
-        })
-        .await
-        .map(|response| Vec::from_iter(response.introspection)),
-        "BatchIntrospectTokens" => call(back, |channel| async move {
-            let for_scope = |scope: &String| IntrospectTokenRequest {
-                scope: scope.clone(),
-                ..single.clone()
-            };
-            let batch = BatchIntrospectTokensRequest {
-                requests: held.scopes.iter().map(for_scope).collect(),
+        "IntrospectToken" => {
+            let message = for_scope(held.scopes.first().map_or("", String::as_str));
+            let response = node
+                .send(message, rpc!(TokenServiceClient::introspect_token))
+                .await;
+            response.map(|response| Vec::from_iter(response.introspection))
+        }
+        "BatchIntrospectTokens" => {
+            let message = BatchIntrospectTokensRequest {
+                requests: held.scopes.iter().map(|scope| for_scope(scope)).collect(),
                 // Covers the other read path: the node's own recent state.
                 freshness: Freshness::Local.into(),
             };
-            TokenServiceClient::new(channel)
-                .batch_introspect_tokens(request(batch))
-                .await
-        })
-        .await
-        .map(|response| response.introspections),
-        _ => Err(Status::unimplemented("the drill cannot call this RPC")),
+            let response = node
+                .send(message, rpc!(TokenServiceClient::batch_introspect_tokens))
+                .await;
+            response.map(|response| response.introspections)
+        }
+        _ => Err(Status::unimplemented("the drill cannot call this RPC").into()),
     };
     match results {
         Ok(results) if results.iter().any(|result| result.active) => CallOutcome::Accepted,
         Ok(_) => CallOutcome::TokenRefused,
-        Err(status) => CallOutcome::from_status(status),
+        Err(error) => CallOutcome::from_error(error),
     }
 }
 
 async fn try_in_header(
-    front: &[Door],
+    front: &Pool,
     clock: &Clock,
     rpc: &MethodDescriptor,
     token: &TrialToken<'_>,
 ) -> CallOutcome {
     let values = SampleValues {
         request_id: clock.request_id(),
-        account: token.account.clone(),
-        participant: token.participant.clone(),
+        account: token.held.person.resource_name(),
+        participant: format!("participants/{}", token.held.person.participant),
         client_address: token.client_address.clone(),
     };
     let message = values.request(rpc);
     let send = |channel| send(channel, rpc, message.clone(), &token.held.text);
-    match call(front, send).await {
+    match front.call(send).await {
         Ok(()) => CallOutcome::Accepted,
-        Err(status) => CallOutcome::from_status(status),
+        Err(error) => CallOutcome::from_error(error),
     }
 }
 

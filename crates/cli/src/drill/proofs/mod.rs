@@ -1,224 +1,127 @@
-//! What a drill proves: tokens dead in time, digests equal where they must be, lists that are
-//! what was done.
+//! The proofs of a drill: checks of the invariants against digests, evidence and audit records.
 
-use std::collections::BTreeMap;
+mod branch_tokens;
+mod introspect;
+mod replay;
+mod rpc_catalog;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
 use std::time::{Duration, Instant};
 
-use proto::audit::v1::GetCompletionMatrixRequest;
-use proto::audit::v1::audit_service_client::AuditServiceClient;
+use client::{Endpoint, rpc};
 use proto::line::v1::LogId;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
-use proto::operator::v1::session_service_client::SessionServiceClient;
-use proto::operator::v1::{
-    Evidence, GetDigestsRequest, GetDigestsResponse, GetEvidenceRequest, GetStatusRequest,
-    ListSessionsRequest, PlanStage,
-};
-use proto::token::v1::IntrospectTokenRequest;
-use proto::token::v1::token_service_client::TokenServiceClient;
-use tonic::Status;
+use proto::operator::v1::{GetDigestsRequest, GetDigestsResponse, GetStatusRequest, PlanStage};
 
-use super::action::{Introspect, OfSession};
-use super::branch_tokens::{self, LiveTokens};
-use super::people::Held;
-use super::play::{Done, Passed, Player, Told, Trouble, full_digest, millis};
+use super::connections::pool;
+use super::context::DrillContext;
+use super::evidence;
+use super::file::action::SessionArgs;
+use super::journal::{Journal, LoginKey};
+use super::people::HeldTokens;
 use super::report::{Proof, Verdict};
-use super::stage::{Door, again, call, request};
+use super::step::{POLL_INTERVAL, StepError, StepOutput, StepResult};
 use super::words;
 use crate::exit::Failure;
-use crate::render::refusal;
+use branch_tokens::LiveTokens;
+pub(super) use introspect::introspect;
+pub use replay::Replayed;
 
-/// How soon a token that was ended is dead on every node (S32).
-const DEAD_WITHIN: Duration = Duration::from_secs(1);
-/// How long a node that is down may take to come back and say so.
-const BACK_WITHIN: Duration = Duration::from_secs(10);
-/// How often a node is asked meanwhile.
-const LOOK: Duration = Duration::from_millis(20);
+/// How long a node may take to restart or to catch up.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whether a node refuses to say anything of tokens, since it does not serve.
-fn says_nothing(status: &Status) -> bool {
-    refusal::reason(status).is_some_and(|reason| {
-        matches!(
-            reason.as_str(),
-            "CENTRE_NOT_SERVING" | "SESSION_CLOSED" | "BRANCH_OPEN"
-        )
-    })
+/// Runs the proof steps and collects their results.
+pub(super) struct Prover<'a> {
+    context: &'a DrillContext,
+    proofs: Vec<Proof>,
+    /// The result of the `branch-tokens-live` step, if there was one.
+    live_tokens: Option<LiveTokens>,
 }
 
-/// One node's word on a token: good, or not.
-async fn good(door: &Door, held: &Held, scope: &str) -> Result<bool, Status> {
-    let message = IntrospectTokenRequest {
-        access_token: held.text.clone(),
-        portal: held.portal.into(),
-        scope: scope.to_owned(),
-        activity: false,
-        ..IntrospectTokenRequest::default()
-    };
-    let answer = TokenServiceClient::new(door.channel.clone())
-        .introspect_token(request(message))
-        .await?
-        .into_inner();
-    Ok(answer.introspection.is_some_and(|found| found.active))
-}
-
-impl Player {
-    pub(super) async fn introspect(&mut self, act: &Introspect) -> Done {
-        let held = self.people.token(&act.token)?;
-        let doors = self.stage.back().to_vec();
-        if act.active {
-            let doors = super::stage::at(&doors, &held.centre);
-            let message = IntrospectTokenRequest {
-                access_token: held.text.clone(),
-                portal: held.portal.into(),
-                scope: act.scope.clone(),
-                activity: false,
-                ..IntrospectTokenRequest::default()
-            };
-            let answer = call(&doors, |channel| {
-                let message = message.clone();
-                async move {
-                    TokenServiceClient::new(channel)
-                        .introspect_token(request(message))
-                        .await
-                }
-            })
-            .await?;
-            return if answer.introspection.is_some_and(|found| found.active) {
-                Ok(Told::new("good"))
-            } else {
-                Err(Failure::pre_check("the token is not good").into())
-            };
+impl<'a> Prover<'a> {
+    pub(super) fn new(context: &'a DrillContext) -> Self {
+        Self {
+            context,
+            proofs: Vec::new(),
+            live_tokens: None,
         }
-        let began = Instant::now();
-        let (mut inactive, mut refused) = (0_usize, 0_usize);
-        for door in &doors {
-            loop {
-                match good(door, &held, &act.scope).await {
-                    Ok(false) => {
-                        inactive += 1;
-                        break;
-                    }
-                    Err(status) if says_nothing(&status) => {
-                        refused += 1;
-                        break;
-                    }
-                    // A node that is down accepts nothing; one that comes back is asked.
-                    Err(status) if again(&status) && began.elapsed() < BACK_WITHIN => {
-                        tokio::time::sleep(LOOK).await;
-                    }
-                    Err(status) if again(&status) => break,
-                    Err(status) => return Err(status.into()),
-                    Ok(true) if began.elapsed() > DEAD_WITHIN => {
-                        return Err(Failure::mismatch(format!(
-                            "node {} still accepts the token after a second",
-                            door.node
-                        ))
-                        .into());
-                    }
-                    Ok(true) => tokio::time::sleep(LOOK).await,
-                }
-            }
-        }
-        // Between a session's times all refuse: the token is accepted nowhere.
-        if inactive + refused == 0 {
-            return Err(Failure::pre_check("no node said that the token is dead").into());
-        }
-        Ok(Told::new(format!(
-            "dead on {inactive} nodes after {} ms; {refused} nodes do not serve",
-            millis(began.elapsed())
-        )))
     }
 
-    /// Keeps a proof, and says what it says.
-    pub(super) fn prove(&mut self, proof: Proof) -> Done {
-        let told = match proof.equal.values().next() {
-            Some(value) if proof.result == Verdict::Pass => {
-                format!("{} values are {value}", proof.equal.len())
+    /// Adds I3, which needs the whole drill, and returns all proofs.
+    pub(super) fn finish(mut self, journal: &Journal) -> Vec<Proof> {
+        let claim = "every person who set up 2FA in session 1 logged in with it after the rollover";
+        let carried = &journal.carried;
+        let holds = !carried.is_empty() && carried.iter().all(|row| row.found_after);
+        self.proofs.push(Proof::from_check("I3", claim, holds));
+        self.proofs
+    }
+
+    /// Records an equality proof, and returns it as a step's result.
+    fn record(&mut self, proof: Proof) -> StepResult {
+        let result = match proof.equal.values().next() {
+            Some(value) if proof.result == Verdict::Pass => Ok(StepOutput::new(format!(
+                "all {} values are {value}",
+                proof.equal.len()
+            ))),
+            Some(_) | None => {
+                let values = proof.equal.iter();
+                let values: Vec<_> = values
+                    .map(|(from, value)| format!("{from} = {value}"))
+                    .collect();
+                let text = format!("could not prove that {}: {}", proof.what, values.join(", "));
+                Err(Failure::mismatch(text).into())
             }
-            Some(_) | None => proof.what.clone(),
         };
-        let holds = proof.result == Verdict::Pass;
-        let values: Vec<String> = proof
-            .equal
-            .iter()
-            .map(|(from, value)| format!("{from} {value}"))
-            .collect();
-        let failed = format!("{} does not hold: {}", proof.what, values.join(", "));
         self.proofs.push(proof);
-        if holds {
-            Ok(Told::new(told))
-        } else {
-            Err(Failure::mismatch(failed).into())
-        }
+        result
     }
 
-    /// The digests of a line at one node.
-    pub(super) async fn digests(
-        door: &Door,
-        line: &str,
-        log_id: Option<LogId>,
-    ) -> Result<GetDigestsResponse, Status> {
-        let message = GetDigestsRequest {
-            line: line.to_owned(),
-            log_id,
-            wait: true,
-        };
-        call(std::slice::from_ref(door), |channel| {
-            let message = message.clone();
-            async move {
-                ClusterServiceClient::new(channel)
-                    .get_digests(request(message))
-                    .await
-            }
-        })
-        .await
-    }
-
-    /// The line's name holds the digest that the node verified before it started the branch.
-    pub(super) async fn branch_is_boundary(&mut self, act: &OfSession) -> Done {
-        let boundary = self
-            .boundary
-            .clone()
-            .ok_or_else(|| Failure::pre_check("no boundary was taken"))?;
-        let place = boundary
-            .log_id
-            .as_ref()
-            .map(words::log_id)
-            .unwrap_or_default();
-        let centre = self.centre_of(&act.session)?;
-        let mut equal = BTreeMap::from([("boundary".to_owned(), full_digest(&boundary))]);
-        for door in self.stage.operator(None)?.to_vec() {
-            let main = Self::digests(&door, "main", boundary.log_id).await?;
-            let full = main.digests.map(|digests| digests.full).unwrap_or_default();
-            equal.insert(format!("node {} main line at {place}", door.node), full);
-            if door.centre == centre {
-                let genesis = Self::genesis(&door, act.session.as_str()).await?;
-                equal.insert(format!("node {} branch at start", door.node), genesis);
+    /// I1. A branch's name contains the digest that the node verified before starting it.
+    pub(super) async fn branch_is_boundary(
+        &mut self,
+        args: &SessionArgs,
+        journal: &Journal,
+    ) -> StepResult {
+        let boundary = journal.boundary.as_ref();
+        let boundary =
+            boundary.ok_or_else(|| Failure::pre_check("no earlier step opened the session"))?;
+        let row = evidence::boundary(boundary);
+        let (session, centre) = (
+            args.session.as_str(),
+            self.context.centre_of(&args.session)?,
+        );
+        let mut equal = BTreeMap::from([("boundary".to_owned(), row.digest)]);
+        for endpoint in self.context.connections.operator(None)? {
+            let node = endpoint.node;
+            let main = main_digests(endpoint, boundary.log_id).await?.digests;
+            equal.insert(
+                format!("node {node} main line at {}", row.log_id),
+                main.unwrap_or_default().full,
+            );
+            if endpoint.centre == centre.as_str() {
+                let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+                let genesis = poll_genesis(endpoint, session, true, deadline).await?;
+                let genesis = genesis.unwrap_or_else(|| "no branch".to_owned());
+                equal.insert(format!("node {node} branch at start"), genesis);
             }
         }
-        let what = "the branch starts on each node from the main line's state at the boundary";
-        let proof = Proof::of_equality("I1", what, equal);
+        let claim = "each node starts the branch from the main line's state at the boundary";
+        let proof = Proof::from_values("I1", claim, equal);
         // A wrong branch may never be confirmed, and the failed proof must reach the report.
         if proof.result == Verdict::Pass {
-            self.confirmed(act.session.as_str()).await?;
+            self.wait_until_confirmed(session).await?;
         }
-        self.prove(proof)
+        self.record(proof)
     }
 
-    /// Waits until the main line knows that the branch stands: a simulated clock could outrun it.
-    async fn confirmed(&self, session: &str) -> Result<(), Trouble> {
-        let deadline = Instant::now() + BACK_WITHIN;
+    /// Waits until the main line has confirmed the branch. A simulated clock could outrun that.
+    async fn wait_until_confirmed(&self, session: &str) -> Result<(), StepError> {
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+        let nodes = self.context.operator()?;
         loop {
-            let listed = call(self.stage.operator(None)?, |channel| async move {
-                SessionServiceClient::new(channel)
-                    .list_sessions(request(ListSessionsRequest {
-                        page_size: 500,
-                        page_token: String::new(),
-                    }))
-                    .await
-            })
-            .await?;
-            let sessions = listed.sessions.iter();
-            let mut sessions = sessions.filter_map(|entry| entry.session.as_ref());
+            let entries = evidence::sessions(&nodes).await?;
+            let mut sessions = entries.iter().filter_map(|entry| entry.session.as_ref());
             if sessions.any(|found| found.session == session && found.stage() != PlanStage::Opening)
             {
                 return Ok(());
@@ -226,215 +129,151 @@ impl Player {
             if Instant::now() >= deadline {
                 return Err(Failure::pre_check("the branch was not confirmed in time").into());
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// The digest that a node's branch started from; waits for a node that is late.
-    async fn genesis(door: &Door, session: &str) -> Result<String, Trouble> {
-        let deadline = Instant::now() + Duration::from_secs(10);
-        loop {
-            let status = call(std::slice::from_ref(door), |channel| async move {
-                ClusterServiceClient::new(channel)
-                    .get_status(request(GetStatusRequest {}))
-                    .await
-            })
-            .await?;
-            let found = status
-                .lines
-                .iter()
-                .filter_map(|line| line.line.as_ref())
-                .find_map(|line| words::genesis(line, session));
-            match found {
-                Some(genesis) => return Ok(genesis.to_owned()),
-                None if Instant::now() >= deadline => return Ok("no branch".to_owned()),
-                None => tokio::time::sleep(LOOK).await,
-            }
-        }
-    }
-
-    pub(super) async fn nodes_agree(&mut self) -> Done {
-        let doors = self.stage.operator(None)?.to_vec();
-        let first = doors
+    pub(super) async fn nodes_agree(&mut self) -> StepResult {
+        let endpoints = self.context.connections.operator(None)?;
+        let first = endpoints
             .first()
-            .ok_or_else(|| Failure::pre_check("there is no node"))?;
-        let last = Self::digests(first, "main", None).await?.log_id;
-        let place = last.as_ref().map(words::log_id).unwrap_or_default();
+            .ok_or_else(|| Failure::pre_check("the profile has no nodes"))?;
+        let last = main_digests(first, None).await?.log_id;
+        let entry = last.as_ref().map(words::log_id).unwrap_or_default();
         let (mut account, mut full) = (BTreeMap::new(), BTreeMap::new());
-        for door in &doors {
-            let found = Self::digests(door, "main", last).await?;
-            let found = found.digests.unwrap_or_default();
-            let from = format!("node {} at {place}", door.node);
-            account.insert(from.clone(), found.account);
-            full.insert(from, found.full);
+        for endpoint in endpoints {
+            let digests = main_digests(endpoint, last)
+                .await?
+                .digests
+                .unwrap_or_default();
+            let source = format!("node {} at {entry}", endpoint.node);
+            account.insert(source.clone(), digests.account);
+            full.insert(source, digests.full);
         }
-        // Both are recorded: the full digest covers the account digest, so it fails with it.
-        let full = self.prove(Proof::of_equality(
-            "nodes, full",
-            "all nodes have the same full digest at one entry of the main line",
-            full,
-        ));
-        let account = self.prove(Proof::of_equality(
-            "nodes, account",
-            "all nodes have the same account digest at one entry of the main line",
-            account,
-        ));
-        full.and(account)
+        // Record both, even if the first fails.
+        let claim = "all nodes have the same full digest at one entry of the main line";
+        let full = self.record(Proof::from_values("nodes, full", claim, full));
+        let claim = "all nodes have the same account digest at one entry of the main line";
+        full.and(self.record(Proof::from_values("nodes, account", claim, account)))
     }
 
-    /// The sealed evidence of a session.
-    pub(super) async fn evidence(&self, session: &str) -> Result<Evidence, Trouble> {
-        let mut message = GetEvidenceRequest {
-            session: session.to_owned(),
-            ..GetEvidenceRequest::default()
-        };
-        let none = || Failure::pre_check(format!("there is no evidence of {session}"));
-        let mut forgotten = Vec::new();
-        loop {
-            let answer = call(self.stage.operator(None)?, |channel| {
-                let message = message.clone();
-                async move {
-                    SessionServiceClient::new(channel)
-                        .get_evidence(request(message))
-                        .await
-                }
-            })
-            .await?;
-            let mut evidence = answer.evidence.ok_or_else(none)?;
-            forgotten.append(&mut evidence.forgotten);
-            message.page_token = std::mem::take(&mut evidence.next_page_token);
-            if message.page_token.is_empty() {
-                evidence.forgotten = forgotten;
-                return Ok(evidence);
+    /// I4, with the log of one node from each centre.
+    pub(super) async fn replay_agrees(&mut self) -> StepResult {
+        let endpoints = self.context.connections.operator(None)?;
+        let (mut equal, mut centres) = (BTreeMap::new(), BTreeSet::new());
+        for source in endpoints.iter().filter(|at| centres.insert(&at.centre)) {
+            let replayed = replay::replay_log(source, &self.context.setting.replayer).await?;
+            let last = LogId {
+                term: replayed.term,
+                node: replayed.node,
+                index: replayed.index,
+            };
+            let entry = words::log_id(&last);
+            let name = format!("replay of {}'s log up to {entry}", source.centre);
+            equal.insert(name, replayed.account);
+            for endpoint in endpoints {
+                let digests = main_digests(endpoint, Some(last)).await?.digests;
+                equal.insert(
+                    format!("node {} at {entry}", endpoint.node),
+                    digests.unwrap_or_default().account,
+                );
             }
         }
+        let claim =
+            "replaying the exported log in a separate process gives every node's account digest";
+        self.record(Proof::from_values("I4", claim, equal))
     }
 
-    pub(super) async fn forgotten_is_done(&mut self, act: &OfSession) -> Done {
-        let evidence = self.evidence(act.session.as_str()).await?;
-        let mut listed: Vec<String> = evidence
-            .forgotten
-            .iter()
-            .map(|change| {
-                format!(
-                    "{} {}",
-                    words::plain(&change.kind),
-                    words::last(&change.account)
-                )
-            })
-            .collect();
-        let mut done: Vec<String> = self
-            .branch_changes
-            .iter()
-            .map(|(kind, account)| format!("{} {account}", words::plain(kind)))
-            .collect();
-        listed.sort();
-        done.sort();
+    /// I5.
+    pub(super) async fn forgotten_is_done(
+        &mut self,
+        args: &SessionArgs,
+        journal: &Journal,
+    ) -> StepResult {
+        let nodes = self.context.operator()?;
+        let evidence = evidence::session_evidence(&nodes, args.session.as_str()).await?;
+        let listed = evidence.forgotten.iter();
+        let listed = listed.map(|change| (change.kind.as_str(), words::last(&change.account)));
+        let made = journal.branch_changes.iter();
+        let made = made.map(|(kind, account)| (*kind, account.as_str()));
         let equal = BTreeMap::from([
-            ("people's own record".to_owned(), done.join(", ")),
-            ("evidence".to_owned(), listed.join(", ")),
+            ("changes made by the drill".to_owned(), change_list(made)),
+            ("evidence".to_owned(), change_list(listed)),
         ]);
-        let what = "what is forgotten is not empty, and is what was done in session 2";
-        self.prove(Proof::of_equality("I5", what, equal))
+        let claim =
+            "the rollover discarded exactly the changes made in session 2, and at least one";
+        self.record(Proof::from_values("I5", claim, equal))
     }
 
-    pub(super) async fn matrix_agrees(&mut self) -> Done {
-        let cells = self.matrix().await?;
-        let (mut missing, mut surplus) = (Vec::new(), Vec::new());
-        let mut expected: BTreeMap<&Passed, u32> = BTreeMap::new();
-        for passed in &self.passed {
-            *expected.entry(passed).or_default() += 1;
-        }
-        let count = expected.len();
-        for (passed, times) in expected {
-            let found = cells.iter().find(|cell| {
-                cell.session == passed.session
-                    && cell.account == passed.account
-                    && cell.method == passed.method
+    /// R51.
+    pub(super) async fn matrix_agrees(&mut self, journal: &mut Journal) -> StepResult {
+        let cells = evidence::matrix(&self.context.operator()?).await?;
+        let mut missing = Vec::new();
+        for (key, &logins) in &journal.logins {
+            let LoginKey {
+                session,
+                account,
+                method,
+            } = key;
+            let cell = cells.iter().find(|cell| {
+                cell.session == *session && cell.account == *account && cell.method == *method
             });
-            let server = found.map_or(0, |cell| cell.passed);
-            let line = format!(
-                "{} by {} in {}: {times} passed by the people's record, {server} by the server's",
-                passed.account, passed.method, passed.session,
+            let recorded = cell.map_or(0, |cell| cell.passed);
+            let text = format!(
+                "{account} by {method} in {session}: the drill counted {logins} logins, the server {recorded}"
             );
-            if server < times || found.is_none_or(|cell| !cell.completed) {
-                missing.push(line);
-            } else if server > times {
-                // A login whose answer was lost: the person saw no token, and started again.
-                surplus.push(line);
+            if recorded < logins || cell.is_none_or(|cell| !cell.completed) {
+                missing.push(text);
+            } else if recorded > logins {
+                // A response was lost, so the person logged in again.
+                journal.anomalies.push(text);
             }
         }
-        self.anomalies.extend(surplus);
-        let what = "the server's own records show each login of the test, as completed";
-        let holds = missing.is_empty() && count > 0;
-        self.proofs.push(Proof::of_finding("R51", what, holds));
+        let claim = "the audit records show every login of the test as completed";
+        let holds = missing.is_empty() && !journal.logins.is_empty();
+        self.proofs.push(Proof::from_check("R51", claim, holds));
         if holds {
-            Ok(Told::new(format!("{count} cells")))
+            Ok(StepOutput::new(format!(
+                "{} matrix rows match",
+                journal.logins.len()
+            )))
         } else {
             Err(Failure::mismatch(missing.join("; ")).into())
         }
     }
 
-    /// The matrix of all sessions, by the records of a node.
-    pub(super) async fn completions(&self) -> Result<Vec<proto::audit::v1::Completion>, Trouble> {
-        let doors = self.stage.operator(None)?.to_vec();
-        let answer = call(&doors, |channel| async move {
-            AuditServiceClient::new(channel)
-                .get_completion_matrix(request(GetCompletionMatrixRequest {
-                    sessions: Vec::new(),
-                }))
-                .await
-        })
-        .await?;
-        Ok(answer.completions)
-    }
-
-    /// The nodes that still hold the branch. Clean-up follows the rollover, so it is waited for.
-    async fn nodes_with_branch(&self, session: &str) -> Result<Vec<String>, Trouble> {
-        let began = Instant::now();
-        let mut held = Vec::new();
-        for door in self.stage.operator(None)?.to_vec() {
-            loop {
-                let status = call(std::slice::from_ref(&door), |channel| async move {
-                    ClusterServiceClient::new(channel)
-                        .get_status(request(GetStatusRequest {}))
-                        .await
-                })
-                .await?;
-                let mut lines = status.lines.iter().filter_map(|line| line.line.as_ref());
-                if !lines.any(|line| words::genesis(line, session).is_some()) {
-                    break;
-                }
-                if began.elapsed() > BACK_WITHIN {
-                    held.push(door.node.to_string());
-                    break;
-                }
-                tokio::time::sleep(LOOK).await;
-            }
-        }
-        Ok(held)
-    }
-
-    pub(super) async fn branch_tokens_live(&mut self) -> Done {
+    pub(super) async fn branch_tokens_live(&mut self, tokens: &HeldTokens<'_>) -> StepResult {
         // If this step fails, I6 must fail too, and not fall back to expired tokens.
         self.live_tokens = Some(LiveTokens::default());
-        let live = LiveTokens::query(self).await?;
-        let told = Told::new(live.summary()?);
+        let live = LiveTokens::query(self.context, tokens).await?;
+        let output = StepOutput::new(live.summary()?);
         self.live_tokens = Some(live);
-        Ok(told)
+        Ok(output)
     }
 
-    pub(super) async fn branch_secrets_dead(&mut self, act: &OfSession) -> Done {
-        let holders = self.nodes_with_branch(act.session.as_str()).await?;
-        let trial = branch_tokens::try_all(self).await?;
-        let what = "no node holds the branch after the rollover";
-        self.proofs
-            .push(Proof::of_finding("branch gone", what, holders.is_empty()));
+    /// I6, and that every node has deleted the branch.
+    pub(super) async fn branch_secrets_dead(
+        &mut self,
+        args: &SessionArgs,
+        tokens: &HeldTokens<'_>,
+        journal: &mut Journal,
+    ) -> StepResult {
+        // Nodes delete the branch shortly after the rollover.
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+        let mut holders = Vec::new();
+        for endpoint in self.context.connections.operator(None)? {
+            let genesis = poll_genesis(endpoint, args.session.as_str(), false, deadline).await?;
+            holders.extend(genesis.map(|_| endpoint.node.to_string()));
+        }
+        let trial = branch_tokens::try_all(self.context, tokens, self.live_tokens.as_ref()).await?;
         let mut problems = trial.problems;
-        self.proofs
-            .push(Proof::of_finding("I6", &trial.claim, problems.is_empty()));
+        let claim = "no node holds the branch after the rollover";
+        self.proofs.extend([
+            Proof::from_check("branch gone", claim, holders.is_empty()),
+            Proof::from_check("I6", &trial.claim, problems.is_empty()),
+        ]);
         if self.live_tokens.is_none() {
-            self.anomalies.push(
+            journal.anomalies.push(
                 "I6 may have tried expired tokens only: close the session early, and add a \
                  branch-tokens-live step before the close"
                     .to_owned(),
@@ -444,9 +283,55 @@ impl Player {
             problems.push(format!("nodes {} hold the branch", holders.join(", ")));
         }
         if problems.is_empty() {
-            Ok(Told::new(trial.claim))
+            Ok(StepOutput::new(trial.claim))
         } else {
             Err(Failure::mismatch(problems.join("; ")).into())
         }
+    }
+}
+
+/// Formats (kind, account) pairs in a canonical order and spelling.
+fn change_list<'c>(changes: impl Iterator<Item = (&'c str, &'c str)>) -> String {
+    let texts = changes.map(|(kind, account)| format!("{} {account}", words::plain(kind)));
+    let mut texts: Vec<String> = texts.collect();
+    texts.sort();
+    texts.join(", ")
+}
+
+/// Reads a node's digests of the main line, at this entry or its latest one.
+async fn main_digests(
+    endpoint: &Endpoint,
+    log_id: Option<LogId>,
+) -> Result<GetDigestsResponse, StepError> {
+    let message = GetDigestsRequest {
+        line: "main".to_owned(),
+        log_id,
+        wait: true,
+    };
+    let node = pool(slice::from_ref(endpoint));
+    Ok(node
+        .send(message, rpc!(ClusterServiceClient::get_digests))
+        .await?)
+}
+
+/// Polls a node until it has the session's branch (or, without `present`, no longer has it), or
+/// until the deadline. Returns the branch's genesis digest as last seen.
+async fn poll_genesis(
+    endpoint: &Endpoint,
+    session: &str,
+    present: bool,
+    deadline: Instant,
+) -> Result<Option<String>, StepError> {
+    let node = pool(slice::from_ref(endpoint));
+    loop {
+        let status = node
+            .send(GetStatusRequest {}, rpc!(ClusterServiceClient::get_status))
+            .await?;
+        let mut lines = status.lines.iter().filter_map(|line| line.line.as_ref());
+        let genesis = lines.find_map(|line| words::genesis(line, session));
+        if genesis.is_some() == present || Instant::now() >= deadline {
+            return Ok(genesis.map(str::to_owned));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,105 +1,67 @@
-//! The proof by replay (I4): a process of its own is given nothing but the exported log, and gets
-//! the account digest that every node has.
+//! Exports a node's log and replays it in a separate process, for the I4 proof.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Stdio;
 
-use proto::line::v1::LogId;
+use client::{Endpoint, rpc};
 use proto::operator::v1::ExportLogRequest;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use tokio::io::AsyncWriteExt as _;
 
-use super::play::{Done, Player, Trouble};
-use super::report::Proof;
-use super::stage::{Door, call, request};
-use super::words;
+use crate::drill::connections::pool;
+use crate::drill::step::StepError;
 use crate::exit::{Failure, file_failure};
 
-impl Player {
-    pub(super) async fn replay_agrees(&mut self) -> Done {
-        let folder = tempfile::tempdir()
-            .map_err(|error| Failure::internal(format!("no temporary folder: {error}")))?;
-        let doors = self.stage.operator(None)?.to_vec();
-        let mut equal = BTreeMap::new();
-        let mut seen = Vec::new();
-        for door in &doors {
-            if seen.contains(&door.centre) {
-                continue;
-            }
-            seen.push(door.centre.clone());
-            let file = folder.path().join(format!("{}.log", door.centre));
-            export(door, &file).await?;
-            let replayed = self.replay(&file).await?;
-            let name = format!("replay of {}'s log by a process of its own", door.centre);
-            let last = LogId {
-                term: replayed.term,
-                node: replayed.node,
-                index: replayed.index,
-            };
-            let place = words::log_id(&last);
-            equal.insert(format!("{name}, to {place}"), replayed.account);
-            for other in &doors {
-                let found = Self::digests(other, "main", Some(last)).await?;
-                let account = found.digests.map(|digests| digests.account);
-                let from = format!("node {} at {place}", other.node);
-                equal.insert(from, account.unwrap_or_default());
-            }
-        }
-        let what = "the exported log alone gives the account digest that every node has";
-        self.prove(Proof::of_equality("I4", what, equal))
-    }
-
-    /// Replays an exported log in a process of its own, which is given nothing else.
-    async fn replay(&self, file: &Path) -> Result<Replayed, Failure> {
-        let run = tokio::process::Command::new(&self.setting.replayer)
-            .args(["--output", "json", "log", "replay"])
-            .arg(file)
-            .env_clear()
-            .stdin(Stdio::null())
-            .output()
-            .await
-            .map_err(|error| file_failure("run", &self.setting.replayer, &error))?;
-        if !run.status.success() {
-            return Err(Failure::mismatch(format!(
-                "the replay failed: {}",
-                String::from_utf8_lossy(&run.stderr).trim()
-            )));
-        }
-        serde_json::from_slice(&run.stdout)
-            .map_err(|error| Failure::internal(format!("the replay's answer: {error}")))
-    }
-}
-
-/// What the replaying process answers.
+/// The JSON output of `tidemark log replay`.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Replayed {
-    /// The term of the last entry applied.
+    /// The term of the last applied entry.
     pub term: u64,
-    /// The node that wrote it.
+    /// The node that wrote that entry.
     pub node: u64,
-    /// Its index.
+    /// The index of that entry.
     pub index: u64,
-    /// How many entries there were.
+    /// The number of entries replayed.
     pub entries: u64,
-    /// Where the replay began: `first entry`, or an entry of a snapshot.
+    /// Where the replay began: `first entry`, or the entry of a snapshot.
     pub from: String,
-    /// The account digest of the state.
+    /// The account digest of the resulting state.
     pub account: String,
-    /// Its full digest.
+    /// The full digest of the resulting state.
     pub full: String,
 }
 
-/// Writes a node's log of the main line to a file.
-async fn export(door: &Door, file: &Path) -> Result<(), Trouble> {
-    let mut chunks = call(std::slice::from_ref(door), |channel| async move {
-        ClusterServiceClient::new(channel)
-            .export_log(request(ExportLogRequest {
-                line: "main".to_owned(),
-            }))
-            .await
+/// Replays a node's main line with `binary`, which gets only the exported file.
+pub(super) async fn replay_log(endpoint: &Endpoint, binary: &Path) -> Result<Replayed, StepError> {
+    let folder = tempfile::tempdir()
+        .map_err(|error| Failure::internal(format!("cannot create a temporary folder: {error}")))?;
+    let file = folder.path().join("main.log");
+    export(endpoint, &file).await?;
+    let run = tokio::process::Command::new(binary)
+        .args(["--output", "json", "log", "replay"])
+        .arg(&file)
+        .env_clear()
+        .stdin(Stdio::null())
+        .output()
+        .await
+        .map_err(|error| file_failure("run", binary, &error))?;
+    if !run.status.success() {
+        let stderr = String::from_utf8_lossy(&run.stderr);
+        return Err(Failure::mismatch(format!("the replay failed: {}", stderr.trim())).into());
+    }
+    serde_json::from_slice(&run.stdout).map_err(|error| {
+        Failure::internal(format!("cannot parse the replay's output: {error}")).into()
     })
-    .await?;
+}
+
+async fn export(endpoint: &Endpoint, file: &Path) -> Result<(), StepError> {
+    let message = ExportLogRequest {
+        line: "main".to_owned(),
+    };
+    let node = pool(std::slice::from_ref(endpoint));
+    let mut chunks = node
+        .send(message, rpc!(ClusterServiceClient::export_log))
+        .await?;
     let failed = |error: std::io::Error| file_failure("write", file, &error);
     let mut to = tokio::fs::File::create(file).await.map_err(failed)?;
     while let Some(part) = chunks.message().await? {

@@ -1,13 +1,11 @@
-//! The report for people, in nine numbered parts.
+//! Renders a drill report as Markdown, in nine numbered sections.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::report::{Report, Verdict};
+use super::{Report, Verdict};
 
-/// The report as Markdown.
-#[must_use]
-pub fn of(report: &Report) -> String {
+pub(super) fn render(report: &Report) -> String {
     let mut text = String::new();
     head(&mut text, report);
     timeline(&mut text, report);
@@ -25,7 +23,7 @@ macro_rules! line {
     }};
 }
 
-/// A cell of a table: nothing in it ends the cell.
+/// Escapes text for a table cell.
 fn cell(text: &str) -> String {
     text.replace('|', "\\|").replace('\n', " ")
 }
@@ -65,7 +63,7 @@ fn timeline(text: &mut String, report: &Report) {
     line!(text);
     line!(
         text,
-        "| Session | Centre | Opens | Closes | Source | Stood at the end |"
+        "| Session | Centre | Opens | Closes | Source | Final stage |"
     );
     line!(text, "|---|---|---|---|---|---|");
     for session in &report.timetable {
@@ -94,7 +92,7 @@ fn timeline(text: &mut String, report: &Report) {
     }
     line!(
         text,
-        "| Part | At | Step | Shows | Result | Took | What came of it |"
+        "| Part | Time | Step | Requirements | Result | Duration | Details |"
     );
     line!(text, "|---|---|---|---|---|---|---|");
     for step in &report.steps {
@@ -111,7 +109,7 @@ fn timeline(text: &mut String, report: &Report) {
         );
     }
     line!(text);
-    line!(text, "## 3 Measured");
+    line!(text, "## 3 Measured times");
     line!(text);
     for (what, ms) in &report.measured_ms {
         line!(text, "- {what}: {ms} ms");
@@ -121,20 +119,19 @@ fn timeline(text: &mut String, report: &Report) {
 
 fn changes(text: &mut String, report: &Report) {
     let found = report.carried.iter().filter(|row| row.found_after).count();
-    line!(text, "## 4 Carried");
+    line!(text, "## 4 Carried forward");
     line!(text);
     line!(
         text,
-        "Initiations in {} found after rollover: {found} of {}.",
-        "session 1",
+        "2FA set-ups from session 1 that worked after the rollover: {found} of {}.",
         report.carried.len()
     );
     line!(text);
     for row in &report.carried {
         let after = if row.found_after {
-            "found"
+            "worked"
         } else {
-            "NOT FOUND"
+            "NOT CONFIRMED"
         };
         line!(text, "- {} at {}: {after}", row.account, row.acknowledged);
     }
@@ -148,7 +145,7 @@ fn changes(text: &mut String, report: &Report) {
         .iter()
         .map(|(kind, count)| format!("{count} {kind}"))
         .collect();
-    line!(text, "## 5 Forgotten");
+    line!(text, "## 5 Discarded at rollover");
     line!(text);
     line!(
         text,
@@ -157,7 +154,7 @@ fn changes(text: &mut String, report: &Report) {
         counts.join(", ")
     );
     line!(text);
-    line!(text, "| Kind | Account | At | By |");
+    line!(text, "| Change | Account | Time | Made by |");
     line!(text, "|---|---|---|---|");
     for change in &report.forgotten {
         line!(
@@ -173,7 +170,7 @@ fn changes(text: &mut String, report: &Report) {
 }
 
 fn proofs(text: &mut String, report: &Report) {
-    line!(text, "## 6 Proof");
+    line!(text, "## 6 Proofs");
     line!(text);
     for proof in &report.proofs {
         line!(
@@ -188,7 +185,7 @@ fn proofs(text: &mut String, report: &Report) {
         }
     }
     line!(text);
-    line!(text, "## 7 Repeat");
+    line!(text, "## 7 Must-repeat items");
     line!(text);
     if report.must_repeat.is_empty() {
         line!(text, "Nothing had to be repeated.");
@@ -214,9 +211,9 @@ fn proofs(text: &mut String, report: &Report) {
 }
 
 fn people(text: &mut String, report: &Report) {
-    line!(text, "## 8 Matrix");
+    line!(text, "## 8 Completion matrix");
     line!(text);
-    line!(text, "From server records alone.");
+    line!(text, "Built from the audit records only.");
     line!(text);
     line!(
         text,
@@ -258,19 +255,19 @@ fn people(text: &mut String, report: &Report) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::report::tests::report;
+    use super::super::tests::report;
     use super::*;
 
     #[test]
-    fn the_report_for_people_has_its_nine_parts() {
-        let text = of(&report());
+    fn markdown_report_has_its_sections() {
+        let text = render(&report());
         for part in [
             "# Drill report annex-1: PASS",
             "## 1 Approved by\n\nalice, bob (2 people)",
             "## 2 Timeline",
             "Boundary: entry 1-1-57, epoch 1, digest `9f3c`.",
             "- opening: 210 ms",
-            "found after rollover: 1 of 1.",
+            "worked after the rollover: 1 of 1.",
             "1 changes: 1 AccountSuspended.",
             "- **I4 PASS**",
             "**repeated**",

@@ -1,5 +1,9 @@
-//! The evidence report of a drill: what was done, what was measured, and what proves it. It holds
-//! no secret. `report.json` has a versioned schema; `report.md` says the same to people.
+//! The evidence report of a drill: its steps, measurements and proofs. It contains no secrets.
+//!
+//! `report.json` has a versioned schema, and its field names are released. `report.md` has the same
+//! content for human readers.
+
+mod markdown;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,7 +12,6 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use server::config::input_file::InputFile;
 
-use super::markdown;
 use crate::exit::{Exit, Failure, file_failure};
 
 /// The schema that this binary writes and reads.
@@ -20,15 +23,15 @@ pub const SCHEMA: &str = "tidemark.drill-report/1";
 pub struct Report {
     /// The schema's name and version.
     pub schema: String,
-    /// The drill's name.
+    /// The drill's id.
     pub drill: String,
-    /// What it is called.
+    /// The drill's title.
     pub title: String,
-    /// The circular that asks for it (R57).
+    /// The circular that requires the drill (R57).
     pub source: String,
     /// The cluster's uuid.
     pub cluster: String,
-    /// Whether every step and every proof held.
+    /// Whether every step and every proof passed.
     pub result: Verdict,
     /// The sessions that were held.
     pub timetable: Vec<SessionRow>,
@@ -38,19 +41,19 @@ pub struct Report {
     pub boundary: Option<Boundary>,
     /// Each step, in order.
     pub steps: Vec<StepRow>,
-    /// Times that were measured, in milliseconds of real time.
+    /// Measured durations, in milliseconds of real time.
     pub measured_ms: BTreeMap<String, u64>,
-    /// Each initiation of the session at the primary, and whether it was there afterwards.
+    /// The initiations of session 1, and whether each survived the rollover.
     pub carried: Vec<Carried>,
-    /// What the rollover threw away.
+    /// The changes that the rollover discarded.
     pub forgotten: Vec<Change>,
-    /// What had to be repeated, with the answers.
+    /// The must-repeat items and the operators' decisions.
     pub must_repeat: Vec<Answered>,
     /// The proofs.
     pub proofs: Vec<Proof>,
-    /// Who tried and passed what, from server records alone (R51, R56).
+    /// The completion matrix, built from audit records only (R51, R56).
     pub matrix: Vec<Cell>,
-    /// What was out of the ordinary.
+    /// Unusual events.
     pub anomalies: Vec<String>,
 }
 
@@ -58,20 +61,20 @@ pub struct Report {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Verdict {
-    /// It held.
+    /// Passed.
     Pass,
-    /// It did not.
+    /// Failed.
     Fail,
 }
 
 impl Verdict {
-    /// The verdict on something that held or did not.
+    /// Returns `Pass` for true and `Fail` for false.
     #[must_use]
     pub fn of(holds: bool) -> Self {
         if holds { Self::Pass } else { Self::Fail }
     }
 
-    /// The word for it.
+    /// Returns `PASS` or `FAIL`.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -97,7 +100,7 @@ pub struct SessionRow {
     pub closes: String,
     /// The circular that announced it (R57).
     pub source: String,
-    /// Where its plan stood at the end of the drill.
+    /// The session's stage at the end of the drill.
     pub stage: String,
 }
 
@@ -113,23 +116,23 @@ pub struct Boundary {
     pub digest: String,
 }
 
-/// What came of a step.
+/// The result of a step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StepRow {
     /// Its part, from 1.
     pub part: usize,
-    /// What it was.
+    /// The step's title.
     pub title: String,
     /// The local time of the cluster at its start.
     pub at: String,
-    /// Whether what was expected came of it.
+    /// Whether the step had the expected result.
     pub result: Verdict,
     /// How long it took, in milliseconds of real time.
     pub took_ms: u64,
-    /// What came of it.
+    /// The response or the error, as text.
     pub told: String,
-    /// The rows of the requirements that it shows.
+    /// The ids of the requirements that the step demonstrates.
     pub shows: Vec<String>,
 }
 
@@ -145,11 +148,11 @@ pub struct Carried {
     pub found_after: bool,
 }
 
-/// A change that the rollover threw away. No secrets.
+/// A change that the rollover discarded.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Change {
-    /// What was done.
+    /// The kind of change.
     pub kind: String,
     /// The account.
     pub account: String,
@@ -173,24 +176,24 @@ pub struct Answered {
     pub reason: String,
 }
 
-/// Something that must be equal, or empty, or there.
+/// The result of checking an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Proof {
     /// The invariant (I1, I4, …) or rule.
     pub id: String,
-    /// What it says.
+    /// The claim that was checked.
     pub what: String,
     /// Whether it held.
     pub result: Verdict,
-    /// Values that must all be equal, by where they come from.
+    /// The values that must all be equal, keyed by their source.
     pub equal: BTreeMap<String, String>,
 }
 
 impl Proof {
-    /// A proof by values that must all be equal; at least two of them.
+    /// Creates a proof that passes if there are at least two values, all equal and not empty.
     #[must_use]
-    pub fn of_equality(id: &str, what: &str, equal: BTreeMap<String, String>) -> Self {
+    pub fn from_values(id: &str, what: &str, equal: BTreeMap<String, String>) -> Self {
         Self {
             id: id.to_owned(),
             what: what.to_owned(),
@@ -199,9 +202,9 @@ impl Proof {
         }
     }
 
-    /// A proof by something that was found so or not.
+    /// Creates a proof from the result of a check.
     #[must_use]
-    pub fn of_finding(id: &str, what: &str, holds: bool) -> Self {
+    pub fn from_check(id: &str, what: &str, holds: bool) -> Self {
         Self {
             id: id.to_owned(),
             what: what.to_owned(),
@@ -211,13 +214,13 @@ impl Proof {
     }
 }
 
-/// A cell of the matrix.
+/// A row of the completion matrix.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cell {
     /// The session.
     pub session: String,
-    /// The firm.
+    /// The participant.
     pub participant: String,
     /// `user` or `DA`.
     pub class: String,
@@ -242,7 +245,7 @@ fn all_equal(values: &BTreeMap<String, String>) -> bool {
 }
 
 impl Report {
-    /// How a drill with this report ends: 7 if a proof failed, 1 if a step did.
+    /// Returns the exit code: 7 if a proof failed, 1 if a step failed.
     #[must_use]
     pub fn exit(&self) -> Exit {
         let proved = self
@@ -257,15 +260,15 @@ impl Report {
         }
     }
 
-    /// Writes `report.json` and `report.md` into a folder, which is made if need be.
+    /// Writes `report.json` and `report.md` into a folder, creating it if necessary.
     ///
     /// # Errors
     /// If a file cannot be written.
     pub fn write(&self, folder: &Path) -> Result<(), Failure> {
-        fs::create_dir_all(folder).map_err(|error| file_failure("make", folder, &error))?;
+        fs::create_dir_all(folder).map_err(|error| file_failure("create", folder, &error))?;
         let json = serde_json::to_string_pretty(self)
             .map_err(|error| Failure::internal(format!("cannot write JSON: {error}")))?;
-        for (name, text) in [("report.json", json), ("report.md", markdown::of(self))] {
+        for (name, text) in [("report.json", json), ("report.md", markdown::render(self))] {
             let path = folder.join(name);
             fs::write(&path, text).map_err(|error| file_failure("write", &path, &error))?;
         }
@@ -275,13 +278,13 @@ impl Report {
     /// Reads a `report.json`.
     ///
     /// # Errors
-    /// If it cannot be read, or is of a schema that is not known here.
+    /// If the file cannot be read or has an unknown schema.
     pub fn read(path: &Path) -> Result<Self, Failure> {
         let text = InputFile::DrillReport
             .read_text(path)
             .map_err(|error| file_failure("read", path, &error))?;
         let report: Self = serde_json::from_str(&text).map_err(|error| {
-            Failure::pre_check(format!("{} is no drill report: {error}", path.display()))
+            Failure::pre_check(format!("{} is not a drill report: {error}", path.display()))
         })?;
         if report.schema == SCHEMA {
             Ok(report)
@@ -294,7 +297,7 @@ impl Report {
         }
     }
 
-    /// What in the report contradicts itself: judged by its own values, not by its verdicts.
+    /// Lists failures and inconsistencies. Recomputes each proof instead of trusting its verdict.
     #[must_use]
     pub fn contradictions(&self) -> Vec<String> {
         let mut found = Vec::new();
@@ -312,22 +315,24 @@ impl Report {
         }
         for id in ["I1", "I4", "I5", "I6"] {
             if !self.proofs.iter().any(|proof| proof.id == id) {
-                found.push(format!("{id}: there is no proof of it"));
+                found.push(format!("{id}: the proof is missing"));
             }
         }
         if self.forgotten.is_empty() {
-            found.push("I5: nothing was forgotten, so that nothing is shown".to_owned());
+            found.push(
+                "I5: the rollover discarded no changes, so the drill proves nothing".to_owned(),
+            );
         }
         for carried in self.carried.iter().filter(|carried| !carried.found_after) {
             found.push(format!(
-                "I3: {} was not found after rollover",
+                "I3: {} did not log in after the rollover",
                 carried.account
             ));
         }
         for item in &self.must_repeat {
             if item.answer == "unanswered" {
                 found.push(format!(
-                    "item {} of {} has no answer",
+                    "must-repeat item {} of {} was neither repeated nor waived",
                     item.item, item.change.account
                 ));
             }
@@ -347,4 +352,4 @@ impl Report {
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;

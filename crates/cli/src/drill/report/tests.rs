@@ -1,4 +1,4 @@
-//! Reports: written, read again, and checked by their own values.
+//! Tests of writing, reading and verifying reports.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -17,7 +17,7 @@ fn equal(a: &str, b: &str) -> BTreeMap<String, String> {
     .into()
 }
 
-pub(in crate::drill) fn report() -> Report {
+pub(super) fn report() -> Report {
     let change = Change {
         kind: "AccountSuspended".to_owned(),
         account: "participants/C00001/users/C00001U5".to_owned(),
@@ -70,7 +70,7 @@ pub(in crate::drill) fn report() -> Report {
         }],
         proofs: ["I1", "I4", "I5", "I6"]
             .into_iter()
-            .map(|id| Proof::of_equality(id, "they are equal", equal("9f3c", "9f3c")))
+            .map(|id| Proof::from_values(id, "they are equal", equal("9f3c", "9f3c")))
             .collect(),
         matrix: vec![Cell {
             session: "S2-2023-06-10".to_owned(),
@@ -135,6 +135,6 @@ fn a_failed_proof_is_exit_7_and_a_failed_step_is_exit_1() {
 fn a_proof_needs_two_values_that_say_something() {
     let one: BTreeMap<String, String> = [("east".to_owned(), "9f".to_owned())].into();
     for values in [BTreeMap::new(), one, equal("", ""), equal("9f", "9e")] {
-        assert_eq!(Proof::of_equality("I4", "", values).result, Verdict::Fail);
+        assert_eq!(Proof::from_values("I4", "", values).result, Verdict::Fail);
     }
 }
