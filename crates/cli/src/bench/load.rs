@@ -1,7 +1,7 @@
-//! Calls by a schedule or one after another, from many clients.
+//! Generates open-loop or closed-loop load from many clients.
 //!
-//! How long a call took is counted from when it was due, not from when a client got round to it: a
-//! service that stalls is asked no less for it, and the wait of those who would have asked shows.
+//! Latency is measured from a call's scheduled time, not from when a client sent it. This avoids
+//! coordinated omission: a stall counts against every call that it delayed.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,33 +12,33 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::tally::{Measured, Tally};
+use super::metrics::{LoadMetrics, MetricsRecorder};
 
-/// How long after the end calls that were due before it are still begun.
+/// How long after the end of a run overdue calls are still started.
 const BACKLOG: Duration = Duration::from_secs(10);
 
-/// What is asked again and again.
-pub trait Work: Send + Sync + 'static {
-    /// Asks once, as one of the clients.
+/// An operation that the benchmark repeats.
+pub trait Workload: Send + Sync + 'static {
+    /// Performs the operation once, as this client.
     ///
     /// # Errors
-    /// A stable word for what went wrong, by which failures are counted.
+    /// The key under which the failure is counted.
     fn once(&self, client: usize) -> impl Future<Output = Result<(), String>> + Send;
 }
 
-/// When calls are made.
+/// The arrival process of calls.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Arrivals {
-    /// Each client asks again as soon as it has its answer.
+    /// Each client calls again as soon as it has a response.
     Closed,
-    /// So many a second, at even distances.
+    /// Calls per second, evenly spaced.
     Constant(f64),
-    /// So many a second on average, each independent of the others.
+    /// Mean calls per second, at independent random times.
     Poisson(f64),
 }
 
 impl Arrivals {
-    /// Calls a second that are asked for, if that is said.
+    /// Returns the target rate in calls per second. A closed loop has none.
     #[must_use]
     pub fn rate(self) -> Option<f64> {
         match self {
@@ -47,7 +47,7 @@ impl Arrivals {
         }
     }
 
-    /// When the calls of so long a time are due; none if each waits for the one before.
+    /// Returns the scheduled time of every call. A closed loop has no schedule.
     fn due(self, lasts: Duration, seed: u64) -> Option<Vec<Duration>> {
         let rate = self.rate()?;
         let mut chance = rand::rngs::StdRng::seed_from_u64(seed);
@@ -59,7 +59,7 @@ impl Arrivals {
             next_s = match self {
                 // A sum would drift.
                 Self::Closed | Self::Constant(_) => count / rate,
-                // Never 0, whose logarithm is none.
+                // The argument is never 0, which has no logarithm.
                 Self::Poisson(_) => next_s - (1.0 - chance.random::<f64>()).ln() / rate,
             };
         }
@@ -67,32 +67,32 @@ impl Arrivals {
     }
 }
 
-/// A load.
+/// The parameters of one run.
 #[derive(Debug, Clone, Copy)]
-pub struct Plan {
-    /// How many ask at once at most.
+pub struct LoadPlan {
+    /// The maximum number of concurrent calls.
     pub clients: usize,
-    /// When.
+    /// The arrival process.
     pub arrivals: Arrivals,
-    /// How long before anything is counted.
+    /// The time before measurement starts.
     pub warm_up: Duration,
-    /// How long is counted.
+    /// The duration of the measurement.
     pub lasts: Duration,
-    /// What arrivals are drawn from.
+    /// The seed for random arrivals.
     pub seed: u64,
 }
 
-/// Offers the load, and counts the answers.
-pub async fn offer<W: Work>(work: &Arc<W>, plan: Plan) -> Measured {
+/// Runs the workload and returns its metrics.
+pub async fn offer<W: Workload>(work: &Arc<W>, plan: LoadPlan) -> LoadMetrics {
     let whole = plan.warm_up + plan.lasts;
     let due = plan.arrivals.due(whole, plan.seed).map(Arc::new);
     let next = Arc::new(AtomicUsize::new(0));
-    let tally = Arc::new(Mutex::new(Tally::new(plan.warm_up, plan.lasts)));
+    let recorder = Arc::new(Mutex::new(MetricsRecorder::new(plan.warm_up, plan.lasts)));
     let began = Instant::now();
     let mut clients = JoinSet::new();
     for client in 0..plan.clients {
         let (work, due, next) = (Arc::clone(work), due.clone(), Arc::clone(&next));
-        let tally = Arc::clone(&tally);
+        let recorder = Arc::clone(&recorder);
         clients.spawn(async move {
             loop {
                 let now = began.elapsed();
@@ -104,28 +104,28 @@ pub async fn offer<W: Work>(work: &Arc<W>, plan: Plan) -> Measured {
                             return;
                         };
                         if now >= whole + BACKLOG {
-                            lock(&tally).never_began(*at);
+                            lock(&recorder).never_began(*at);
                             continue;
                         }
                         *at
                     }
                 };
-                // A timer rounds up to the next millisecond: nobody waits for what is due already.
+                // Timers round up to a millisecond, so skip the timer for an overdue call.
                 if began.elapsed() < at {
                     tokio::time::sleep_until(began + at).await;
                 }
                 let came = work.once(client).await;
-                lock(&tally).note(at, began.elapsed(), came);
+                lock(&recorder).note(at, began.elapsed(), came);
             }
         });
     }
     while clients.join_next().await.is_some() {}
-    let tally = lock(&tally);
-    tally.measured(&plan)
+    let recorder = lock(&recorder);
+    recorder.measured(&plan)
 }
 
-fn lock(tally: &Mutex<Tally>) -> std::sync::MutexGuard<'_, Tally> {
-    tally.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(recorder: &Mutex<MetricsRecorder>) -> std::sync::MutexGuard<'_, MetricsRecorder> {
+    recorder.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -151,12 +151,12 @@ mod tests {
         assert_eq!(Arrivals::Closed.due(MINUTE, 0), None);
     }
 
-    /// Answers in no time, but for one second in which nothing is answered.
+    /// Responds at once, except for a one-second stall.
     struct Stalls {
         began: Instant,
     }
 
-    impl Work for Stalls {
+    impl Workload for Stalls {
         async fn once(&self, _client: usize) -> Result<(), String> {
             let (from, to) = (Duration::from_secs(2), Duration::from_secs(3));
             let at = self.began.elapsed();
@@ -169,7 +169,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn whoever_would_have_asked_during_a_stall_is_counted_with_the_wait() {
-        let plan = Plan {
+        let plan = LoadPlan {
             clients: 1,
             arrivals: Arrivals::Constant(100.0),
             warm_up: Duration::from_secs(1),

@@ -1,13 +1,13 @@
-//! Load that is offered to a running cluster, and how it answers. The same engine drives whatever
-//! it is compared with. Deliberately absent: any judgement of the figures.
+//! The benchmark's load generator, workloads and metrics. The same generator drives the systems
+//! that tidemark is compared with.
 
-mod crowd;
 pub mod load;
+pub mod metrics;
 pub mod plot;
+mod population;
 mod scenario;
-pub mod tally;
 
-pub use crowd::Crowd;
-pub use load::{Arrivals, Plan, Work, offer};
+pub use load::{Arrivals, LoadPlan, Workload, offer};
+pub use metrics::LoadMetrics;
+pub use population::Population;
 pub use scenario::{Change, Hashing, Initiation, Introspection, Login, Mixed};
-pub use tally::Measured;

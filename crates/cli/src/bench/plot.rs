@@ -1,4 +1,4 @@
-//! Charts of a load: latency over time, and over the load where there were several.
+//! Draws SVG charts of latency over time and, for several runs, over throughput.
 
 use std::path::{Path, PathBuf};
 
@@ -10,11 +10,11 @@ use plotters::element::PathElement;
 use plotters::series::LineSeries;
 use plotters::style::{BLACK, BLUE, Color as _, RED, RGBColor, WHITE};
 
-use super::tally::Measured;
+use super::metrics::LoadMetrics;
 use crate::exit::{Failure, file_failure};
 
 const SIZE: (u32, u32) = (800, 420);
-/// The least time that is told apart, in milliseconds.
+/// The lower end of the latency axis, in milliseconds.
 const LEAST_MS: f64 = 0.1;
 
 /// A line of a chart.
@@ -32,22 +32,22 @@ fn lines(median: Vec<(f64, f64)>, p99: Vec<(f64, f64)>) -> [Line; 2] {
             points: median,
         },
         Line {
-            name: "99 %",
+            name: "p99",
             colour: RED,
             points: p99,
         },
     ]
 }
 
-/// Writes a chart for each run, and one over all if there are several; their files.
+/// Writes a chart per run, plus a summary chart if there are several. Returns the paths.
 ///
 /// # Errors
-/// If the folder cannot be made or a file not be written.
-pub fn write(folder: &Path, scenario: &str, runs: &[Measured]) -> Result<Vec<PathBuf>, Failure> {
+/// If the folder or a file cannot be written.
+pub fn write(folder: &Path, scenario: &str, runs: &[LoadMetrics]) -> Result<Vec<PathBuf>, Failure> {
     std::fs::create_dir_all(folder).map_err(|error| file_failure("create", folder, &error))?;
     let mut written = Vec::new();
     for (number, run) in (1..).zip(runs) {
-        let over_time = |value: fn(&super::tally::Second) -> f64| {
+        let over_time = |value: fn(&super::metrics::Second) -> f64| {
             let seconds = (0_u32..).zip(&run.seconds);
             seconds
                 .map(|(at, second)| (f64::from(at), value(second)))
@@ -58,18 +58,21 @@ pub fn write(folder: &Path, scenario: &str, runs: &[Measured]) -> Result<Vec<Pat
             over_time(|second| second.p99_ms),
         );
         let path = folder.join(format!("{scenario}-{number}.svg"));
-        let title = format!("{scenario}, {:.0} answers a second", run.answered_a_second);
+        let title = format!(
+            "{scenario}, {:.0} responses per second",
+            run.answered_a_second
+        );
         draw(&path, &title, "seconds", &lines)?;
         written.push(path);
     }
     if runs.len() > 1 {
-        let over_load = |value: fn(&Measured) -> f64| {
+        let over_load = |value: fn(&LoadMetrics) -> f64| {
             let points = runs.iter().map(|run| (run.answered_a_second, value(run)));
             points.collect()
         };
         let lines = lines(over_load(|run| run.median_ms), over_load(|run| run.p99_ms));
         let path = folder.join(format!("{scenario}-load.svg"));
-        draw(&path, scenario, "answers a second", &lines)?;
+        draw(&path, scenario, "responses per second", &lines)?;
         written.push(path);
     }
     Ok(written)
@@ -78,7 +81,7 @@ pub fn write(folder: &Path, scenario: &str, runs: &[Measured]) -> Result<Vec<Pat
 fn draw(path: &Path, title: &str, below: &str, lines: &[Line]) -> Result<(), Failure> {
     drawn(path, title, below, lines).map_err(|error| {
         Failure::pre_check(format!(
-            "the chart {} cannot be written: {error}",
+            "cannot write the chart {}: {error}",
             path.display()
         ))
     })
@@ -104,7 +107,7 @@ fn drawn(
     chart
         .configure_mesh()
         .x_desc(below)
-        .y_desc("ms, from when the call was due")
+        .y_desc("latency from scheduled time (ms)")
         .draw()?;
     for line in lines {
         let colour = line.colour;

@@ -1,9 +1,10 @@
-//! What is measured: a small change, a check of a token, a whole login, setting up an app, all of
-//! them as on an ordinary day, and the checks of passwords that this machine can do alone.
+//! The benchmark's workloads: account updates, token checks, logins, 2FA set-up, a mix of these,
+//! and local password hashing.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use client::{Endpoint, request, request_as};
 use credential::SystemEntropy;
 use credential::password::phc::Params;
 use credential::password::{Memory, Verifier, hash, verify};
@@ -17,47 +18,48 @@ use proto::auth::v1::{BeginLoginRequest, LogoutRequest, VerifyFactorRequest};
 use proto::token::v1::token_service_client::TokenServiceClient;
 use proto::token::v1::{Freshness, IntrospectTokenRequest};
 
-use super::crowd::{Crowd, PASSWORD, Person, address, nth, why};
-use super::load::Work;
-use crate::drill::{Door, request, request_as};
+use super::load::Workload;
+use super::population::{PASSWORD, Person, Population, address, failure_key, nth};
 use crate::exit::Failure;
 
-/// The way in that people take.
+/// The login option that users choose.
 const OPTION: &str = "ccms-otp-online";
-/// The scope that their tokens are asked about.
+/// The scope that token checks require.
 const SCOPE: &str = "online-functions";
 
 /// An operator changes an administrator's title: one small committed change, without hashing.
 pub struct Change {
-    crowd: Arc<Crowd>,
-    doors: Vec<Door>,
+    population: Arc<Population>,
+    endpoints: Vec<Endpoint>,
     names: Vec<String>,
     changes: AtomicUsize,
 }
 
 impl Change {
-    /// With an account for each client.
+    /// Imports one account per client.
     ///
     /// # Errors
-    /// If the accounts cannot be entered.
-    pub async fn new(crowd: &Arc<Crowd>, clients: usize) -> Result<Self, Failure> {
-        let ids = crowd.enter(AccountClass::DelegatedAdmin, clients).await?;
-        let firm = crowd.firm();
+    /// If the import fails.
+    pub async fn new(population: &Arc<Population>, clients: usize) -> Result<Self, Failure> {
+        let ids = population
+            .import_accounts(AccountClass::DelegatedAdmin, clients)
+            .await?;
+        let firm = population.firm();
         let name = |id| format!("participants/{firm}/delegatedAdmins/{id}");
         Ok(Self {
-            doors: crowd.operators()?,
+            endpoints: population.operators()?,
             names: ids.into_iter().map(name).collect(),
-            crowd: Arc::clone(crowd),
+            population: Arc::clone(population),
             changes: AtomicUsize::new(0),
         })
     }
 }
 
-impl Work for Change {
+impl Workload for Change {
     async fn once(&self, client: usize) -> Result<(), String> {
         let number = self.changes.fetch_add(1, Ordering::Relaxed);
         let message = UpdateAccountRequest {
-            request_id: self.crowd.clock.request_id(),
+            request_id: self.population.clock.request_id(),
             account: Some(Account {
                 name: self.names.get(client).cloned().unwrap_or_default(),
                 title: format!("Somebody {number}"),
@@ -68,42 +70,46 @@ impl Work for Change {
             }),
             ..UpdateAccountRequest::default()
         };
-        let mut node = AccountServiceClient::new(nth(&self.doors, client)?);
+        let mut node = AccountServiceClient::new(nth(&self.endpoints, client)?);
         let changed = node.update_account(request(message)).await;
-        changed.map(drop).map_err(|status| why(&status))
+        changed.map(drop).map_err(failure_key)
     }
 }
 
-/// A back end checks a token that somebody holds.
+/// A back end checks an active token.
 pub struct Introspection {
-    doors: Vec<Door>,
+    endpoints: Vec<Endpoint>,
     tokens: Vec<String>,
     freshness: Freshness,
 }
 
 impl Introspection {
-    /// Has so many of the people log in, one at least.
+    /// Logs in this many users, at least one, to get their tokens.
     ///
     /// # Errors
-    /// The first refusal.
-    pub async fn new(crowd: &Crowd, people: usize, freshness: Freshness) -> Result<Self, Failure> {
+    /// The first failed login.
+    pub async fn new(
+        population: &Population,
+        people: usize,
+        freshness: Freshness,
+    ) -> Result<Self, Failure> {
         let mut tokens = Vec::new();
         for client in 0..people.max(1) {
-            let token = log_in(crowd, client).await;
-            let failed = |why| Failure::pre_check(format!("nobody can log in: {why}"));
+            let token = log_in(population, client).await;
+            let failed = |why| Failure::pre_check(format!("a benchmark user cannot log in: {why}"));
             let (person, token) = token.map_err(failed)?;
-            crowd.back_to_the_queue(person).await;
+            population.release(person).await;
             tokens.push(token);
         }
         Ok(Self {
-            doors: crowd.back(),
+            endpoints: population.back(),
             tokens,
             freshness,
         })
     }
 }
 
-impl Work for Introspection {
+impl Workload for Introspection {
     async fn once(&self, client: usize) -> Result<(), String> {
         let held = client.checked_rem(self.tokens.len()).unwrap_or(0);
         let message = IntrospectTokenRequest {
@@ -113,9 +119,9 @@ impl Work for Introspection {
             activity: false,
             freshness: self.freshness.into(),
         };
-        let mut node = TokenServiceClient::new(nth(&self.doors, client)?);
+        let mut node = TokenServiceClient::new(nth(&self.endpoints, client)?);
         let answer = node.introspect_token(request(message)).await;
-        let answer = answer.map_err(|status| why(&status))?.into_inner();
+        let answer = answer.map_err(failure_key)?.into_inner();
         match answer.introspection {
             Some(token) if token.active => Ok(()),
             Some(_) | None => Err("NOT_ACTIVE".to_owned()),
@@ -123,85 +129,85 @@ impl Work for Introspection {
     }
 }
 
-/// Somebody logs in with password and one-time code, and out again.
-pub struct Login(Arc<Crowd>);
+/// A user logs in with a password and a one-time code, then logs out.
+pub struct Login(Arc<Population>);
 
 impl Login {
-    /// By the people who are there.
+    /// Uses the population's existing users.
     #[must_use]
-    pub fn new(crowd: &Arc<Crowd>) -> Self {
-        Self(Arc::clone(crowd))
+    pub fn new(population: &Arc<Population>) -> Self {
+        Self(Arc::clone(population))
     }
 }
 
-impl Work for Login {
+impl Workload for Login {
     async fn once(&self, client: usize) -> Result<(), String> {
         let (person, token) = log_in(&self.0, client).await?;
-        self.0.back_to_the_queue(person).await;
+        self.0.release(person).await;
         let message = LogoutRequest {
             request_id: self.0.clock.request_id(),
             client_address: address(client),
         };
         let mut node = AuthServiceClient::new(self.0.front(client)?);
         let out = node.logout(request_as(message, &token)).await;
-        out.map(drop).map_err(|status| why(&status))
+        out.map(drop).map_err(failure_key)
     }
 }
 
-/// Somebody logs in; who, and the token. Whoever fails is not asked again: the account may have to
-/// wait.
-async fn log_in(crowd: &Crowd, client: usize) -> Result<(Person, String), String> {
-    let person = crowd.next().await?;
-    let mut node = AuthServiceClient::new(crowd.front(client)?);
+/// Logs in the next idle user. A user who fails is not reused, as the account may be throttled.
+async fn log_in(population: &Population, client: usize) -> Result<(Person, String), String> {
+    let person = population.next().await?;
+    let mut node = AuthServiceClient::new(population.front(client)?);
     let begin = BeginLoginRequest {
-        request_id: crowd.clock.request_id(),
+        request_id: population.clock.request_id(),
         user_id: person.user_id.clone(),
         option: OPTION.to_owned(),
         password: PASSWORD.to_owned(),
         client_address: address(client),
     };
     let begun = node.begin_login(request(begin)).await;
-    let begun = begun.map_err(|status| why(&status))?.into_inner();
+    let begun = begun.map_err(failure_key)?.into_inner();
     let verify = VerifyFactorRequest {
-        request_id: crowd.clock.request_id(),
+        request_id: population.clock.request_id(),
         login_id: begun.login_id,
         factor: Some(Factor::Code(person.code()?)),
         client_address: address(client),
     };
     let verified = node.verify_factor(request(verify)).await;
-    let verified = verified.map_err(|status| why(&status))?.into_inner();
+    let verified = verified.map_err(failure_key)?.into_inner();
     Ok((person, verified.access_token))
 }
 
-/// Somebody sets up an app: the mailed code, the card's password, the app's first code and a
-/// password of one's own. The way of the mail is counted too.
+/// A user sets up an authenticator app and a password. The time includes mail delivery.
 pub struct Initiation {
-    crowd: Arc<Crowd>,
+    population: Arc<Population>,
     ids: Mutex<Vec<String>>,
 }
 
 impl Initiation {
-    /// With so many people who have yet to do it.
+    /// Imports this many users without 2FA.
     ///
     /// # Errors
-    /// If they cannot be entered.
-    pub async fn new(crowd: &Arc<Crowd>, people: usize) -> Result<Self, Failure> {
-        let ids = crowd.enter(AccountClass::User, people).await?;
+    /// If the import fails.
+    pub async fn new(population: &Arc<Population>, people: usize) -> Result<Self, Failure> {
+        let ids = population
+            .import_accounts(AccountClass::User, people)
+            .await?;
         Ok(Self {
-            crowd: Arc::clone(crowd),
+            population: Arc::clone(population),
             ids: Mutex::new(ids),
         })
     }
 }
 
-impl Work for Initiation {
+impl Workload for Initiation {
     async fn once(&self, client: usize) -> Result<(), String> {
         let next = {
             let mut ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
             ids.pop()
         };
         let id = next.ok_or("NOBODY_LEFT")?;
-        self.crowd.initiate(client, id).await.map(drop)
+        self.population.initiate(client, id).await.map(drop)
     }
 }
 
@@ -213,11 +219,11 @@ pub struct Mixed {
     pub login: Login,
     /// 1 of 100.
     pub change: Change,
-    /// How many were made so far.
+    /// The number of calls so far.
     pub calls: AtomicUsize,
 }
 
-impl Work for Mixed {
+impl Workload for Mixed {
     async fn once(&self, client: usize) -> Result<(), String> {
         // Spread out, so that logins do not come in bursts of four.
         match self.calls.fetch_add(1, Ordering::Relaxed) % 100 {
@@ -228,8 +234,8 @@ impl Work for Mixed {
     }
 }
 
-/// Checks of passwords on this machine alone, at what they cost in service: the limit of its
-/// logins. Each client is a thread.
+/// Password verification on this machine with production parameters. This bounds its login
+/// throughput. Each client is a thread.
 pub struct Hashing {
     password: Password,
     verifier: Verifier,
@@ -237,12 +243,12 @@ pub struct Hashing {
 }
 
 impl Hashing {
-    /// With memory for each thread.
+    /// Allocates hashing memory for each thread.
     ///
     /// # Errors
-    /// If there is not enough.
+    /// If the allocation fails.
     pub fn new(threads: usize) -> Result<Self, Failure> {
-        let broken = |why: String| Failure::internal(format!("no password can be hashed: {why}"));
+        let broken = |why: String| Failure::internal(format!("cannot hash a password: {why}"));
         let memory = || Memory::new(Params::STANDARD).map_err(|error| broken(error.to_string()));
         let password = Password::parse(PASSWORD).map_err(|error| broken(error.to_string()))?;
         let verifier = hash(
@@ -261,7 +267,7 @@ impl Hashing {
     }
 }
 
-impl Work for Hashing {
+impl Workload for Hashing {
     async fn once(&self, client: usize) -> Result<(), String> {
         let memory = self.threads.get(client).ok_or("NO_MEMORY")?;
         let checked = tokio::task::block_in_place(|| {

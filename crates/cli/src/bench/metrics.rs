@@ -1,4 +1,4 @@
-//! What came of a load, counted while it runs.
+//! Records latency, throughput and failures during a run. The field names are released JSON keys.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,32 +6,32 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use super::load::{Arrivals, Plan};
+use super::load::{Arrivals, LoadPlan};
 
-/// The longest time that is told apart from longer ones.
+/// Longer latencies are recorded as this value.
 const LONGEST_US: u64 = 120_000_000;
-/// Digits that a time is kept with.
+/// The histograms' significant digits.
 const DIGITS: u8 = 3;
 
 /// Times in microseconds.
 type Times = Histogram<u64>;
 
-/// Counts answers.
-pub(super) struct Tally {
+/// Collects the results of calls.
+pub(super) struct MetricsRecorder {
     warm_up: Duration,
     until: Duration,
     times: Times,
     seconds: Vec<(u64, Times)>,
     failed: BTreeMap<String, u64>,
     never_began: u64,
-    /// Good answers that came in the time that counts.
+    /// Successful responses received during the measurement.
     within: u64,
     last_good: Duration,
     longest_gap: Duration,
 }
 
 fn times() -> Times {
-    // The bounds are in order and the digits few: nothing else is refused.
+    // Only invalid bounds or digits can fail, and these are constants.
     Histogram::new_with_bounds(1, LONGEST_US, DIGITS)
         .unwrap_or_else(|never| unreachable!("{never}"))
 }
@@ -40,7 +40,7 @@ fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-impl Tally {
+impl MetricsRecorder {
     pub(super) fn new(warm_up: Duration, lasts: Duration) -> Self {
         Self {
             warm_up,
@@ -55,7 +55,7 @@ impl Tally {
         }
     }
 
-    /// Notes a call that was due at a time, and what came at another, both since the beginning.
+    /// Records a call. Both times are relative to the start of the run.
     pub(super) fn note(&mut self, due: Duration, ended: Duration, came: Result<(), String>) {
         if came.is_ok() && (self.warm_up..self.until).contains(&ended) {
             self.within += 1;
@@ -81,18 +81,18 @@ impl Tally {
         }
     }
 
-    /// Notes a call that was due and for which nobody had time.
+    /// Records a scheduled call that no client was free to send.
     pub(super) fn never_began(&mut self, due: Duration) {
         if (self.warm_up..self.until).contains(&due) {
             self.never_began += 1;
         }
     }
 
-    pub(super) fn measured(&self, plan: &Plan) -> Measured {
+    pub(super) fn measured(&self, plan: &LoadPlan) -> LoadMetrics {
         let at = |times: &Times, part: f64| ms(times.value_at_quantile(part));
         let lasts_s = (self.until - self.warm_up).as_secs_f64();
         let last_gap = self.until.saturating_sub(self.last_good);
-        Measured {
+        LoadMetrics {
             clients: plan.clients,
             arrivals: match plan.arrivals {
                 Arrivals::Closed => "closed",
@@ -124,7 +124,7 @@ impl Tally {
     }
 }
 
-/// A count as a number to reckon with; counts here are far below 2^53.
+/// Converts a count to a float.
 #[allow(
     clippy::cast_precision_loss,
     reason = "exact below 2^53, which no run reaches"
@@ -137,54 +137,54 @@ fn ms(micros: u64) -> f64 {
     float(micros) / 1_000.0
 }
 
-/// What came of a load.
+/// The results of one run.
 #[derive(Debug, Clone, Serialize)]
-pub struct Measured {
-    /// How many asked at once at most.
+pub struct LoadMetrics {
+    /// The maximum number of concurrent calls.
     pub clients: usize,
     /// `closed`, `constant` or `poisson`.
     pub arrivals: &'static str,
-    /// Calls a second that were asked for, if that was said.
+    /// The target rate in calls per second, if there was one.
     pub asked_a_second: Option<f64>,
-    /// How long was counted.
+    /// The duration of the measurement.
     pub lasts_s: f64,
-    /// Good answers to the calls that were due in that time, whenever they came.
+    /// Successful calls among those scheduled during the measurement.
     pub answered: u64,
-    /// Good answers that came in that time, a second.
+    /// Throughput: successful responses per second during the measurement.
     pub answered_a_second: f64,
-    /// Half of them took no longer.
+    /// The median latency.
     pub median_ms: f64,
-    /// 90 % of them took no longer.
+    /// The 90th percentile of latency.
     pub p90_ms: f64,
-    /// 99 % of them took no longer.
+    /// The 99th percentile of latency.
     pub p99_ms: f64,
-    /// 99.9 % of them took no longer.
+    /// The 99.9th percentile of latency.
     pub p999_ms: f64,
-    /// The slowest.
+    /// The maximum latency.
     pub worst_ms: f64,
-    /// The longest time without a good answer.
+    /// The longest time without a successful response.
     pub longest_gap_ms: f64,
-    /// Calls that failed, by why.
+    /// Failed calls by reason.
     pub failed: BTreeMap<String, u64>,
-    /// Calls that were due and never made: nobody had time.
+    /// Scheduled calls that no client was free to send.
     pub never_began: u64,
-    /// Second by second, by when calls were due.
+    /// Metrics for each second, by the calls' scheduled times.
     pub seconds: Vec<Second>,
 }
 
-/// A second of a load.
+/// The metrics of one second.
 #[derive(Debug, Clone, Copy, Serialize)]
 pub struct Second {
-    /// Good answers to the calls that were due in it.
+    /// Successful calls among those scheduled in this second.
     pub answered: u64,
-    /// Half of them took no longer.
+    /// The median latency.
     pub median_ms: f64,
-    /// 99 % of them took no longer.
+    /// The 99th percentile of latency.
     pub p99_ms: f64,
 }
 
-impl Measured {
-    /// Calls that had no good answer.
+impl LoadMetrics {
+    /// Returns the number of calls that failed or were never sent.
     #[must_use]
     pub fn lacking(&self) -> u64 {
         self.never_began + self.failed.values().sum::<u64>()

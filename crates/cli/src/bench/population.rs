@@ -1,10 +1,12 @@
-//! Where a load is offered, and the people who are made for it: a firm of their own, whose users
-//! set up an app each. They stay when the run is over, as everything does that is committed.
+//! The benchmark's test participant and its users. They remain in the cluster after the run.
+//!
+//! Measured calls are never retried: a failure is counted instead.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use client::{Endpoint, request, rpc};
 use credential::SystemEntropy;
 use credential::password::phc::Params;
 use credential::password::{Memory, hash};
@@ -24,42 +26,44 @@ use tokio::time::Instant;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::drill::{Clock, Door, Mailbox, Stage, at, call, request};
+use crate::drill::{Clock, Connections, Mailbox, at, import_rows, pool};
 use crate::exit::{Exit, Failure};
 use crate::import::{ROWS_MAX, Rows};
 use crate::profile::Profile;
 use crate::render::Output;
 use crate::render::refusal;
 
-/// The password of everybody's card, with which an app is set up.
+/// Every user's card password, which authorises the 2FA set-up.
 const CARD: &str = "buoys along the fairway";
-/// Everybody's password beside the app.
+/// Every user's OTP password.
 pub(super) const PASSWORD: &str = "lanterns on the breakwater";
-/// How many set up their apps at once.
-const AT_ONCE: usize = 16;
+/// How many users set up 2FA at the same time.
+const SETUP_CONCURRENCY: usize = 16;
 /// How long a mail may take.
 const MAIL_DEADLINE: Duration = Duration::from_secs(10);
-/// How often the mailbox is looked into meanwhile.
-const MAIL_LOOK: Duration = Duration::from_millis(20);
-/// How long a code of an app lasts.
+/// The pause between two reads of the mailbox.
+const MAIL_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The TOTP time step.
 const STEP_MS: u64 = 30_000;
 
-/// A stable word for why a call failed.
-pub(super) fn why(status: &Status) -> String {
-    refusal::reason(status).unwrap_or_else(|| format!("{:?}", status.code()))
+/// Returns the key under which a failed call is counted.
+pub(super) fn failure_key(status: Status) -> String {
+    let error = client::Error::from(status);
+    error
+        .reason()
+        .map_or_else(|| format!("{:?}", error.code()), str::to_owned)
 }
 
-/// The address that a client's people have: of the network that is set apart for measuring (RFC
-/// 2544).
+/// Returns a client's address, from the range reserved for benchmarks (RFC 2544).
 pub(super) fn address(number: usize) -> String {
     format!("198.18.{}.{}", number / 250 % 250, number % 250 + 1)
 }
 
-/// Somebody with an app.
+/// A user with an authenticator app.
 pub(super) struct Person {
     pub(super) user_id: String,
     seed: Seed,
-    /// The step of the last code that was shown to the service.
+    /// The time step of the last code used.
     used: u64,
 }
 
@@ -73,54 +77,50 @@ impl Person {
     }
 }
 
-/// The mail of all people, which comes to a few folders.
-struct Post {
+/// Mailed codes that no user has collected yet.
+struct CodeInbox {
     mailbox: Mailbox,
     codes: BTreeMap<(String, String), String>,
 }
 
-/// A cluster that serves, with every identity of its profile, and a firm that is made for the run.
-pub struct Crowd {
+/// The connections to the serving centre, and the users created for a run.
+pub struct Population {
     pub(super) clock: Clock,
-    stage: Stage,
+    connections: Connections,
     centre: CentreName,
     nodes: Vec<u64>,
-    front: Vec<Door>,
+    front: Vec<Endpoint>,
     firm: String,
-    post: Mutex<Post>,
+    inbox: Mutex<CodeInbox>,
     people: Mutex<VecDeque<Person>>,
-    entered: AtomicUsize,
+    imported: AtomicUsize,
 }
 
-impl Crowd {
-    /// Looks at the cluster, and names the firm; nobody is there yet. Of the centre that serves these
-    /// nodes are asked, or all where none is named.
+impl Population {
+    /// Finds the serving centre and picks a participant id. Load goes to `nodes`, or to all of the
+    /// centre's nodes if the list is empty.
     ///
     /// # Errors
-    /// If the profile lacks an identity, no node answers, no centre serves, or none of these nodes.
-    pub async fn of(profile: &Profile, nodes: &[u64]) -> Result<Self, Failure> {
-        let stage = Stage::dial(profile)?;
-        let operators = stage.operator(None)?;
+    /// If the profile lacks an identity, no node responds, or none of the nodes is serving.
+    pub async fn connect(profile: &Profile, nodes: &[u64]) -> Result<Self, Failure> {
+        let connections = Connections::from_profile(profile)?;
+        let operators = connections.operator(None)?;
         let clock = Clock::new(operators.to_vec());
         let now = clock.now().await?;
-        let status = call(operators, |channel| async move {
-            ClusterServiceClient::new(channel)
-                .get_status(request(GetStatusRequest {}))
-                .await
-        });
-        let status = status
+        let status = pool(operators)
+            .send(GetStatusRequest {}, rpc!(ClusterServiceClient::get_status))
             .await
-            .map_err(|status| refusal::failure(&status, refusal::Asked::Read))?;
+            .map_err(|error| refusal::failure(error.status(), refusal::Asked::Read))?;
         let serving = status.centres.iter().find(|centre| centre.serving);
         let centre = serving.and_then(|centre| CentreName::parse(&centre.centre).ok());
         let centre = centre.ok_or_else(|| {
-            Failure::new(Exit::Refused, "no session is open: nobody could log in")
+            Failure::new(Exit::Refused, "no session is open, so logins would fail")
                 .next("tidemark calendar show")
         })?;
-        let front = among(stage.front(&centre), nodes);
+        let front = among(connections.front(&centre), nodes);
         if front.is_empty() {
             return Err(
-                Failure::usage("none of these nodes is of the centre that serves")
+                Failure::usage("none of these nodes is in the serving centre")
                     .next("tidemark status --nodes"),
             );
         }
@@ -128,49 +128,49 @@ impl Crowd {
             front,
             nodes: nodes.to_vec(),
             clock,
-            stage,
+            connections,
             centre,
-            // Another one each second.
+            // Unique per second, so that runs do not collide.
             firm: format!("B{:08}", now.0 / 1_000 % 100_000_000),
-            post: Mutex::new(Post {
+            inbox: Mutex::new(CodeInbox {
                 mailbox: Mailbox::open(profile),
                 codes: BTreeMap::new(),
             }),
             people: Mutex::default(),
-            entered: AtomicUsize::new(0),
+            imported: AtomicUsize::new(0),
         })
     }
 
-    /// The firm's id.
+    /// Returns the test participant's id.
     #[must_use]
     pub fn firm(&self) -> &str {
         &self.firm
     }
 
-    /// The connection of a client as the front end.
+    /// Returns a client's front-end channel.
     pub(super) fn front(&self, client: usize) -> Result<Channel, String> {
         nth(&self.front, client)
     }
 
-    /// The connections as the back end, at the centre that serves.
-    pub(super) fn back(&self) -> Vec<Door> {
-        among(at(self.stage.back(), &self.centre), &self.nodes)
+    /// Returns the back-end endpoints of the target nodes.
+    pub(super) fn back(&self) -> Vec<Endpoint> {
+        among(at(self.connections.back(), &self.centre), &self.nodes)
     }
 
-    /// The same as the first operator.
-    pub(super) fn operators(&self) -> Result<Vec<Door>, Failure> {
-        let doors = at(self.stage.operator(None)?, &self.centre);
-        Ok(among(doors, &self.nodes))
+    /// Returns the first operator's endpoints of the target nodes.
+    pub(super) fn operators(&self) -> Result<Vec<Endpoint>, Failure> {
+        let endpoints = at(self.connections.operator(None)?, &self.centre);
+        Ok(among(endpoints, &self.nodes))
     }
 
-    /// Enters so many accounts of a class into the firm; their ids.
-    pub(super) async fn enter(
+    /// Imports `count` accounts and returns their ids.
+    pub(super) async fn import_accounts(
         &self,
         class: AccountClass,
         count: usize,
     ) -> Result<Vec<String>, Failure> {
         let verifier = verifier()?;
-        let first = self.entered.fetch_add(count, Ordering::Relaxed);
+        let first = self.imported.fetch_add(count, Ordering::Relaxed);
         let ids: Vec<String> = (first..first + count)
             .map(|number| format!("{}U{number:06}", self.firm))
             .collect();
@@ -179,7 +179,7 @@ impl Crowd {
             participant_id: self.firm.clone(),
             title: "Made by tidemark bench".to_owned(),
         };
-        // The firm takes a place in each part.
+        // Each part also holds the participant's row.
         for part in ids.chunks(ROWS_MAX - 1) {
             let row = |(line, id): (u32, &String)| AccountRow {
                 line,
@@ -195,11 +195,11 @@ impl Crowd {
                 participants: vec![firm.clone()],
                 accounts: (1..).zip(part).map(row).collect(),
             };
-            let imported = self.stage.import(&self.clock, None, rows).await;
+            let imported = import_rows(&self.connections, &self.clock, None, rows).await;
             let imported = imported.map_err(Failure::from)?;
             if let Some(problem) = imported.problems.first() {
                 return Err(Failure::internal(format!(
-                    "the firm cannot be entered: {}",
+                    "cannot import the benchmark accounts: {}",
                     problem.text
                 )));
             }
@@ -207,22 +207,24 @@ impl Crowd {
         Ok(ids)
     }
 
-    /// Has so many people enter and set up their apps.
+    /// Imports `count` users and sets up 2FA for each.
     ///
     /// # Errors
-    /// The first refusal.
-    pub async fn gather(&self, count: usize, output: Output) -> Result<(), Failure> {
-        let ids = self.enter(AccountClass::User, count).await?;
+    /// The first failed call.
+    pub async fn add_users(&self, count: usize, output: Output) -> Result<(), Failure> {
+        let ids = self.import_accounts(AccountClass::User, count).await?;
         let mut coming = stream::iter(ids.into_iter().enumerate())
             .map(|(number, id)| self.initiate(number, id))
-            .buffer_unordered(AT_ONCE);
-        let failed = |why: String| Failure::pre_check(format!("an app cannot be set up: {why}"));
+            .buffer_unordered(SETUP_CONCURRENCY);
+        let failed = |why: String| {
+            Failure::pre_check(format!("cannot set up 2FA for a benchmark user: {why}"))
+        };
         let mut there = 0;
         while let Some(person) = coming.try_next().await.map_err(failed)? {
             self.people.lock().await.push_back(person);
             there += 1;
             if there % 100 == 0 || there == count {
-                output.talk(&format!("{there} of {count} people have set up an app"));
+                output.talk(&format!("set up 2FA for {there} of {count} users"));
             }
         }
         Ok(())
@@ -238,7 +240,7 @@ impl Crowd {
             client_address: address(number),
         };
         let asked = node.request_activation(request(asked)).await;
-        asked.map_err(|status| why(&status))?;
+        asked.map_err(failure_key)?;
         let code = self.mailed(&user_id, "activation-code").await?;
         let begin = BeginInitiationRequest {
             request_id: self.clock.request_id(),
@@ -250,13 +252,13 @@ impl Crowd {
             client_address: address(number),
         };
         let begun = node.begin_initiation(request(begin)).await;
-        let begun = begun.map_err(|status| why(&status))?.into_inner();
+        let begun = begun.map_err(failure_key)?.into_inner();
         let secret = begun.authenticator.map(|app| app.secret_base32);
         let seed = Seed::parse(&secret.unwrap_or_default()).map_err(|_| "NO_SEED".to_owned())?;
         let person = Person {
             user_id,
             seed,
-            used: totp::step(self.clock.here()),
+            used: totp::step(self.clock.estimate()),
         };
         let confirm = ConfirmInitiationRequest {
             request_id: self.clock.request_id(),
@@ -266,7 +268,7 @@ impl Crowd {
             client_address: address(number),
         };
         let confirmed = node.confirm_initiation(request(confirm)).await;
-        confirmed.map_err(|status| why(&status))?;
+        confirmed.map_err(failure_key)?;
         Ok(person)
     }
 
@@ -275,64 +277,64 @@ impl Crowd {
         let wanted = (email(user_id), kind.to_owned());
         while Instant::now() < deadline {
             {
-                let mut post = self.post.lock().await;
-                let came = post.mailbox.codes();
-                post.codes.extend(came);
-                if let Some(code) = post.codes.remove(&wanted) {
+                let mut inbox = self.inbox.lock().await;
+                let came = inbox.mailbox.codes();
+                inbox.codes.extend(came);
+                if let Some(code) = inbox.codes.remove(&wanted) {
                     return Ok(code);
                 }
             }
-            tokio::time::sleep(MAIL_LOOK).await;
+            tokio::time::sleep(MAIL_POLL_INTERVAL).await;
         }
         Err("NO_MAIL".to_owned())
     }
 
-    /// Whoever has waited longest, with a code that was not used yet. Where everybody's was, the
-    /// next one is waited for; a simulated clock is moved there.
+    /// Takes the longest-idle user. If that user's current code is spent, waits for the next one,
+    /// or advances a simulated clock to it.
     pub(super) async fn next(&self) -> Result<Person, String> {
         let mut people = self.people.lock().await;
         let mut person = people.pop_front().ok_or("NOBODY_FREE")?;
         let fresh = UnixMs((person.used + 1).saturating_mul(STEP_MS));
-        if self.clock.here() < fresh {
+        if self.clock.estimate() < fresh {
             let waited = self.clock.until(fresh).await;
             waited.map_err(|_| "NO_CLOCK".to_owned())?;
         }
-        person.used = totp::step(self.clock.here());
+        person.used = totp::step(self.clock.estimate());
         Ok(person)
     }
 
-    /// Somebody is free again.
-    pub(super) async fn back_to_the_queue(&self, person: Person) {
+    /// Returns a user to the idle queue.
+    pub(super) async fn release(&self, person: Person) {
         self.people.lock().await.push_back(person);
     }
 }
 
-/// The doors of these nodes, or all where none is named.
-fn among(mut doors: Vec<Door>, nodes: &[u64]) -> Vec<Door> {
-    let is_named = |door: &Door| {
+/// Keeps the endpoints of these nodes, or all if the list is empty.
+fn among(mut endpoints: Vec<Endpoint>, nodes: &[u64]) -> Vec<Endpoint> {
+    let is_named = |endpoint: &Endpoint| {
         nodes
             .iter()
-            .any(|id| crate::operator::slot(*id) == door.node)
+            .any(|id| crate::operator::slot(*id) == endpoint.node)
     };
-    doors.retain(|door| nodes.is_empty() || is_named(door));
-    doors
+    endpoints.retain(|endpoint| nodes.is_empty() || is_named(endpoint));
+    endpoints
 }
 
-/// The channel of a client among some doors.
-pub(super) fn nth(doors: &[Door], client: usize) -> Result<Channel, String> {
-    let at = client.checked_rem(doors.len()).unwrap_or(0);
-    let door = doors.get(at).ok_or("NO_NODE")?;
-    Ok(door.channel.clone())
+/// Assigns clients to endpoints round-robin.
+pub(super) fn nth(endpoints: &[Endpoint], client: usize) -> Result<Channel, String> {
+    let at = client.checked_rem(endpoints.len()).unwrap_or(0);
+    let endpoint = endpoints.get(at).ok_or("NO_NODE")?;
+    Ok(endpoint.channel.clone())
 }
 
 fn email(user_id: &str) -> String {
     format!("{}@bench.example", user_id.to_lowercase())
 }
 
-/// A verifier of the card's password that costs next to nothing to make; checking it costs what
-/// every check does.
+/// Hashes the card password with minimal parameters. Nodes still spend the standard time to check
+/// it.
 fn verifier() -> Result<String, Failure> {
-    let broken = |why: String| Failure::internal(format!("no verifier can be made: {why}"));
+    let broken = |why: String| Failure::internal(format!("cannot hash the card password: {why}"));
     let params = Params::new(8, 1, 1).map_err(|error| broken(error.to_string()))?;
     let mut memory = Memory::new(params).map_err(|error| broken(error.to_string()))?;
     let password = Password::parse(CARD).map_err(|error| broken(error.to_string()))?;
