@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use client::{Endpoint, request};
 use domain::access::approval::Act;
 use proto::operator::v1::centre_service_client::CentreServiceClient;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
@@ -26,7 +27,6 @@ use tests::cast::{CARD, CHAN};
 use tests::cluster::{EAST, WEST, until};
 use tests::login::By;
 use tidemark::commands::cluster::centre::terms;
-use tidemark::drill::{Door, request};
 
 const RUNS: usize = 20;
 /// What is wanted of the gaps' median.
@@ -36,7 +36,7 @@ const GAP_MAX: Duration = Duration::from_secs(10);
 /// How long the client goes on before and after each move.
 const AROUND: Duration = Duration::from_millis(500);
 
-fn door(cluster: &Cluster, operator: usize, node: u64) -> &Door {
+fn door(cluster: &Cluster, operator: usize, node: u64) -> &Endpoint {
     let doors = cluster.operators(operator);
     doors.iter().find(|door| door.node == node).unwrap()
 }

@@ -1,5 +1,6 @@
 //! What delegated administrators and operators do to other people's accounts.
 
+use client::{Endpoint, request, request_as, rpc};
 use domain::access::approval::Act as Signed;
 use prost_types::FieldMask;
 use proto::account::v1::{Account, ChangeReason, Method};
@@ -22,9 +23,10 @@ use proto::approval::v1::Approval;
 use proto::auth::v1::StepUpAct;
 use proto::operator::v1::emergency_service_client::EmergencyServiceClient;
 use proto::operator::v1::{SuspendOnMainLineRequest, SuspendOnMainLineResponse};
-use tidemark::drill::{Door, at, call, request, request_as};
+use tidemark::drill::at;
 use tonic::{Request, Status};
 
+use crate::calls::{call, send};
 use crate::cast::Person;
 use crate::cluster::Cluster;
 use crate::token::{ADDRESS, Token};
@@ -41,7 +43,7 @@ pub enum Admin<'a> {
 impl Admin<'_> {
     /// Where they ask.
     #[must_use]
-    pub fn doors(self, cluster: &Cluster) -> Vec<Door> {
+    pub fn doors(self, cluster: &Cluster) -> Vec<Endpoint> {
         match self {
             Self::Token(_) => cluster.front(),
             Self::Operator(number) => at(cluster.operators(number), &cluster.centre()),
@@ -105,14 +107,11 @@ impl Cluster {
             ..SuspendAccountRequest::default()
         };
         let doors = self.operators_at(self.centre().as_str());
-        call(&doors, |channel| {
-            let message = message.clone();
-            async move {
-                AccountServiceClient::new(channel)
-                    .suspend_account(request(message))
-                    .await
-            }
-        })
+        send(
+            &doors,
+            &message,
+            rpc!(AccountServiceClient::suspend_account),
+        )
         .await
     }
 
@@ -127,14 +126,11 @@ impl Cluster {
             reason: "the card was stolen".to_owned(),
             ..SuspendOnMainLineRequest::default()
         };
-        call(self.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                EmergencyServiceClient::new(channel)
-                    .suspend_on_main_line(request(message))
-                    .await
-            }
-        })
+        send(
+            self.operators(1),
+            &message,
+            rpc!(EmergencyServiceClient::suspend_on_main_line),
+        )
         .await
     }
 
@@ -241,14 +237,11 @@ impl Cluster {
         let message = GetChangeRequestRequest {
             name: name.to_owned(),
         };
-        let answer = call(&Admin::Operator(operator).doors(self), |channel| {
-            let message = message.clone();
-            async move {
-                ChangeRequestServiceClient::new(channel)
-                    .get_change_request(request(message))
-                    .await
-            }
-        })
+        let answer = send(
+            &Admin::Operator(operator).doors(self),
+            &message,
+            rpc!(ChangeRequestServiceClient::get_change_request),
+        )
         .await?;
         let shown = answer.change_request.unwrap();
         let id = name.rsplit('/').next().unwrap().parse().unwrap();
@@ -504,15 +497,7 @@ impl Cluster {
             name: person.resource(),
         };
         let doors = self.operators_at(self.centre().as_str());
-        let answer = call(&doors, |channel| {
-            let message = message.clone();
-            async move {
-                AccountServiceClient::new(channel)
-                    .get_account(request(message))
-                    .await
-            }
-        })
-        .await?;
+        let answer = send(&doors, &message, rpc!(AccountServiceClient::get_account)).await?;
         Ok(answer.account.unwrap())
     }
 
@@ -524,14 +509,11 @@ impl Cluster {
             page_token: String::new(),
         };
         let doors = self.operators_at(self.centre().as_str());
-        let answer = call(&doors, |channel| {
-            let message = message.clone();
-            async move {
-                ReadinessServiceClient::new(channel)
-                    .list_unready_accounts(request(message))
-                    .await
-            }
-        })
+        let answer = send(
+            &doors,
+            &message,
+            rpc!(ReadinessServiceClient::list_unready_accounts),
+        )
         .await
         .unwrap();
         let accounts = answer.accounts.into_iter();

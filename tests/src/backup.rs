@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use clap::Parser as _;
+use client::rpc;
 use proto::operator::v1::TakeBackupRequest;
 use proto::operator::v1::backup_service_client::BackupServiceClient;
 use tidemark::args::Tidemark;
-use tidemark::drill::{call, request};
 use tidemark::exit::Exit;
 use tonic::Status;
 
 use crate::Cluster;
+use crate::calls::send;
 
 /// The first port of a restored cluster: above all that are founded.
 const PORT: u16 = 24_000;
@@ -26,14 +27,11 @@ impl Cluster {
             reason: reason.to_owned(),
             validate_only: false,
         };
-        let mut parts = call(self.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                BackupServiceClient::new(channel)
-                    .take_backup(request(message))
-                    .await
-            }
-        })
+        let mut parts = send(
+            self.operators(1),
+            &message,
+            rpc!(BackupServiceClient::take_backup),
+        )
         .await?;
         let mut file = Vec::new();
         while let Some(part) = parts.message().await? {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use client::{Endpoint, request};
 use credential::password::phc::Params;
 use domain::access::approval::Act;
 use domain::schedule::calendar::{Calendar, Day, Timetable};
@@ -17,9 +18,8 @@ use server::mail::post::Pace;
 use server::node::{Environment, Node};
 use tidemark::approval::Pen;
 use tidemark::bootstrap::{self, Plan, PlannedNode};
-use tidemark::drill::{Clock, Door, Mailbox, Stage, at, request, seen};
+use tidemark::drill::{Clock, Connections, Mailbox, SETTLING_REASONS, at, seen};
 use tidemark::profile::Profile;
-use tidemark::render::refusal;
 use tokio::time::Instant;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -27,6 +27,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
+use crate::calls::reason_of;
 use crate::cast::{self, Pockets};
 
 /// The centre that is primary.
@@ -61,7 +62,7 @@ pub struct Cluster {
     params: Params,
     profile: Profile,
     nodes: Vec<Option<Node>>,
-    stage: Stage,
+    connections: Connections,
     clock: Clock,
     centre: Mutex<CentreName>,
     pub(crate) mailbox: tokio::sync::Mutex<Mailbox>,
@@ -206,14 +207,14 @@ impl Cluster {
         pockets: Pockets,
         params: Params,
     ) -> Self {
-        let stage = Stage::dial(&profile).unwrap();
+        let connections = Connections::from_profile(&profile).unwrap();
         Self {
             nodes: nodes.into_iter().map(Some).collect(),
-            clock: Clock::new(stage.operator(None).unwrap().to_vec()),
+            clock: Clock::new(connections.operator(None).unwrap().to_vec()),
             centre: Mutex::new(CentreName::parse(EAST).unwrap()),
             mailbox: tokio::sync::Mutex::new(Mailbox::open(&profile)),
             pockets: Mutex::new(pockets),
-            stage,
+            connections,
             params,
             folder,
             profile,
@@ -379,8 +380,8 @@ impl Cluster {
 
     /// The doors of an operator, 1 to 3, at every node.
     #[must_use]
-    pub fn operators(&self, number: usize) -> &[Door] {
-        self.stage.operator_number(number).unwrap()
+    pub fn operators(&self, number: usize) -> &[Endpoint] {
+        self.connections.operator_number(number).unwrap()
     }
 
     /// What an operator, 1 to 3, signs for an act, of the main line as it is now.
@@ -389,7 +390,11 @@ impl Cluster {
     /// If no node answers.
     pub async fn signed(&self, operator: usize, act: &Act) -> Approval {
         let seen = seen(self.operators(operator)).await.unwrap();
-        self.stage.pen(operator).unwrap().sign(act, &seen).unwrap()
+        self.connections
+            .pen(operator)
+            .unwrap()
+            .sign(act, &seen)
+            .unwrap()
     }
 
     /// What an operator, 1 to 3, signs with.
@@ -398,25 +403,25 @@ impl Cluster {
     /// If there is no such operator.
     #[must_use]
     pub fn pen(&self, operator: usize) -> &Pen {
-        self.stage.pen(operator).unwrap()
+        self.connections.pen(operator).unwrap()
     }
 
     /// The operator doors at one centre.
     #[must_use]
-    pub fn operators_at(&self, centre: &str) -> Vec<Door> {
+    pub fn operators_at(&self, centre: &str) -> Vec<Endpoint> {
         at(self.operators(1), &CentreName::parse(centre).unwrap())
     }
 
     /// The front-end doors of the centre that people are sent to.
     #[must_use]
-    pub fn front(&self) -> Vec<Door> {
-        self.stage.front(&self.centre())
+    pub fn front(&self) -> Vec<Endpoint> {
+        self.connections.front(&self.centre())
     }
 
     /// The front-end doors of a centre.
     #[must_use]
-    pub fn front_at(&self, centre: &str) -> Vec<Door> {
-        self.stage.front(&CentreName::parse(centre).unwrap())
+    pub fn front_at(&self, centre: &str) -> Vec<Endpoint> {
+        self.connections.front(&CentreName::parse(centre).unwrap())
     }
 
     /// Another connection to one node's front-end listener, as the front end of this id.
@@ -434,8 +439,8 @@ impl Cluster {
 
     /// The back-end doors of every node.
     #[must_use]
-    pub fn back(&self) -> &[Door] {
-        self.stage.back()
+    pub fn back(&self) -> &[Endpoint] {
+        self.connections.back()
     }
 
     /// The centre that people are sent to.
@@ -483,7 +488,7 @@ impl Cluster {
     async fn look(&self, serves: bool) {
         let running: Vec<u64> = self.running().collect();
         let doors = self.front().into_iter();
-        let doors: Vec<Door> = doors.filter(|door| running.contains(&door.node)).collect();
+        let doors: Vec<Endpoint> = doors.filter(|door| running.contains(&door.node)).collect();
         let what = if serves { "it serves" } else { "it is shut" };
         until(what, async || {
             for door in &doors {
@@ -548,21 +553,8 @@ where
 }
 
 fn settles(status: &Status) -> bool {
-    let reason = refusal::reason(status).unwrap_or_default();
-    [
-        "SESSION_CLOSED",
-        "CENTRE_NOT_SERVING",
-        "CENTRE_CHANGING",
-        "NO_LEADER",
-        "LINE_CHANGED",
-        "CLOCK_OFF",
-        "CLOCK_JUMP",
-        "EARLIER_SESSION_OPEN",
-        "OUTSIDE_SESSION",
-        "NO_EVIDENCE",
-        "ALREADY_DONE",
-    ]
-    .contains(&reason.as_str())
+    let error = client::Error::from(status);
+    SETTLING_REASONS.iter().any(|reason| error.is(reason))
 }
 
 /// The reason of a refusal.
@@ -572,6 +564,6 @@ fn settles(status: &Status) -> bool {
 pub fn refused<T>(done: Result<T, Status>) -> String {
     match done {
         Ok(_) => panic!("it was done, not refused"),
-        Err(status) => refusal::reason(&status).unwrap_or_else(|| panic!("no reason: {status:?}")),
+        Err(status) => reason_of(&status).unwrap_or_else(|| panic!("no reason: {status:?}")),
     }
 }

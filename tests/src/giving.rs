@@ -1,6 +1,7 @@
 //! What gives access, step by step: the step-up that a delegated administrator needs, and what
 //! comes of doing without.
 
+use crate::calls::call;
 use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::change_request_service_client::ChangeRequestServiceClient;
@@ -10,7 +11,6 @@ use proto::admin::v1::{
 };
 use proto::auth::v1::StepUpAct;
 use proto::auth::v1::verify_step_up_request::Factor;
-use tidemark::drill::call;
 use tonic::Status;
 
 use crate::administration::Admin;

@@ -1,5 +1,6 @@
 //! Bringing firms and people in, as two operators do it.
 
+use client::rpc;
 use credential::SystemEntropy;
 use credential::password::phc::Params;
 use credential::password::{Memory, hash};
@@ -9,9 +10,9 @@ use proto::admin::v1::import_service_client::ImportServiceClient;
 use proto::admin::v1::{
     AccountRow, ApproveImportRequest, ImportAccountsRequest, ImportAccountsResponse, ParticipantRow,
 };
-use tidemark::drill::{call, request};
 use tonic::Status;
 
+use crate::calls::send;
 use crate::cluster::Cluster;
 
 /// The verifier of a card's password, as the card's issuer hands it out.
@@ -45,14 +46,11 @@ impl Cluster {
             part_digests: terms.parts.iter().map(|part| part.0.to_vec()).collect(),
             approval: Some(self.signed(operator, &terms.act()).await),
         };
-        let answer = call(self.operators(operator), |channel| {
-            let message = message.clone();
-            async move {
-                ImportServiceClient::new(channel)
-                    .approve_import(request(message))
-                    .await
-            }
-        });
+        let answer = send(
+            self.operators(operator),
+            &message,
+            rpc!(ImportServiceClient::approve_import),
+        );
         Ok(answer.await?.approval_count)
     }
 
@@ -73,14 +71,11 @@ impl Cluster {
             accounts,
             ..ImportAccountsRequest::default()
         };
-        call(self.operators(operator), |channel| {
-            let message = message.clone();
-            async move {
-                ImportServiceClient::new(channel)
-                    .import_accounts(request(message))
-                    .await
-            }
-        })
+        send(
+            self.operators(operator),
+            &message,
+            rpc!(ImportServiceClient::import_accounts),
+        )
         .await
     }
 

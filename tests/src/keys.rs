@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use crate::calls::call;
+use client::{Endpoint, request};
 use credential::keys::key_file::{self, Purpose};
 use domain::{NodeId, UnixMs};
 use proto::operator::v1::key_service_client::KeyServiceClient;
@@ -10,8 +12,7 @@ use proto::operator::v1::{
     UseKeyRequest,
 };
 use proto::peer::v1::peer_service_client::PeerServiceClient;
-use tidemark::drill::{Door, call, request};
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::Channel;
 use tonic::{Response, Status};
 use zeroize::Zeroizing;
 
@@ -52,7 +53,7 @@ impl Cluster {
 
     /// The operator's door at one node.
     #[must_use]
-    pub fn operator_at(&self, node: u64) -> Vec<Door> {
+    pub fn operator_at(&self, node: u64) -> Vec<Endpoint> {
         let doors = self.operators(1).iter();
         doors.filter(|door| door.node == node).cloned().collect()
     }
@@ -203,15 +204,13 @@ impl Cluster {
         };
         let (own, other) = (config(from), config(to));
         let text = |path: &std::path::Path| std::fs::read_to_string(path).unwrap();
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(text(&own.anchors.peer)))
-            .identity(Identity::from_pem(
-                text(&own.certificate),
-                text(&own.private_key),
-            ))
-            .domain_name(server::node::peer_name(NodeId(to)));
-        let address = format!("https://{}", other.listen.peer);
-        let endpoint = Endpoint::from_shared(address).unwrap();
-        PeerServiceClient::new(endpoint.tls_config(tls).unwrap().connect_lazy())
+        let name = server::node::peer_name(NodeId(to));
+        let tls = client::Tls::from_pem(
+            &text(&own.anchors.peer),
+            &text(&own.certificate),
+            &text(&own.private_key),
+            &name,
+        );
+        PeerServiceClient::new(tls.channel(&other.listen.peer.to_string()).unwrap())
     }
 }

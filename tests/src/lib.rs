@@ -11,9 +11,10 @@
 
 pub mod administration;
 pub mod backup;
+pub mod calls;
 pub mod cast;
-pub mod client;
 pub mod cluster;
+pub mod front_end;
 pub mod giving;
 pub mod import;
 pub mod keys;

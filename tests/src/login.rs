@@ -1,5 +1,6 @@
 //! Logging in, by card and by one-time password.
 
+use client::{Endpoint, rpc};
 use domain::UnixMs;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
@@ -7,9 +8,10 @@ use proto::auth::v1::{
     BeginLoginRequest, BeginLoginResponse, CardChallenge, CardProof, VerifyFactorRequest,
     VerifyFactorResponse,
 };
-use tidemark::drill::{Door, call, read_challenge, request};
+use tidemark::drill::read_challenge;
 use tonic::Status;
 
+use crate::calls::send;
 use crate::cast::{APP, CARD, OTP, Person};
 use crate::cluster::{Cluster, settled};
 use crate::token::{ADDRESS, Token};
@@ -34,7 +36,7 @@ impl Cluster {
     /// The refusal.
     pub async fn begin(
         &self,
-        doors: &[Door],
+        doors: &[Endpoint],
         person: &Person,
         option: &str,
         password: &str,
@@ -49,7 +51,7 @@ impl Cluster {
     /// The refusal.
     pub async fn begin_from(
         &self,
-        doors: &[Door],
+        doors: &[Endpoint],
         address: &str,
         person: &Person,
         option: &str,
@@ -62,15 +64,7 @@ impl Cluster {
             password: password.to_owned(),
             client_address: address.to_owned(),
         };
-        call(doors, |channel| {
-            let message = message.clone();
-            async move {
-                AuthServiceClient::new(channel)
-                    .begin_login(request(message))
-                    .await
-            }
-        })
-        .await
+        send(doors, &message, rpc!(AuthServiceClient::begin_login)).await
     }
 
     /// Ends a login at one of these doors.
@@ -79,20 +73,12 @@ impl Cluster {
     /// The refusal.
     pub async fn verify(
         &self,
-        doors: &[Door],
+        doors: &[Endpoint],
         login_id: &str,
         factor: Factor,
     ) -> Result<VerifyFactorResponse, Status> {
         let message = self.verification(login_id, factor);
-        call(doors, |channel| {
-            let message = message.clone();
-            async move {
-                AuthServiceClient::new(channel)
-                    .verify_factor(request(message))
-                    .await
-            }
-        })
-        .await
+        send(doors, &message, rpc!(AuthServiceClient::verify_factor)).await
     }
 
     /// The message that ends a login.
@@ -112,7 +98,7 @@ impl Cluster {
     /// The refusal.
     pub async fn log_in_at(
         &self,
-        doors: &[Door],
+        doors: &[Endpoint],
         person: &'static Person,
         option: &str,
         password: &str,

@@ -3,10 +3,11 @@
 
 use std::path::PathBuf;
 
+use client::rpc;
 use proto::operator::v1::GetStatusRequest;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
-use tidemark::drill::{call, request};
 
+use crate::calls::send;
 use crate::cast::Person;
 use crate::cluster::{Cluster, until};
 
@@ -98,11 +99,11 @@ impl Cluster {
 
     /// What operators are told is wrong.
     pub async fn warnings(&self) -> Vec<String> {
-        let answer = call(self.operators(1), |channel| async move {
-            ClusterServiceClient::new(channel)
-                .get_status(request(GetStatusRequest {}))
-                .await
-        });
+        let answer = send(
+            self.operators(1),
+            &GetStatusRequest {},
+            rpc!(ClusterServiceClient::get_status),
+        );
         answer.await.unwrap().reasons
     }
 

@@ -1,5 +1,6 @@
 //! What operators do about the migration: go-live, methods, enrolment, the revocation list.
 
+use client::{Endpoint, request, rpc};
 use credential::pki::authority::Authority;
 use credential::pki::card::Challenge;
 use domain::access::approval::Act;
@@ -22,9 +23,10 @@ use proto::operator::v1::{
     GetRevocationListRequest, GetStatusRequest, RevocationList, SetRevocationListOnBranchRequest,
     SetRevocationListOnBranchResponse, SetRevocationListRequest, SetRevocationListResponse,
 };
-use tidemark::drill::{Door, at, call, request};
+use tidemark::drill::at;
 use tonic::Status;
 
+use crate::calls::{call, send};
 use crate::cast::Person;
 use crate::cluster::Cluster;
 
@@ -54,7 +56,7 @@ impl Cluster {
     /// The refusal.
     pub async fn schedule_go_live_at(
         &self,
-        doors: &[Door],
+        doors: &[Endpoint],
         date: &str,
         approval: Option<Approval>,
     ) -> Said {
@@ -65,14 +67,11 @@ impl Cluster {
             reason: REASON.to_owned(),
             validate_only: false,
         };
-        let answer = call(doors, |channel| {
-            let message = message.clone();
-            async move {
-                ReadinessServiceClient::new(channel)
-                    .schedule_go_live(request(message))
-                    .await
-            }
-        })
+        let answer = send(
+            doors,
+            &message,
+            rpc!(ReadinessServiceClient::schedule_go_live),
+        )
         .await?;
         Ok((answer.approval_count, answer.needed_count))
     }
@@ -95,14 +94,11 @@ impl Cluster {
             reason: REASON.to_owned(),
             validate_only: false,
         };
-        let answer = call(self.operators(operator), |channel| {
-            let message = message.clone();
-            async move {
-                ReadinessServiceClient::new(channel)
-                    .approve_go_live(request(message))
-                    .await
-            }
-        })
+        let answer = send(
+            self.operators(operator),
+            &message,
+            rpc!(ReadinessServiceClient::approve_go_live),
+        )
         .await?;
         Ok((answer.approval_count, answer.needed_count))
     }
@@ -123,14 +119,11 @@ impl Cluster {
             reason: REASON.to_owned(),
             validate_only: false,
         };
-        let answer = call(self.operators(operator), |channel| {
-            let message = message.clone();
-            async move {
-                ReadinessServiceClient::new(channel)
-                    .postpone_go_live(request(message))
-                    .await
-            }
-        })
+        let answer = send(
+            self.operators(operator),
+            &message,
+            rpc!(ReadinessServiceClient::postpone_go_live),
+        )
         .await?;
         Ok((answer.approval_count, answer.needed_count))
     }
@@ -148,14 +141,11 @@ impl Cluster {
             reason: REASON.to_owned(),
             validate_only: false,
         };
-        let answer = call(self.operators(operator), |channel| {
-            let message = message.clone();
-            async move {
-                ReadinessServiceClient::new(channel)
-                    .withdraw_go_live(request(message))
-                    .await
-            }
-        })
+        let answer = send(
+            self.operators(operator),
+            &message,
+            rpc!(ReadinessServiceClient::withdraw_go_live),
+        )
         .await?;
         Ok((answer.approval_count, answer.needed_count))
     }
@@ -201,14 +191,11 @@ impl Cluster {
             reason: REASON.to_owned(),
             validate_only: false,
         };
-        let answer = call(self.operators(operator), |channel| {
-            let message = message.clone();
-            async move {
-                ReadinessServiceClient::new(channel)
-                    .set_login_methods(request(message))
-                    .await
-            }
-        })
+        let answer = send(
+            self.operators(operator),
+            &message,
+            rpc!(ReadinessServiceClient::set_login_methods),
+        )
         .await?;
         Ok((answer.approval_count, answer.needed_count))
     }
@@ -230,27 +217,24 @@ impl Cluster {
     /// The refusal.
     pub async fn remind(
         &self,
-        doors: &[Door],
+        doors: &[Endpoint],
         message: &SendRemindersRequest,
     ) -> Result<SendRemindersResponse, Status> {
-        call(doors, |channel| {
-            let message = message.clone();
-            async move {
-                ReadinessServiceClient::new(channel)
-                    .send_reminders(request(message))
-                    .await
-            }
-        })
+        send(
+            doors,
+            &message,
+            rpc!(ReadinessServiceClient::send_reminders),
+        )
         .await
     }
 
     /// Go-live and methods, as operators see them.
     pub async fn migration(&self) -> GetMigrationResponse {
-        let answer = call(self.operators(1), |channel| async move {
-            ReadinessServiceClient::new(channel)
-                .get_migration(request(GetMigrationRequest {}))
-                .await
-        });
+        let answer = send(
+            self.operators(1),
+            &GetMigrationRequest {},
+            rpc!(ReadinessServiceClient::get_migration),
+        );
         answer.await.unwrap()
     }
 
@@ -269,14 +253,11 @@ impl Cluster {
             session: session.to_owned(),
             ..EnrolParticipantRequest::default()
         };
-        call(self.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                ParticipantServiceClient::new(channel)
-                    .enrol_participant(request(message))
-                    .await
-            }
-        })
+        send(
+            self.operators(1),
+            &message,
+            rpc!(ParticipantServiceClient::enrol_participant),
+        )
         .await
     }
 
@@ -295,14 +276,11 @@ impl Cluster {
             session: session.to_owned(),
             ..WithdrawEnrolmentRequest::default()
         };
-        let answer = call(self.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                ParticipantServiceClient::new(channel)
-                    .withdraw_enrolment(request(message))
-                    .await
-            }
-        })
+        let answer = send(
+            self.operators(1),
+            &message,
+            rpc!(ParticipantServiceClient::withdraw_enrolment),
+        )
         .await?;
         Ok(answer.participant.unwrap().enrolled_sessions)
     }
@@ -341,14 +319,11 @@ impl Cluster {
             list: list.as_bytes().to_vec(),
             dry_run: false,
         };
-        call(self.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                RevocationListServiceClient::new(channel)
-                    .set_revocation_list(request(message))
-                    .await
-            }
-        })
+        send(
+            self.operators(1),
+            &message,
+            rpc!(RevocationListServiceClient::set_revocation_list),
+        )
         .await
     }
 
@@ -366,14 +341,11 @@ impl Cluster {
             dry_run: false,
         };
         let doors = at(self.operators(1), &self.centre());
-        call(&doors, |channel| {
-            let message = message.clone();
-            async move {
-                RevocationListServiceClient::new(channel)
-                    .set_revocation_list_on_branch(request(message))
-                    .await
-            }
-        })
+        send(
+            &doors,
+            &message,
+            rpc!(RevocationListServiceClient::set_revocation_list_on_branch),
+        )
         .await
     }
 
@@ -392,11 +364,11 @@ impl Cluster {
 
     /// The revocation list that is held; there is one card authority.
     pub async fn revocations(&self) -> Option<RevocationList> {
-        let answer = call(self.operators(1), |channel| async move {
-            RevocationListServiceClient::new(channel)
-                .get_revocation_list(request(GetRevocationListRequest {}))
-                .await
-        });
+        let answer = send(
+            self.operators(1),
+            &GetRevocationListRequest {},
+            rpc!(RevocationListServiceClient::get_revocation_list),
+        );
         answer.await.unwrap().revocation_lists.pop()
     }
 
@@ -406,24 +378,21 @@ impl Cluster {
             parent: "participants/-".to_owned(),
         };
         let doors = self.operators_at(self.centre().as_str());
-        let answer = call(&doors, |channel| {
-            let message = message.clone();
-            async move {
-                ReadinessServiceClient::new(channel)
-                    .get_readiness_report(request(message))
-                    .await
-            }
-        });
+        let answer = send(
+            &doors,
+            &message,
+            rpc!(ReadinessServiceClient::get_readiness_report),
+        );
         answer.await.unwrap().participants
     }
 
     /// What the status says is not as it should be.
     pub async fn status_reasons(&self) -> Vec<String> {
-        let answer = call(self.operators(1), |channel| async move {
-            ClusterServiceClient::new(channel)
-                .get_status(request(GetStatusRequest {}))
-                .await
-        });
+        let answer = send(
+            self.operators(1),
+            &GetStatusRequest {},
+            rpc!(ClusterServiceClient::get_status),
+        );
         answer.await.unwrap().reasons
     }
 

@@ -1,5 +1,6 @@
 //! What operators do to a participant as a whole.
 
+use client::rpc;
 use domain::access::approval::Act as Signed;
 use domain::directory::participant::{Act, Wanted};
 use proto::admin::v1::participant_service_client::ParticipantServiceClient;
@@ -11,9 +12,9 @@ use proto::operator::v1::emergency_service_client::EmergencyServiceClient;
 use proto::operator::v1::{
     SuspendParticipantOnMainLineRequest, SuspendParticipantOnMainLineResponse,
 };
-use tidemark::drill::{call, request};
 use tonic::Status;
 
+use crate::calls::send;
 use crate::cluster::Cluster;
 
 const REASON: &str = "by order of the board";
@@ -33,14 +34,11 @@ impl Cluster {
             }),
             ..CreateParticipantRequest::default()
         };
-        let entered = call(self.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                ParticipantServiceClient::new(channel)
-                    .create_participant(request(message))
-                    .await
-            }
-        });
+        let entered = send(
+            self.operators(1),
+            &message,
+            rpc!(ParticipantServiceClient::create_participant),
+        );
         entered.await.map(drop)
     }
 
@@ -52,14 +50,11 @@ impl Cluster {
         let message = GetParticipantRequest {
             name: format!("participants/{id}"),
         };
-        let answer = call(self.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                ParticipantServiceClient::new(channel)
-                    .get_participant(request(message))
-                    .await
-            }
-        });
+        let answer = send(
+            self.operators(1),
+            &message,
+            rpc!(ParticipantServiceClient::get_participant),
+        );
         Ok(answer.await?.participant.unwrap())
     }
 
@@ -79,14 +74,11 @@ impl Cluster {
             validate_only,
         };
         let doors = self.operators_at(self.centre().as_str());
-        call(&doors, |channel| {
-            let message = message.clone();
-            async move {
-                ParticipantServiceClient::new(channel)
-                    .suspend_participant(request(message))
-                    .await
-            }
-        })
+        send(
+            &doors,
+            &message,
+            rpc!(ParticipantServiceClient::suspend_participant),
+        )
         .await
     }
 
@@ -104,14 +96,11 @@ impl Cluster {
             reason: REASON.to_owned(),
             validate_only: false,
         };
-        call(self.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                EmergencyServiceClient::new(channel)
-                    .suspend_participant_on_main_line(request(message))
-                    .await
-            }
-        })
+        send(
+            self.operators(1),
+            &message,
+            rpc!(EmergencyServiceClient::suspend_participant_on_main_line),
+        )
         .await
     }
 
@@ -140,14 +129,11 @@ impl Cluster {
             approval: Some(approval),
             validate_only: false,
         };
-        let answer = call(self.operators(operator), |channel| {
-            let message = message.clone();
-            async move {
-                ParticipantServiceClient::new(channel)
-                    .resume_participant(request(message))
-                    .await
-            }
-        });
+        let answer = send(
+            self.operators(operator),
+            &message,
+            rpc!(ParticipantServiceClient::resume_participant),
+        );
         let said = answer.await?;
         Ok((said.approval_count, said.needed_count))
     }
@@ -171,14 +157,11 @@ impl Cluster {
             approval: Some(approval),
             validate_only: false,
         };
-        let answer = call(self.operators(operator), |channel| {
-            let message = message.clone();
-            async move {
-                ParticipantServiceClient::new(channel)
-                    .delete_participant(request(message))
-                    .await
-            }
-        });
+        let answer = send(
+            self.operators(operator),
+            &message,
+            rpc!(ParticipantServiceClient::delete_participant),
+        );
         let said = answer.await?;
         Ok((said.approval_count, said.needed_count))
     }

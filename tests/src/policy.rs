@@ -1,12 +1,13 @@
 //! The policy, as two operators set it.
 
+use client::rpc;
 use domain::access::approval::Act;
 use domain::access::policy::Policy;
 use proto::operator::v1::policy_service_client::PolicyServiceClient;
 use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
-use tidemark::drill::{call, request};
 use tonic::Status;
 
+use crate::calls::send;
 use crate::cluster::Cluster;
 
 impl Cluster {
@@ -15,11 +16,11 @@ impl Cluster {
     /// # Panics
     /// If it cannot be read.
     pub async fn policy(&self) -> Policy {
-        let answer = call(self.operators(1), |channel| async move {
-            PolicyServiceClient::new(channel)
-                .get_policy(request(GetPolicyRequest {}))
-                .await
-        });
+        let answer = send(
+            self.operators(1),
+            &GetPolicyRequest {},
+            rpc!(PolicyServiceClient::get_policy),
+        );
         toml::from_str(&answer.await.unwrap().policy_toml).unwrap()
     }
 
@@ -35,14 +36,11 @@ impl Cluster {
             approval: Some(self.signed(operator, &act).await),
             ..SetPolicyRequest::default()
         };
-        let answer = call(self.operators(operator), |channel| {
-            let message = message.clone();
-            async move {
-                PolicyServiceClient::new(channel)
-                    .set_policy(request(message))
-                    .await
-            }
-        });
+        let answer = send(
+            self.operators(operator),
+            &message,
+            rpc!(PolicyServiceClient::set_policy),
+        );
         Ok(answer.await?.approval_count)
     }
 

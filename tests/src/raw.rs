@@ -1,8 +1,8 @@
 //! Messages as bytes, so that a test can send what no client of ours would.
 
 use bytes::{Buf, BufMut, Bytes};
+use client::Endpoint;
 use http::uri::PathAndQuery;
-use tidemark::drill::Door;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
@@ -53,7 +53,7 @@ impl Decoder for RawCodec {
 ///
 /// # Panics
 /// If the connection is gone.
-pub async fn send(door: &Door, path: &str, bytes: Vec<u8>) -> Result<(), Status> {
+pub async fn send(door: &Endpoint, path: &str, bytes: Vec<u8>) -> Result<(), Status> {
     send_request(door, path, Request::new(bytes)).await
 }
 
@@ -83,7 +83,7 @@ pub async fn send_whole(channel: &Channel, path: &str, bytes: Vec<u8>) -> Result
 /// # Panics
 /// If the connection is gone.
 pub async fn send_request(
-    door: &Door,
+    door: &Endpoint,
     path: &str,
     request: Request<Vec<u8>>,
 ) -> Result<(), Status> {

@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use client::{Endpoint, rpc};
 use domain::CentreName;
 use proto::admin::v1::ListParticipantsRequest;
 use proto::admin::v1::participant_service_client::ParticipantServiceClient;
-use tidemark::drill::{Door, call, request};
-use tidemark::render::refusal;
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
+use crate::calls::{reason_of, send};
 use crate::cast::{self, CARD};
 use crate::cluster::{Cluster, settled};
 use crate::login::By;
 
 /// How long somebody is to wait who has tried too often.
 fn rate_limited(status: &Status) -> Option<Duration> {
-    let is_limited = refusal::reason(status).as_deref() == Some("RATE_LIMITED");
+    let is_limited = reason_of(status).as_deref() == Some("RATE_LIMITED");
     let told = status.get_details_retry_info().filter(|_| is_limited);
     told.and_then(|told| told.retry_delay)
 }
@@ -216,7 +216,7 @@ impl Record {
     pub async fn passwords_hold(
         &self,
         cluster: &Cluster,
-        doors: &[Door],
+        doors: &[Endpoint],
         counts: impl Fn(&Answer) -> bool,
     ) {
         let mut asked: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -306,7 +306,7 @@ impl Cluster {
     ///
     /// # Panics
     /// If they tell nothing.
-    pub async fn firms_at(&self, doors: &[Door]) -> BTreeSet<String> {
+    pub async fn firms_at(&self, doors: &[Endpoint]) -> BTreeSet<String> {
         let (mut firms, mut page_token) = (BTreeSet::new(), String::new());
         loop {
             let message = ListParticipantsRequest {
@@ -314,14 +314,11 @@ impl Cluster {
                 page_size: 500,
                 page_token,
             };
-            let page = call(doors, |channel| {
-                let message = message.clone();
-                async move {
-                    ParticipantServiceClient::new(channel)
-                        .list_participants(request(message))
-                        .await
-                }
-            });
+            let page = send(
+                doors,
+                &message,
+                rpc!(ParticipantServiceClient::list_participants),
+            );
             let page = page.await.unwrap();
             let names = page.participants.iter().map(|one| one.name.as_str());
             let ids = names.map(|name| name.trim_start_matches("participants/").to_owned());

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use client::{Endpoint, request, request_as};
 use proto::account::v1::ChangeReason;
 use proto::admin::v1::participant_service_client::ParticipantServiceClient;
 use proto::admin::v1::{CreateParticipantRequest, Participant};
@@ -16,12 +17,12 @@ use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{BeginLoginRequest, CardProof, ChangePasswordRequest, VerifyFactorRequest};
 use server::transport::gate::PROTECTION;
-use tidemark::drill::{Clock, Door, read_challenge, request, request_as};
-use tidemark::render::refusal;
+use tidemark::drill::{Clock, read_challenge};
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
+use crate::calls::reason_of;
 use crate::cast::{CARD, Person, Pockets};
 use crate::cluster::{Cluster, local, until_said};
 use crate::record::{Answer, Asked, Came, Kept, Record};
@@ -80,7 +81,7 @@ impl Recorder {
     }
 
     /// Somebody logs in by card again and again, with Friday's password.
-    pub fn logs_in(&mut self, person: &'static Person, doors: Vec<Door>) {
+    pub fn logs_in(&mut self, person: &'static Person, doors: Vec<Endpoint>) {
         let mut client = self.client(doors);
         self.tasks.push(tokio::spawn(async move {
             while client.goes_on().await {
@@ -92,7 +93,7 @@ impl Recorder {
     }
 
     /// Somebody changes the card's password again and again, and logs in with each.
-    pub fn changes_password(&mut self, person: &'static Person, doors: Vec<Door>) {
+    pub fn changes_password(&mut self, person: &'static Person, doors: Vec<Endpoint>) {
         let mut client = self.client(doors);
         self.tasks.push(tokio::spawn(async move {
             let mut held = Held {
@@ -111,7 +112,7 @@ impl Recorder {
 
     /// An operator enters one firm after another, whose names begin with this letter; no other
     /// recorder has names like these.
-    pub fn enters_firms(&mut self, letter: char, doors: Vec<Door>) {
+    pub fn enters_firms(&mut self, letter: char, doors: Vec<Endpoint>) {
         let mut client = self.client(doors);
         let round = self.round;
         self.tasks.push(tokio::spawn(async move {
@@ -126,7 +127,7 @@ impl Recorder {
         }));
     }
 
-    fn client(&self, doors: Vec<Door>) -> Client {
+    fn client(&self, doors: Vec<Endpoint>) -> Client {
         Client {
             answers: Arc::clone(&self.answers),
             stop: Arc::clone(&self.stop),
@@ -192,7 +193,7 @@ struct Client {
     clock: Arc<Clock>,
     pockets: Arc<Pockets>,
     pause: Duration,
-    doors: Vec<Door>,
+    doors: Vec<Endpoint>,
     at: usize,
 }
 
@@ -208,13 +209,13 @@ impl Client {
         tokio::time::sleep(PAUSE).await;
     }
 
-    fn note(&self, asked: Asked, door: &Door, began: Instant, came: Came) {
+    fn note(&self, asked: Asked, door: &Endpoint, began: Instant, came: Came) {
         let mut answers = self.answers.lock().unwrap();
         assert!(answers.len() < ANSWERS_MAX, "the record is full");
         answers.push(Answer {
             asked,
             node: door.node,
-            centre: door.centre.clone(),
+            centre: door.centre.parse().unwrap(),
             began,
             ended: Instant::now(),
             came,
@@ -370,7 +371,7 @@ fn kept<T>(answer: &Response<T>) -> Kept {
 
 /// What a refusal says of the request: done before, surely not done by this try, or unknown.
 fn read(status: &Status) -> Came {
-    match refusal::reason(status) {
+    match reason_of(status) {
         // Without an answer of its own: nothing is known of what else it said.
         Some(reason) if reason == "ALREADY_DONE" => Came::Acknowledged(Kept::Alone),
         Some(reason) if reason == "OUTCOME_UNKNOWN" => Came::Unknown(reason),
@@ -382,6 +383,6 @@ fn read(status: &Status) -> Came {
 /// Whether another node, or the same one later, may do what this one refused.
 fn passes(status: &Status) -> bool {
     let elsewhere = ["CENTRE_NOT_SERVING", "SESSION_CLOSED", "BRANCH_OPEN"];
-    let reason = refusal::reason(status).unwrap_or_default();
-    refusal::passing(status) || elsewhere.contains(&reason.as_str())
+    let reason = reason_of(status).unwrap_or_default();
+    status.code() == tonic::Code::Unavailable || elsewhere.contains(&reason.as_str())
 }

@@ -1,10 +1,10 @@
 //! What one person took away, and who looks at it afterwards.
 
+use crate::calls::call;
 use proto::admin::v1::change_request_service_client::ChangeRequestServiceClient;
 use proto::admin::v1::{
     ActReview, ActReviewState, ListActReviewsRequest, ReviewActRequest, ReviewActResponse,
 };
-use tidemark::drill::call;
 use tonic::Status;
 
 use crate::administration::Admin;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use client::{Endpoint, request, rpc};
 use domain::access::approval::Act;
 use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::audit::v1::{
@@ -17,10 +18,9 @@ use proto::operator::v1::{
     OpenSessionRequest, PlanAct, PlanStage, PreviewRolloverRequest, PreviewRolloverResponse,
     RollOverRequest, RollOverResponse, SessionEntry,
 };
-use tidemark::drill::{Door, call, request};
-use tidemark::render::refusal;
 use tonic::Status;
 
+use crate::calls::{call, reason_of, send};
 use crate::cluster::{Cluster, EAST, S2, WEST, settled, until};
 
 impl Cluster {
@@ -70,14 +70,11 @@ impl Cluster {
             plan_digest: plan.plan_digest,
             validate_only: false,
         };
-        let answer = call(self.operators(operator), |channel| {
-            let message = message.clone();
-            async move {
-                SessionServiceClient::new(channel)
-                    .approve_plan(request(message))
-                    .await
-            }
-        })
+        let answer = send(
+            self.operators(operator),
+            &message,
+            rpc!(SessionServiceClient::approve_plan),
+        )
         .await?;
         Ok(answer.approval_count)
     }
@@ -101,14 +98,11 @@ impl Cluster {
             session: S2.to_owned(),
             validate_only: false,
         };
-        let answer = call(self.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                SessionServiceClient::new(channel)
-                    .open_session(request(message))
-                    .await
-            }
-        })
+        let answer = send(
+            self.operators(1),
+            &message,
+            rpc!(SessionServiceClient::open_session),
+        )
         .await?;
         Ok(answer.boundary.unwrap())
     }
@@ -150,14 +144,11 @@ impl Cluster {
             session: S2.to_owned(),
             validate_only: false,
         };
-        call(&self.operators_at(WEST), |channel| {
-            let message = message.clone();
-            async move {
-                SessionServiceClient::new(channel)
-                    .close_session(request(message))
-                    .await
-            }
-        })
+        send(
+            &self.operators_at(WEST),
+            &message,
+            rpc!(SessionServiceClient::close_session),
+        )
         .await
     }
 
@@ -169,7 +160,7 @@ impl Cluster {
         match self.close().await {
             Ok(_) => {}
             Err(status) => {
-                let reason = refusal::reason(&status).unwrap_or_default();
+                let reason = reason_of(&status).unwrap_or_default();
                 let is_closed = reason.starts_with("ALREADY_") || reason == "SESSION_CLOSED";
                 assert!(is_closed, "{status:?}");
             }
@@ -185,14 +176,11 @@ impl Cluster {
             session: S2.to_owned(),
             ..PreviewRolloverRequest::default()
         };
-        call(self.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                SessionServiceClient::new(channel)
-                    .preview_rollover(request(message))
-                    .await
-            }
-        })
+        send(
+            self.operators(1),
+            &message,
+            rpc!(SessionServiceClient::preview_rollover),
+        )
         .await
     }
 
@@ -211,14 +199,11 @@ impl Cluster {
             accept_gap: String::new(),
             validate_only: false,
         };
-        call(self.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                SessionServiceClient::new(channel)
-                    .roll_over(request(message))
-                    .await
-            }
-        })
+        send(
+            self.operators(1),
+            &message,
+            rpc!(SessionServiceClient::roll_over),
+        )
         .await
     }
 
@@ -259,20 +244,17 @@ impl Cluster {
     }
 
     /// The main line's digests at one node: at an entry, or at its last one.
-    pub async fn digests(&self, door: &Door, log_id: Option<LogId>) -> (LogId, Digests) {
+    pub async fn digests(&self, door: &Endpoint, log_id: Option<LogId>) -> (LogId, Digests) {
         let message = GetDigestsRequest {
             line: "main".to_owned(),
             log_id,
             wait: true,
         };
-        let answer = call(std::slice::from_ref(door), |channel| {
-            let message = message.clone();
-            async move {
-                ClusterServiceClient::new(channel)
-                    .get_digests(request(message))
-                    .await
-            }
-        })
+        let answer = send(
+            std::slice::from_ref(door),
+            &message,
+            rpc!(ClusterServiceClient::get_digests),
+        )
         .await
         .unwrap();
         (answer.log_id.unwrap(), answer.digests.unwrap())
@@ -285,7 +267,7 @@ impl Cluster {
     pub async fn agreed_digests(&self) -> Digests {
         let running: Vec<u64> = self.running().collect();
         let doors = self.operators(1).iter();
-        let doors: Vec<&Door> = doors.filter(|door| running.contains(&door.node)).collect();
+        let doors: Vec<&Endpoint> = doors.filter(|door| running.contains(&door.node)).collect();
         let (last, agreed) = self.digests(doors[0], None).await;
         for door in doors {
             let (_, found) = self.digests(door, Some(last)).await;
@@ -297,7 +279,7 @@ impl Cluster {
     /// A node's log of the main line, written to a file by itself (I4).
     pub async fn export(&self, node: u64) -> PathBuf {
         let doors = self.operators(1).iter();
-        let doors: Vec<Door> = doors.filter(|door| door.node == node).cloned().collect();
+        let doors: Vec<Endpoint> = doors.filter(|door| door.node == node).cloned().collect();
         let mut chunks = call(&doors, |channel| async move {
             ClusterServiceClient::new(channel)
                 .export_log(request(ExportLogRequest {
@@ -330,7 +312,7 @@ impl Cluster {
     }
 
     /// The audit trail of a line: `main`, or a branch's name.
-    pub async fn audit(&self, doors: &[Door], line: &str) -> Vec<AuditEvent> {
+    pub async fn audit(&self, doors: &[Endpoint], line: &str) -> Vec<AuditEvent> {
         let mut events = Vec::new();
         let mut page_token = String::new();
         loop {
@@ -340,16 +322,9 @@ impl Cluster {
                 page_token,
                 ..ListAuditEventsRequest::default()
             };
-            let answer = call(doors, |channel| {
-                let message = message.clone();
-                async move {
-                    AuditServiceClient::new(channel)
-                        .list_audit_events(request(message))
-                        .await
-                }
-            })
-            .await
-            .unwrap();
+            let answer = send(doors, &message, rpc!(AuditServiceClient::list_audit_events))
+                .await
+                .unwrap();
             events.extend(answer.events);
             if answer.next_page_token.is_empty() {
                 return events;

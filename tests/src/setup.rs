@@ -1,5 +1,6 @@
 //! Setting up 2FA, and changing what was set up.
 
+use client::{request_as, rpc};
 use proto::account::v1::{ChangeReason, Channel as OtpChannel};
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;
@@ -11,9 +12,9 @@ use proto::auth::v1::{
     ConfirmInitiationResponse, ConfirmReplaceChannelRequest, ConfirmReplaceChannelResponse,
     RequestActivationRequest, RequestActivationResponse, StepUpAct, VerifyStepUpRequest,
 };
-use tidemark::drill::{call, request, request_as};
 use tonic::Status;
 
+use crate::calls::{call, send};
 use crate::cast::{APP, CARD, OTP, Person};
 use crate::cluster::Cluster;
 use crate::token::{ADDRESS, Token};
@@ -34,14 +35,11 @@ impl Cluster {
             portal: person.portal().into(),
             client_address: ADDRESS.to_owned(),
         };
-        call(&self.front(), |channel| {
-            let message = message.clone();
-            async move {
-                AuthServiceClient::new(channel)
-                    .request_activation(request(message))
-                    .await
-            }
-        })
+        send(
+            &self.front(),
+            &message,
+            rpc!(AuthServiceClient::request_activation),
+        )
         .await
     }
 
@@ -65,14 +63,11 @@ impl Cluster {
             client_address: ADDRESS.to_owned(),
             proof: Some(proof),
         };
-        call(&self.front(), |channel| {
-            let message = message.clone();
-            async move {
-                AuthServiceClient::new(channel)
-                    .begin_initiation(request(message))
-                    .await
-            }
-        })
+        send(
+            &self.front(),
+            &message,
+            rpc!(AuthServiceClient::begin_initiation),
+        )
         .await
     }
 
@@ -93,14 +88,11 @@ impl Cluster {
             new_password: password.to_owned(),
             client_address: ADDRESS.to_owned(),
         };
-        call(&self.front(), |channel| {
-            let message = message.clone();
-            async move {
-                AuthServiceClient::new(channel)
-                    .confirm_initiation(request(message))
-                    .await
-            }
-        })
+        send(
+            &self.front(),
+            &message,
+            rpc!(AuthServiceClient::confirm_initiation),
+        )
         .await
     }
 

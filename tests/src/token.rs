@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use client::{request, request_as, rpc};
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::{LogoutRequest, VerifyFactorResponse};
 use proto::token::v1::token_service_client::TokenServiceClient;
 use proto::token::v1::{IntrospectTokenRequest, Introspection};
-use tidemark::drill::{call, request, request_as};
-use tidemark::render::refusal;
 use tonic::Status;
 
+use crate::calls::{call, reason_of, send};
 use crate::cast::Person;
 use crate::cluster::{Cluster, until};
 
@@ -55,15 +55,7 @@ impl Cluster {
     pub async fn introspect(&self, token: &Token, scope: &str) -> Introspection {
         let doors = tidemark::drill::at(self.back(), &self.centre());
         let message = token.question(scope, false);
-        let answer = call(&doors, |channel| {
-            let message = message.clone();
-            async move {
-                TokenServiceClient::new(channel)
-                    .introspect_token(request(message))
-                    .await
-            }
-        })
-        .await;
+        let answer = send(&doors, &message, rpc!(TokenServiceClient::introspect_token)).await;
         answer.unwrap().introspection.unwrap()
     }
 
@@ -90,7 +82,7 @@ impl Cluster {
                 let dead = match answer {
                     Ok(answer) => !answer.into_inner().introspection.unwrap().active,
                     Err(status) => {
-                        let reason = refusal::reason(&status).unwrap_or_default();
+                        let reason = reason_of(&status).unwrap_or_default();
                         ["CENTRE_NOT_SERVING", "SESSION_CLOSED", "BRANCH_OPEN"]
                             .contains(&reason.as_str())
                     }

@@ -1,6 +1,7 @@
 //! What delegated administrators give, at DMS with their own tokens: one asks for it, and another
 //! approves it. Nothing is changed before.
 
+use client::rpc;
 use proto::account::v1::{Account, ChangeReason, Method};
 use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::admin::v1::change_act::Act;
@@ -13,9 +14,8 @@ use proto::admin::v1::{
 use proto::auth::v1::StepUpAct;
 use proto::auth::v1::verify_step_up_request::Factor;
 use tests::Person;
-use tonic::transport::Channel;
 
-use super::{FIRM, FrontEnd, PERSON_AT, request};
+use super::{FIRM, FrontEnd, PERSON_AT};
 
 /// What is asked for.
 fn act(of: Act) -> Option<ChangeAct> {
@@ -23,14 +23,6 @@ fn act(of: Act) -> Option<ChangeAct> {
 }
 
 impl FrontEnd<'_> {
-    pub(super) fn accounts(&self) -> AccountServiceClient<Channel> {
-        AccountServiceClient::new(self.channel.clone())
-    }
-
-    pub(super) fn requests(&self) -> ChangeRequestServiceClient<Channel> {
-        ChangeRequestServiceClient::new(self.channel.clone())
-    }
-
     /// What gives access wants the card once more.
     async fn step_up_by_card(&self, admin: &Person, token: &str, act: (StepUpAct, &str)) {
         self.step_up(token, act, async |begun| {
@@ -46,12 +38,15 @@ impl FrontEnd<'_> {
             client_address: PERSON_AT.to_owned(),
             ..asked
         };
-        let made = self.call(|| {
-            let (mut service, message) = (self.requests(), message.clone());
-            let request = request(message, Some(token));
-            async move { service.create_change_request(request).await }
-        });
-        let made = made.await.unwrap();
+        let made = self
+            .pool
+            .with_token(token)
+            .send(
+                message.clone(),
+                rpc!(ChangeRequestServiceClient::create_change_request),
+            )
+            .await;
+        let made = made.unwrap();
         println!(
             "asked about {}, {}: {}",
             message.account, message.reason, made.notice
@@ -136,9 +131,15 @@ impl FrontEnd<'_> {
             state: ChangeRequestState::Open.into(),
             ..ListChangeRequestsRequest::default()
         };
-        let mut service = self.requests();
-        let waiting = service.list_change_requests(request(message, Some(token)));
-        let waiting = waiting.await.unwrap().into_inner().change_requests;
+        let waiting = self
+            .pool
+            .with_token(token)
+            .send(
+                message,
+                rpc!(ChangeRequestServiceClient::list_change_requests),
+            )
+            .await;
+        let waiting = waiting.unwrap().change_requests;
         let found = waiting.iter().find(|request| request.name == name).unwrap();
         println!("  waits: {}, because: {}", found.account, found.reason);
         let act = (StepUpAct::ApproveChangeRequest, name);
@@ -149,12 +150,15 @@ impl FrontEnd<'_> {
             client_address: PERSON_AT.to_owned(),
             ..ApproveChangeRequestRequest::default()
         };
-        let done = self.call(|| {
-            let (mut service, message) = (self.requests(), message.clone());
-            let request = request(message, Some(token));
-            async move { service.approve_change_request(request).await }
-        });
-        println!("  approved: {}", done.await.unwrap().notice);
+        let done = self
+            .pool
+            .with_token(token)
+            .send(
+                message,
+                rpc!(ChangeRequestServiceClient::approve_change_request),
+            )
+            .await;
+        println!("  approved: {}", done.unwrap().notice);
     }
 
     /// Or refuses it, and says why.
@@ -166,12 +170,15 @@ impl FrontEnd<'_> {
             client_address: PERSON_AT.to_owned(),
             ..RejectChangeRequestRequest::default()
         };
-        let done = self.call(|| {
-            let (mut service, message) = (self.requests(), message.clone());
-            let request = request(message, Some(token));
-            async move { service.reject_change_request(request).await }
-        });
-        done.await.unwrap();
+        let done = self
+            .pool
+            .with_token(token)
+            .send(
+                message,
+                rpc!(ChangeRequestServiceClient::reject_change_request),
+            )
+            .await;
+        done.unwrap();
         println!("  rejected");
     }
 
@@ -183,12 +190,15 @@ impl FrontEnd<'_> {
             client_address: PERSON_AT.to_owned(),
             ..WithdrawChangeRequestRequest::default()
         };
-        let done = self.call(|| {
-            let (mut service, message) = (self.requests(), message.clone());
-            let request = request(message, Some(token));
-            async move { service.withdraw_change_request(request).await }
-        });
-        done.await.unwrap();
+        let done = self
+            .pool
+            .with_token(token)
+            .send(
+                message,
+                rpc!(ChangeRequestServiceClient::withdraw_change_request),
+            )
+            .await;
+        done.unwrap();
         println!("  withdrawn");
     }
 
@@ -209,10 +219,14 @@ impl FrontEnd<'_> {
             client_address: PERSON_AT.to_owned(),
             ..IssueActivationCodeRequest::default()
         };
-        // Not repeated by itself: the answer holds a secret, and is told once.
-        let mut service = self.accounts();
-        let issued = service.issue_activation_code(request(message, Some(token)));
-        let issued = issued.await.unwrap().into_inner();
+        // The response holds a secret and is sent only once, so a retry cannot recover it.
+        let issued = self
+            .pool
+            .with_token(token)
+            .at_most_once()
+            .send(message, rpc!(AccountServiceClient::issue_activation_code))
+            .await;
+        let issued = issued.unwrap();
         println!("half a code for {}: {}", person.id, issued.notice);
         issued.second_half
     }

@@ -7,7 +7,7 @@ use proto::token::v1::{IntrospectTokenRequest, Introspection, WatchRevocationsRe
 use tests::cast::TAM;
 use tonic::transport::Channel;
 
-use super::{FrontEnd, request};
+use super::FrontEnd;
 
 /// Whether a token is good for what the back end is about to do.
 async fn introspect(service: &TokenServiceClient<Channel>, token: &str) -> Introspection {
@@ -20,7 +20,7 @@ async fn introspect(service: &TokenServiceClient<Channel>, token: &str) -> Intro
         ..IntrospectTokenRequest::default()
     };
     let mut service = service.clone();
-    let answer = service.introspect_token(request(message, None)).await;
+    let answer = service.introspect_token(client::request(message)).await;
     answer.unwrap().into_inner().introspection.unwrap()
 }
 

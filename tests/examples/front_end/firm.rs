@@ -1,8 +1,10 @@
 //! What delegated administrators see of their firm: its people, who is ready for 2FA, and what was
 //! done. Another firm's people are not there for them.
 
+use client::rpc;
 use prost_types::FieldMask;
 use proto::account::v1::{Account, AccountStatus};
+use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::admin::v1::readiness_service_client::ReadinessServiceClient;
 use proto::admin::v1::{
     AccountFilter, GetAccountRequest, GetReadinessReportRequest, ListAccountsRequest,
@@ -11,7 +13,7 @@ use proto::admin::v1::{
 use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::audit::v1::{AuditFilter, ListAuditEventsRequest};
 
-use super::{FIRM, FrontEnd, PERSON_AT, request};
+use super::{FIRM, FrontEnd, PERSON_AT};
 
 impl FrontEnd<'_> {
     /// The firm's users, page by page. A filter leaves others out.
@@ -26,12 +28,12 @@ impl FrontEnd<'_> {
             ..ListAccountsRequest::default()
         };
         loop {
-            let page = self.call(|| {
-                let (mut service, message) = (self.accounts(), message.clone());
-                let request = request(message, Some(token));
-                async move { service.list_accounts(request).await }
-            });
-            let page = page.await.unwrap();
+            let page = self
+                .pool
+                .with_token(token)
+                .send(message.clone(), rpc!(AccountServiceClient::list_accounts))
+                .await;
+            let page = page.unwrap();
             for account in &page.accounts {
                 println!("account: {}, {}", account.name, account.title);
             }
@@ -47,12 +49,12 @@ impl FrontEnd<'_> {
         let message = GetAccountRequest {
             name: name.to_owned(),
         };
-        let shown = self.call(|| {
-            let (mut service, message) = (self.accounts(), message.clone());
-            let request = request(message, Some(token));
-            async move { service.get_account(request).await }
-        });
-        let account = shown.await.unwrap().account.unwrap();
+        let shown = self
+            .pool
+            .with_token(token)
+            .send(message, rpc!(AccountServiceClient::get_account))
+            .await;
+        let account = shown.unwrap().account.unwrap();
         println!("  {name}: {:?}, {:?}", account.status(), account.stage());
         account
     }
@@ -73,22 +75,25 @@ impl FrontEnd<'_> {
             client_address: PERSON_AT.to_owned(),
             ..UpdateAccountRequest::default()
         };
-        let done = self.call(|| {
-            let (mut service, message) = (self.accounts(), message.clone());
-            let request = request(message, Some(token));
-            async move { service.update_account(request).await }
-        });
-        println!("  renamed: {}", done.await.unwrap().notice);
+        let done = self
+            .pool
+            .with_token(token)
+            .send(message, rpc!(AccountServiceClient::update_account))
+            .await;
+        println!("  renamed: {}", done.unwrap().notice);
     }
 
     /// How far the firm's people have come, and who cannot set up 2FA yet. The list has pages, too.
     pub(super) async fn readiness(&self, token: &str) -> Vec<Account> {
-        let mut service = ReadinessServiceClient::new(self.channel.clone());
         let message = GetReadinessReportRequest {
             parent: FIRM.to_owned(),
         };
-        let report = service.get_readiness_report(request(message, Some(token)));
-        for firm in report.await.unwrap().into_inner().participants {
+        let report = self
+            .pool
+            .with_token(token)
+            .send(message, rpc!(ReadinessServiceClient::get_readiness_report))
+            .await;
+        for firm in report.unwrap().participants {
             println!(
                 "readiness: {} users, {} without an e-mail address, {} initiated",
                 firm.account_count, firm.without_email_count, firm.initiated_count
@@ -98,8 +103,12 @@ impl FrontEnd<'_> {
             parent: FIRM.to_owned(),
             ..ListUnreadyAccountsRequest::default()
         };
-        let unready = service.list_unready_accounts(request(message, Some(token)));
-        let unready = unready.await.unwrap().into_inner().accounts;
+        let unready = self
+            .pool
+            .with_token(token)
+            .send(message, rpc!(ReadinessServiceClient::list_unready_accounts))
+            .await;
+        let unready = unready.unwrap().accounts;
         for row in &unready {
             println!("  not ready: {:?}", row.reason());
         }
@@ -116,9 +125,12 @@ impl FrontEnd<'_> {
             }),
             ..ListAuditEventsRequest::default()
         };
-        let mut service = AuditServiceClient::new(self.channel.clone());
-        let found = service.list_audit_events(request(message, Some(token)));
-        for event in found.await.unwrap().into_inner().events {
+        let found = self
+            .pool
+            .with_token(token)
+            .send(message, rpc!(AuditServiceClient::list_audit_events))
+            .await;
+        for event in found.unwrap().events {
             println!("audit: {} of {} by {}", event.kind, event.account, event.by);
         }
     }

@@ -1,5 +1,7 @@
 //! The landing page, logins and logout.
 
+use client::rpc;
+use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{
     BeginLoginRequest, BeginLoginResponse, ListLandingOptionsRequest, LogoutRequest,
@@ -7,19 +9,20 @@ use proto::auth::v1::{
 };
 use tests::Person;
 use tests::cast::{CARD, OTP};
-use tonic::Status;
 
-use super::{FrontEnd, PERSON_AT, request};
+use super::{FrontEnd, PERSON_AT};
 
 impl FrontEnd<'_> {
     /// What the landing page shows: the ways in, the session, the rules for passwords.
     pub(super) async fn landing_page(&self) {
-        let page = self.call(|| {
-            let mut service = self.auth();
-            let message = ListLandingOptionsRequest::default();
-            async move { service.list_landing_options(request(message, None)).await }
-        });
-        let page = page.await.unwrap();
+        let page = self
+            .pool
+            .send(
+                ListLandingOptionsRequest::default(),
+                rpc!(AuthServiceClient::list_landing_options),
+            )
+            .await;
+        let page = page.unwrap();
         println!("landing page: {} ways in", page.options.len());
         let session = page.session.unwrap();
         println!(
@@ -36,7 +39,7 @@ impl FrontEnd<'_> {
         option: &str,
         password: &str,
         prove: impl AsyncFnOnce(&BeginLoginResponse) -> Factor,
-    ) -> Result<VerifyFactorResponse, Status> {
+    ) -> Result<VerifyFactorResponse, client::Error> {
         let message = BeginLoginRequest {
             request_id: self.request_id(),
             user_id: user_id.to_owned(),
@@ -44,20 +47,22 @@ impl FrontEnd<'_> {
             password: password.to_owned(),
             client_address: PERSON_AT.to_owned(),
         };
-        let begun = self.call(|| {
-            let (mut service, message) = (self.auth(), message.clone());
-            async move { service.begin_login(request(message, None)).await }
-        });
-        let begun = begun.await?;
+        let begun = self
+            .pool
+            .send(message, rpc!(AuthServiceClient::begin_login))
+            .await;
+        let begun = begun?;
         let message = VerifyFactorRequest {
             request_id: self.request_id(),
             factor: Some(prove(&begun).await),
             login_id: begun.login_id,
             client_address: PERSON_AT.to_owned(),
         };
-        // Shown once, never by itself again.
-        let answer = self.auth().verify_factor(request(message, None)).await?;
-        Ok(answer.into_inner())
+        // Never retry after an unknown outcome: the code may be spent.
+        self.pool
+            .at_most_once()
+            .send(message, rpc!(AuthServiceClient::verify_factor))
+            .await
     }
 
     /// By smartcard: the card signs the challenge.
@@ -93,11 +98,11 @@ impl FrontEnd<'_> {
             login_id: login_id.to_owned(),
             client_address: PERSON_AT.to_owned(),
         };
-        let sent = self.call(|| {
-            let (mut service, message) = (self.auth(), message.clone());
-            async move { service.resend_code(request(message, None)).await }
-        });
-        sent.await.unwrap();
+        let sent = self
+            .pool
+            .send(message, rpc!(AuthServiceClient::resend_code))
+            .await;
+        sent.unwrap();
         println!("another code was sent");
     }
 
@@ -107,8 +112,11 @@ impl FrontEnd<'_> {
             request_id: self.request_id(),
             client_address: PERSON_AT.to_owned(),
         };
-        let request = request(message, Some(token));
-        self.auth().logout(request).await.unwrap();
+        self.pool
+            .with_token(token)
+            .send(message, rpc!(AuthServiceClient::logout))
+            .await
+            .unwrap();
         println!("logged out");
     }
 }

@@ -1,6 +1,5 @@
-//! A front end's flows, each as the calls that it takes (docs/front-end.md): a file a kind of flow,
-//! a function a flow. It starts a cluster of its own, and stands in for the people: their cards,
-//! apps and mailboxes.
+//! Runs every flow of a front end (docs/front-end.md), with one function per flow. It starts its own
+//! cluster, and simulates people's cards, apps and mailboxes.
 //!
 //! `cargo run --release -p tests --example front_end`
 #![allow(
@@ -17,72 +16,30 @@ mod set_up;
 mod taking;
 mod tokens;
 
-use std::future::Future;
-use std::time::Duration;
-
-use proto::auth::v1::auth_service_client::AuthServiceClient;
+use client::Pool;
 use proto::auth::v1::verify_factor_request::Factor;
 use tests::Cluster;
 use tests::cast::{APP, CHAN, CHEUNG, LEE, MAK, NG, OTP, OTP_S2, SIT, WONG, YIP};
-use tidemark::render::refusal;
-use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status};
-
-/// How long one call may take.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a call that found the service changing is made again.
-const TRIES_MAX: usize = 20;
+use tests::cluster::{EAST, WEST};
 
 /// The person's own address, as the web server saw it: throttling is by it.
 const PERSON_AT: &str = "198.51.100.20";
 /// The participant whose delegated administrators act.
 const FIRM: &str = "participants/C00001";
 
-/// What a front end needs: a connection with its own certificate, and a source of UUIDv7.
+/// A front end: connections with its own certificate, and the cluster that stands in for people.
 struct FrontEnd<'a> {
-    channel: Channel,
+    /// Retries calls and follows the serving centre. The `client` crate documents the rules.
+    pool: Pool,
     cluster: &'a Cluster,
 }
 
 impl FrontEnd<'_> {
-    fn auth(&self) -> AuthServiceClient<Channel> {
-        AuthServiceClient::new(self.channel.clone())
-    }
-
-    /// A new request id for a new intention; the same one only to repeat the same call.
+    /// Returns the request id for a new change. This cluster's clock is simulated, so the id must
+    /// carry that time; on a real clock, use `client::RequestIds::default()`.
     fn request_id(&self) -> String {
         self.cluster.id()
     }
-
-    /// The one rule of retrying: UNAVAILABLE, after the wait that it names, with the same message.
-    /// Nothing else is repeated by itself: a code would be spent.
-    async fn call<T, Fut>(&self, make: impl Fn() -> Fut) -> Result<T, Status>
-    where
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
-        let mut tries = 0;
-        loop {
-            tries += 1;
-            match make().await {
-                Err(status) if status.code() == Code::Unavailable && tries < TRIES_MAX => {
-                    let wait = refusal::retry_after(&status);
-                    tokio::time::sleep(wait.unwrap_or(CALL_TIMEOUT)).await;
-                }
-                answer => return answer.map(Response::into_inner),
-            }
-        }
-    }
-}
-
-/// A call with its deadline, and with the token of whoever is logged in.
-fn request<T>(message: T, token: Option<&str>) -> Request<T> {
-    let mut request = Request::new(message);
-    request.set_timeout(CALL_TIMEOUT);
-    if let Some(token) = token {
-        let bearer = format!("Bearer {token}").parse().unwrap();
-        request.metadata_mut().insert("authorization", bearer);
-    }
-    request
 }
 
 #[tokio::main]
@@ -90,7 +47,7 @@ async fn main() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let web = FrontEnd {
-        channel: cluster.dial_front("web-1", 1),
+        pool: Pool::new([cluster.front_at(EAST), cluster.front_at(WEST)].concat()),
         cluster: &cluster,
     };
     web.landing_page().await;
@@ -130,12 +87,12 @@ async fn people(web: &FrontEnd<'_>) {
         let refused = web.log_in(who, WONG.otp_option(), password, async |_| {
             Factor::Code("12345678".to_owned())
         });
-        let status = refused.await.unwrap_err();
+        let error = refused.await.unwrap_err();
         println!(
             "refused: {} ({}), reference {}",
-            refusal::reason(&status).unwrap(),
-            status.message(),
-            refusal::fact(&status, "reference").unwrap().len()
+            error.reason().unwrap(),
+            error.message(),
+            error.metadata("reference").unwrap().len()
         );
     }
 }

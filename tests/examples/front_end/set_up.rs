@@ -1,6 +1,8 @@
 //! Setting up password and channel, the first time and after a reset, and changing either.
 
+use client::rpc;
 use proto::account::v1::{ChangeReason, Channel as OtpChannel};
+use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::verify_step_up_request::Factor;
 use proto::auth::v1::{
@@ -11,7 +13,7 @@ use proto::auth::v1::{
 use tests::Person;
 use tests::cast::{APP, CARD, OTP, OTP_S2};
 
-use super::{FrontEnd, PERSON_AT, request};
+use super::{FrontEnd, PERSON_AT};
 
 impl FrontEnd<'_> {
     /// The first time, with an app; the card's password proves the person beside the mailed code.
@@ -59,8 +61,11 @@ impl FrontEnd<'_> {
             portal: person.portal().into(),
             client_address: PERSON_AT.to_owned(),
         };
-        let asked = self.auth().request_activation(request(message, None)).await;
-        let asked = asked.unwrap().into_inner();
+        let asked = self
+            .pool
+            .send(message, rpc!(AuthServiceClient::request_activation))
+            .await;
+        let asked = asked.unwrap();
         let proof = prove(&asked);
         println!("set-up: {}", asked.message.unwrap().en);
 
@@ -73,8 +78,12 @@ impl FrontEnd<'_> {
             channel: channel.into(),
             client_address: PERSON_AT.to_owned(),
         };
-        let begun = self.auth().begin_initiation(request(message, None)).await;
-        let begun = begun.unwrap().into_inner();
+        let begun = self
+            .pool
+            .at_most_once()
+            .send(message, rpc!(AuthServiceClient::begin_initiation))
+            .await;
+        let begun = begun.unwrap();
         // Show `notice` first: at the secondary, what is set up now is forgotten. The QR code is
         // an SVG image to put into the page as it is; it is told this once, and cached nowhere.
         println!("  notice: {}", begun.notice);
@@ -94,8 +103,12 @@ impl FrontEnd<'_> {
             new_password: password.to_owned(),
             client_address: PERSON_AT.to_owned(),
         };
-        let done = self.auth().confirm_initiation(request(message, None)).await;
-        println!("  done: {}", done.unwrap().into_inner().notice);
+        let done = self
+            .pool
+            .at_most_once()
+            .send(message, rpc!(AuthServiceClient::confirm_initiation))
+            .await;
+        println!("  done: {}", done.unwrap().notice);
     }
 
     /// Changing the password of the method that the token was obtained with.
@@ -107,12 +120,12 @@ impl FrontEnd<'_> {
             reason: ChangeReason::Routine.into(),
             client_address: PERSON_AT.to_owned(),
         };
-        let done = self.call(|| {
-            let (mut service, message) = (self.auth(), message.clone());
-            let request = request(message, Some(token));
-            async move { service.change_password(request).await }
-        });
-        println!("password changed: {}", done.await.unwrap().notice);
+        let done = self
+            .pool
+            .with_token(token)
+            .send(message, rpc!(AuthServiceClient::change_password))
+            .await;
+        println!("password changed: {}", done.unwrap().notice);
     }
 
     /// A step-up: who has the token proves its card, or a code of its channel, once more. It is for
@@ -129,17 +142,25 @@ impl FrontEnd<'_> {
             client_address: PERSON_AT.to_owned(),
             resource: resource.to_owned(),
         };
-        let mut service = self.auth();
-        let begun = service.begin_step_up(request(message, Some(token))).await;
-        let begun = begun.unwrap().into_inner();
+        let begun = self
+            .pool
+            .with_token(token)
+            .send(message, rpc!(AuthServiceClient::begin_step_up))
+            .await;
+        let begun = begun.unwrap();
         let message = VerifyStepUpRequest {
             request_id: self.request_id(),
             step_up_id: begun.step_up_id.clone(),
             factor: Some(prove(&begun).await),
             client_address: PERSON_AT.to_owned(),
         };
-        let proved = service.verify_step_up(request(message, Some(token)));
-        proved.await.unwrap();
+        let proved = self
+            .pool
+            .with_token(token)
+            .at_most_once()
+            .send(message, rpc!(AuthServiceClient::verify_step_up))
+            .await;
+        proved.unwrap();
         begun.step_up_id
     }
 
@@ -148,7 +169,6 @@ impl FrontEnd<'_> {
         let act = (StepUpAct::ReplaceChannel, "");
         let prove = async |_: &_| Factor::Code(self.cluster.app_code(person, APP).await);
         let step_up_id = self.step_up(token, act, prove).await;
-        let mut service = self.auth();
 
         self.cluster.mailbox_is_read().await;
         let message = BeginReplaceChannelRequest {
@@ -160,8 +180,13 @@ impl FrontEnd<'_> {
             client_address: PERSON_AT.to_owned(),
             current_password: OTP_S2.to_owned(),
         };
-        let begun = service.begin_replace_channel(request(message, Some(token)));
-        let begun = begun.await.unwrap().into_inner();
+        let begun = self
+            .pool
+            .with_token(token)
+            .at_most_once()
+            .send(message, rpc!(AuthServiceClient::begin_replace_channel))
+            .await;
+        let begun = begun.unwrap();
         let enrolment = begun.authenticator.as_ref();
         let message = ConfirmReplaceChannelRequest {
             request_id: self.request_id(),
@@ -169,8 +194,13 @@ impl FrontEnd<'_> {
             code: self.cluster.channel_code(person, APP, enrolment).await,
             client_address: PERSON_AT.to_owned(),
         };
-        let done = service.confirm_replace_channel(request(message, Some(token)));
-        let done = done.await.unwrap().into_inner();
+        let done = self
+            .pool
+            .with_token(token)
+            .at_most_once()
+            .send(message, rpc!(AuthServiceClient::confirm_replace_channel))
+            .await;
+        let done = done.unwrap();
         println!("channel changed: {}", done.notice);
     }
 }

@@ -1,14 +1,17 @@
 //! What delegated administrators take away, at DMS with their own tokens: at once, by one of them.
 //! Another looks at it afterwards.
 
+use client::rpc;
 use proto::account::v1::Method;
+use proto::admin::v1::account_service_client::AccountServiceClient;
+use proto::admin::v1::change_request_service_client::ChangeRequestServiceClient;
 use proto::admin::v1::{
     ActReviewState, DisableMethodRequest, EndAccountTokensRequest, ListAccountTokensRequest,
     ListActReviewsRequest, ReviewActRequest, RevokeCardRequest, SuspendAccountRequest,
 };
 use tests::Person;
 
-use super::{FIRM, FrontEnd, PERSON_AT, request};
+use super::{FIRM, FrontEnd, PERSON_AT};
 
 impl FrontEnd<'_> {
     /// Shuts an account at once, and ends its tokens. `validate_only` says what would come of it.
@@ -21,12 +24,12 @@ impl FrontEnd<'_> {
                 client_address: PERSON_AT.to_owned(),
                 validate_only,
             };
-            let done = self.call(|| {
-                let (mut service, message) = (self.accounts(), message.clone());
-                let request = request(message, Some(token));
-                async move { service.suspend_account(request).await }
-            });
-            let notice = done.await.unwrap().notice;
+            let done = self
+                .pool
+                .with_token(token)
+                .send(message, rpc!(AccountServiceClient::suspend_account))
+                .await;
+            let notice = done.unwrap().notice;
             println!(
                 "suspended {} (only tried: {validate_only}): {notice}",
                 person.id
@@ -44,12 +47,12 @@ impl FrontEnd<'_> {
             client_address: PERSON_AT.to_owned(),
             ..RevokeCardRequest::default()
         };
-        let done = self.call(|| {
-            let (mut service, message) = (self.accounts(), message.clone());
-            let request = request(message, Some(token));
-            async move { service.revoke_card(request).await }
-        });
-        let notice = done.await.unwrap().notice;
+        let done = self
+            .pool
+            .with_token(token)
+            .send(message, rpc!(AccountServiceClient::revoke_card))
+            .await;
+        let notice = done.unwrap().notice;
         println!("revoked the card of {}: {notice}", person.id);
     }
 
@@ -58,9 +61,12 @@ impl FrontEnd<'_> {
         let message = ListAccountTokensRequest {
             name: person.resource(),
         };
-        let mut service = self.accounts();
-        let live = service.list_account_tokens(request(message, Some(token)));
-        for one in live.await.unwrap().into_inner().tokens {
+        let live = self
+            .pool
+            .with_token(token)
+            .send(message, rpc!(AccountServiceClient::list_account_tokens))
+            .await;
+        for one in live.unwrap().tokens {
             println!("{} is logged in from {}", person.id, one.client_address);
         }
         let message = EndAccountTokensRequest {
@@ -70,12 +76,12 @@ impl FrontEnd<'_> {
             client_address: PERSON_AT.to_owned(),
             ..EndAccountTokensRequest::default()
         };
-        let done = self.call(|| {
-            let (mut service, message) = (self.accounts(), message.clone());
-            let request = request(message, Some(token));
-            async move { service.end_account_tokens(request).await }
-        });
-        let count = done.await.unwrap().ended_count;
+        let done = self
+            .pool
+            .with_token(token)
+            .send(message, rpc!(AccountServiceClient::end_account_tokens))
+            .await;
+        let count = done.unwrap().ended_count;
         println!("ended {count} tokens of {}", person.id);
     }
 
@@ -89,12 +95,12 @@ impl FrontEnd<'_> {
             client_address: PERSON_AT.to_owned(),
             ..DisableMethodRequest::default()
         };
-        let done = self.call(|| {
-            let (mut service, message) = (self.accounts(), message.clone());
-            let request = request(message, Some(token));
-            async move { service.disable_method(request).await }
-        });
-        let notice = done.await.unwrap().notice;
+        let done = self
+            .pool
+            .with_token(token)
+            .send(message, rpc!(AccountServiceClient::disable_method))
+            .await;
+        let notice = done.unwrap().notice;
         println!("switched the smartcard of {} off: {notice}", person.id);
     }
 
@@ -106,9 +112,12 @@ impl FrontEnd<'_> {
             state: ActReviewState::Waiting.into(),
             ..ListActReviewsRequest::default()
         };
-        let mut service = self.requests();
-        let waiting = service.list_act_reviews(request(message, Some(token)));
-        let waiting = waiting.await.unwrap().into_inner().act_reviews;
+        let waiting = self
+            .pool
+            .with_token(token)
+            .send(message, rpc!(ChangeRequestServiceClient::list_act_reviews))
+            .await;
+        let waiting = waiting.unwrap().act_reviews;
         assert!(!waiting.is_empty(), "what was taken away waits");
         for act in waiting {
             let message = ReviewActRequest {
@@ -117,12 +126,12 @@ impl FrontEnd<'_> {
                 client_address: PERSON_AT.to_owned(),
                 validate_only: false,
             };
-            let done = self.call(|| {
-                let (mut service, message) = (self.requests(), message.clone());
-                let request = request(message, Some(token));
-                async move { service.review_act(request).await }
-            });
-            done.await.unwrap();
+            let done = self
+                .pool
+                .with_token(token)
+                .send(message, rpc!(ChangeRequestServiceClient::review_act))
+                .await;
+            done.unwrap();
             println!(
                 "  reviewed: {} of {}, because: {}",
                 act.kind, act.account, act.reason

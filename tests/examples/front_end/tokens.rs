@@ -1,19 +1,24 @@
 //! A person's own tokens.
 
+use client::rpc;
+use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::{EndOwnTokensRequest, ListOwnTokensRequest};
 
-use super::{FrontEnd, PERSON_AT, request};
+use super::{FrontEnd, PERSON_AT};
 
 impl FrontEnd<'_> {
     /// Where somebody is logged in, and ending what was left open elsewhere. The ids name tokens
     /// and cannot be used as such.
     pub(super) async fn own_tokens(&self, token: &str) {
-        let listed = self.call(|| {
-            let mut service = self.auth();
-            let request = request(ListOwnTokensRequest::default(), Some(token));
-            async move { service.list_own_tokens(request).await }
-        });
-        let tokens = listed.await.unwrap().tokens;
+        let listed = self
+            .pool
+            .with_token(token)
+            .send(
+                ListOwnTokensRequest::default(),
+                rpc!(AuthServiceClient::list_own_tokens),
+            )
+            .await;
+        let tokens = listed.unwrap().tokens;
         println!("logged in {} times", tokens.len());
         for other in tokens.into_iter().filter(|token| !token.current) {
             let message = EndOwnTokensRequest {
@@ -21,12 +26,12 @@ impl FrontEnd<'_> {
                 token_id: other.token_id,
                 client_address: PERSON_AT.to_owned(),
             };
-            let ended = self.call(|| {
-                let (mut service, message) = (self.auth(), message.clone());
-                let request = request(message, Some(token));
-                async move { service.end_own_tokens(request).await }
-            });
-            println!("  ended elsewhere: {}", ended.await.unwrap().ended_count);
+            let ended = self
+                .pool
+                .with_token(token)
+                .send(message, rpc!(AuthServiceClient::end_own_tokens))
+                .await;
+            println!("  ended elsewhere: {}", ended.unwrap().ended_count);
         }
     }
 }

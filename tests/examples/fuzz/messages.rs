@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use client::{Endpoint, request, request_as};
 use fuzz::Dice;
 use prost::Message as _;
 use prost_reflect::{
@@ -11,15 +12,15 @@ use prost_reflect::{
 use proto::operator::v1::ReleaseSealsRequest;
 use proto::operator::v1::centre_service_client::CentreServiceClient;
 use server::transport::method_table::{Rpc, Table};
+use tests::calls::call;
 use tests::cast::{CARD, CHAN, CHEUNG, LAU, MAK, SIT};
 use tests::cluster::WEST;
 use tests::raw::send_request;
 use tests::{By, Cluster, Person};
-use tidemark::drill::{Door, call, request, request_as};
-use tidemark::render::refusal;
 use tonic::{Code, Request};
 
 use crate::Run;
+use tests::calls::reason_of;
 
 /// Texts that mean something somewhere.
 const TEXTS: &[&str] = &[
@@ -87,7 +88,7 @@ pub(crate) async fn throw(cluster: &Cluster, run: &mut Run) {
             panic!("{} does not answer", rpc.path);
         };
         if let Err(status) = &answer {
-            let reason = refusal::reason(status);
+            let reason = reason_of(status);
             assert!(reason.is_some(), "{}: {status:?}", rpc.path);
             assert_ne!(status.code(), Code::Internal, "{}: {status:?}", rpc.path);
         }
@@ -135,7 +136,7 @@ fn input_of(pool: &DescriptorPool, rpc: &Rpc) -> MessageDescriptor {
 }
 
 /// Administrators ask for what operators do, at the front ends' listener.
-fn door(cluster: &Cluster, dice: &Dice, rpc: &Rpc, by_person: bool) -> Door {
+fn door(cluster: &Cluster, dice: &Dice, rpc: &Rpc, by_person: bool) -> Endpoint {
     let doors = match rpc.service.as_str() {
         admin if by_person && admin.starts_with("tidemark.admin.") => cluster.front(),
         "tidemark.auth.v1.AuthService" => cluster.front(),

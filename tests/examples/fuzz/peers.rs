@@ -18,7 +18,7 @@ use tests::Cluster;
 use tests::cast::CHAN;
 use tests::raw::send_whole;
 use tonic::Code;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::Channel;
 
 use crate::Run;
 use crate::messages::{ANSWER_TIMEOUT, COMPARED_EVERY, message, of_one_mind};
@@ -33,15 +33,12 @@ const PATIENCE_MS: usize = 500;
 
 /// A connection to a node's listener for its peers, as another node makes it.
 fn dial(cluster: &Cluster, node: u64) -> Channel {
-    let file = |path: &str| fs::read(cluster.folder().join(path)).unwrap();
+    let file = |path: &str| fs::read_to_string(cluster.folder().join(path)).unwrap();
     let own = |kind: &str| file(&format!("nodes/{CALLER}/node.{kind}"));
-    let tls = ClientTlsConfig::new()
-        .ca_certificate(Certificate::from_pem(file("ca/peer.pem")))
-        .identity(Identity::from_pem(own("pem"), own("key")))
-        .domain_name(server::node::peer_name(NodeId(node)));
-    let address = cluster.node(node).addresses().peer;
-    let endpoint = Endpoint::from_shared(format!("https://{address}")).unwrap();
-    endpoint.tls_config(tls).unwrap().connect_lazy()
+    let name = server::node::peer_name(NodeId(node));
+    let tls = client::Tls::from_pem(&file("ca/peer.pem"), &own("pem"), &own("key"), &name);
+    tls.channel(&cluster.node(node).addresses().peer.to_string())
+        .unwrap()
 }
 
 /// What a message must name rightly to be looked into.

@@ -11,7 +11,7 @@ use proto::token::v1::{
     BatchIntrospectTokensRequest, BatchIntrospectTokensResponse, IntrospectTokenRequest,
     IntrospectTokenResponse, Introspection, WatchRevocationsRequest, WatchRevocationsResponse,
 };
-use tidemark::bench::Work;
+use tidemark::bench::Workload;
 use tonic::transport::{Certificate, Channel, Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status};
 
@@ -79,7 +79,7 @@ pub(crate) async fn serve(node: &Path, address: &str) {
 /// Asks it.
 pub(crate) struct Ask(pub(crate) Vec<Channel>);
 
-impl Work for Ask {
+impl Workload for Ask {
     async fn once(&self, client: usize) -> Result<(), String> {
         let message = IntrospectTokenRequest {
             access_token: "x".repeat(43),

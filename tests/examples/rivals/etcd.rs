@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use domain::Digest;
-use tidemark::bench::Work;
+use tidemark::bench::Workload;
 use tonic::client::Grpc;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
@@ -58,7 +58,7 @@ impl Put {
     }
 }
 
-impl Work for Put {
+impl Workload for Put {
     async fn once(&self, client: usize) -> Result<(), String> {
         let put = self.put(client).await;
         put.map_err(|status| format!("{:?}", status.code()))

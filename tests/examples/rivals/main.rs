@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use tidemark::bench::{Arrivals, Plan, Work, offer};
+use tidemark::bench::{Arrivals, LoadPlan, Workload, offer};
 use tidemark::operator::dial;
 use tidemark::profile::Profile;
 use tonic::transport::Channel;
@@ -89,8 +89,8 @@ impl Load {
     }
 
     /// Prints what came of it; ends with 6 if a call failed, as `tidemark bench` does.
-    async fn offer<W: Work>(&self, scenario: &str, work: W) {
-        let plan = Plan {
+    async fn offer<W: Workload>(&self, scenario: &str, work: W) {
+        let plan = LoadPlan {
             clients: self.clients,
             arrivals: self.rate.map_or(Arrivals::Closed, Arrivals::Constant),
             warm_up: Duration::from_secs(self.warm_up_s),

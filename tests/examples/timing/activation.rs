@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use client::request;
 use proto::account::v1::Portal;
 use proto::auth::v1::RequestActivationRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use tests::Cluster;
-use tidemark::drill::request;
 use tokio::time::Instant;
 
 use crate::code::People;

@@ -1,13 +1,14 @@
 //! Logins by smartcard.
 
+use client::request;
 use domain::auth::factor::Method;
 use proto::admin::v1::SuspendAccountRequest;
 use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
+use tests::calls::call;
 use tests::cast::{CHAN, HO, LAU, LEE, NG, TAM, WONG};
 use tests::cluster::refused;
 use tests::{Cluster, Person};
-use tidemark::drill::{call, request};
 
 use crate::login::{Way, begin, locked, stranger, tries_a_wait, verify};
 use crate::{Answers, TRIES_AN_ACCOUNT, import, order};

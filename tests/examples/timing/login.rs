@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use client::request;
 use domain::auth::attempts::KNOWN_MAX;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
@@ -9,7 +10,6 @@ use proto::auth::v1::{BeginLoginRequest, BeginLoginResponse, VerifyFactorRequest
 use tests::cast::{CARD, CCMS_CARD, CCMS_OTP, OTP};
 use tests::lock::address;
 use tests::{Cluster, Person};
-use tidemark::drill::request;
 use tokio::time::Instant;
 use tonic::Status;
 

@@ -1,13 +1,13 @@
-//! A front end that was configured once, and knows the service by its name alone.
+//! A front end that is configured once, and knows only the service's DNS name.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 
-use domain::CentreName;
+use client::Endpoint;
+use client::Tls;
 use hyper_util::rt::TokioIo;
-use tidemark::drill::Door;
 use tokio::net::TcpStream;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
+use tonic::transport::{Channel, Uri};
 
 use crate::Cluster;
 
@@ -16,7 +16,7 @@ use crate::Cluster;
 #[derive(Debug, Clone)]
 pub struct Client {
     port: u16,
-    tls: ClientTlsConfig,
+    tls: Tls,
 }
 
 /// What the name stands for, as one client believes. Others may have heard something newer.
@@ -54,20 +54,18 @@ impl Client {
         let file = profile.file();
         let read = |path: &_| profile.text(path).unwrap();
         let identity = file.front_ends.values().next().unwrap();
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(read(&file.ca)))
-            .identity(Identity::from_pem(
-                read(&identity.cert),
-                read(&identity.key),
-            ))
-            .domain_name(name);
+        let tls = Tls::from_pem(
+            &read(&file.ca),
+            &read(&identity.cert),
+            &read(&identity.key),
+            name,
+        );
         Self { port, tls }
     }
 
-    fn endpoint(&self, address: IpAddr) -> Endpoint {
+    fn endpoint(&self, address: IpAddr) -> tonic::transport::Endpoint {
         let address = SocketAddr::new(address, self.port);
-        let endpoint = Endpoint::from_shared(format!("https://{address}"));
-        endpoint.unwrap().tls_config(self.tls.clone()).unwrap()
+        self.tls.builder(&address.to_string()).unwrap()
     }
 
     /// A channel to one address.
@@ -91,15 +89,12 @@ impl Client {
     }
 }
 
-/// What `Cluster` logs in through. The centre is for its own notes alone.
-///
-/// # Panics
-/// If that is no name of a centre.
+/// Wraps a channel for `Cluster`'s login helpers. The centre is only a label.
 #[must_use]
-pub fn door(channel: Channel, centre: &str) -> [Door; 1] {
-    [Door {
+pub fn door(channel: Channel, centre: &str) -> [Endpoint; 1] {
+    [Endpoint {
         node: 0,
-        centre: CentreName::parse(centre).unwrap(),
+        centre: centre.to_owned(),
         channel,
     }]
 }
