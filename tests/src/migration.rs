@@ -220,12 +220,7 @@ impl Cluster {
         doors: &[Endpoint],
         message: &SendRemindersRequest,
     ) -> Result<SendRemindersResponse, Status> {
-        send(
-            doors,
-            &message,
-            rpc!(ReadinessServiceClient::send_reminders),
-        )
-        .await
+        send(doors, message, rpc!(ReadinessServiceClient::send_reminders)).await
     }
 
     /// Go-live and methods, as operators see them.
