@@ -9,32 +9,21 @@
     reason = "a test may fail loudly"
 )]
 
-pub mod administration;
-pub mod backup;
 pub mod calls;
 pub mod cast;
 pub mod cluster;
 pub mod front_end;
-pub mod giving;
-pub mod import;
-pub mod keys;
-pub mod lock;
-pub mod login;
-pub mod mail;
-pub mod migration;
-pub mod participant;
-pub mod policy;
+mod operator;
+mod people;
 pub mod raw;
 pub mod record;
 pub mod recorder;
-pub mod review;
 pub mod search;
-pub mod session;
-pub mod setup;
-pub mod token;
 
 pub use cast::Person;
 pub use cluster::Cluster;
 pub use login::By;
+pub use operator::{backup, import, keys, migration, participant, policy, session};
+pub use people::{administration, giving, lock, login, mail, review, setup, token};
 pub use recorder::Recorder;
 pub use token::Token;

@@ -1,0 +1,9 @@
+//! Helpers for what operators do through the operator API.
+
+pub mod backup;
+pub mod import;
+pub mod keys;
+pub mod migration;
+pub mod participant;
+pub mod policy;
+pub mod session;
