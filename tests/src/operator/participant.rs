@@ -1,0 +1,168 @@
+//! What operators do to a participant as a whole.
+
+use client::rpc;
+use domain::access::approval::Act as Signed;
+use domain::directory::participant::{Act, Wanted};
+use proto::admin::v1::participant_service_client::ParticipantServiceClient;
+use proto::admin::v1::{
+    CreateParticipantRequest, DeleteParticipantRequest, GetParticipantRequest, Participant,
+    ResumeParticipantRequest, SuspendParticipantRequest, SuspendParticipantResponse,
+};
+use proto::operator::v1::emergency_service_client::EmergencyServiceClient;
+use proto::operator::v1::{
+    SuspendParticipantOnMainLineRequest, SuspendParticipantOnMainLineResponse,
+};
+use tonic::Status;
+
+use crate::calls::send;
+use crate::cluster::Cluster;
+
+const REASON: &str = "by order of the board";
+
+impl Cluster {
+    /// An operator enters a participant.
+    ///
+    /// # Errors
+    /// The refusal.
+    pub async fn enter_firm(&self, id: &str) -> Result<(), Status> {
+        let message = CreateParticipantRequest {
+            request_id: self.id(),
+            participant: Some(Participant {
+                name: format!("participants/{id}"),
+                title: format!("Firm {id}"),
+                ..Participant::default()
+            }),
+            ..CreateParticipantRequest::default()
+        };
+        let entered = send(
+            self.operators(1),
+            &message,
+            rpc!(ParticipantServiceClient::create_participant),
+        );
+        entered.await.map(drop)
+    }
+
+    /// The participant as operators see it.
+    ///
+    /// # Errors
+    /// The refusal.
+    pub async fn firm(&self, id: &str) -> Result<Participant, Status> {
+        let message = GetParticipantRequest {
+            name: format!("participants/{id}"),
+        };
+        let answer = send(
+            self.operators(1),
+            &message,
+            rpc!(ParticipantServiceClient::get_participant),
+        );
+        Ok(answer.await?.participant.unwrap())
+    }
+
+    /// An operator suspends a participant on the line that serves, or would.
+    ///
+    /// # Errors
+    /// The refusal.
+    pub async fn suspend_firm(
+        &self,
+        id: &str,
+        validate_only: bool,
+    ) -> Result<SuspendParticipantResponse, Status> {
+        let message = SuspendParticipantRequest {
+            request_id: self.id(),
+            name: format!("participants/{id}"),
+            reason: REASON.to_owned(),
+            validate_only,
+        };
+        let doors = self.operators_at(self.centre().as_str());
+        send(
+            &doors,
+            &message,
+            rpc!(ParticipantServiceClient::suspend_participant),
+        )
+        .await
+    }
+
+    /// An operator suspends a participant on the main line.
+    ///
+    /// # Errors
+    /// The refusal.
+    pub async fn suspend_firm_main(
+        &self,
+        id: &str,
+    ) -> Result<SuspendParticipantOnMainLineResponse, Status> {
+        let message = SuspendParticipantOnMainLineRequest {
+            request_id: self.id(),
+            name: format!("participants/{id}"),
+            reason: REASON.to_owned(),
+            validate_only: false,
+        };
+        send(
+            self.operators(1),
+            &message,
+            rpc!(EmergencyServiceClient::suspend_participant_on_main_line),
+        )
+        .await
+    }
+
+    /// Operator 1 or 2 says that the participant, as `etag` shows it, may log in again: how many
+    /// have said so, and how many it takes.
+    ///
+    /// # Errors
+    /// The refusal.
+    pub async fn resume_firm(
+        &self,
+        operator: usize,
+        id: &str,
+        etag: &str,
+    ) -> Result<(u32, u32), Status> {
+        let act = Act {
+            participant: id.parse().unwrap(),
+            wanted: Wanted::Resume,
+            seen: etag.parse().ok(),
+        };
+        let approval = self.signed(operator, &Signed::Participant(act)).await;
+        let message = ResumeParticipantRequest {
+            request_id: self.id(),
+            name: format!("participants/{id}"),
+            etag: etag.to_owned(),
+            reason: REASON.to_owned(),
+            approval: Some(approval),
+            validate_only: false,
+        };
+        let answer = send(
+            self.operators(operator),
+            &message,
+            rpc!(ParticipantServiceClient::resume_participant),
+        );
+        let said = answer.await?;
+        Ok((said.approval_count, said.needed_count))
+    }
+
+    /// Operator 1 or 2 says that the participant goes for good.
+    ///
+    /// # Errors
+    /// The refusal.
+    pub async fn delete_firm(&self, operator: usize, id: &str) -> Result<(u32, u32), Status> {
+        let act = Act {
+            participant: id.parse().unwrap(),
+            wanted: Wanted::Delete,
+            seen: None,
+        };
+        let approval = self.signed(operator, &Signed::Participant(act)).await;
+        let message = DeleteParticipantRequest {
+            request_id: self.id(),
+            name: format!("participants/{id}"),
+            etag: String::new(),
+            reason: REASON.to_owned(),
+            approval: Some(approval),
+            validate_only: false,
+        };
+        let answer = send(
+            self.operators(operator),
+            &message,
+            rpc!(ParticipantServiceClient::delete_participant),
+        );
+        let said = answer.await?;
+        Ok((said.approval_count, said.needed_count))
+    }
+}

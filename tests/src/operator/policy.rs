@@ -1,0 +1,57 @@
+//! The policy, as two operators set it.
+
+use client::rpc;
+use domain::access::approval::Act;
+use domain::access::policy::Policy;
+use proto::operator::v1::policy_service_client::PolicyServiceClient;
+use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
+use tonic::Status;
+
+use crate::calls::send;
+use crate::cluster::Cluster;
+
+impl Cluster {
+    /// The policy in force.
+    ///
+    /// # Panics
+    /// If it cannot be read.
+    pub async fn policy(&self) -> Policy {
+        let answer = send(
+            self.operators(1),
+            &GetPolicyRequest {},
+            rpc!(PolicyServiceClient::get_policy),
+        );
+        toml::from_str(&answer.await.unwrap().policy_toml).unwrap()
+    }
+
+    /// One operator says what the policy is to be; gives how many have.
+    ///
+    /// # Errors
+    /// The refusal.
+    pub async fn set_policy(&self, operator: usize, policy: &Policy) -> Result<u32, Status> {
+        let act = Act::Policy(Box::new(policy.clone()), None);
+        let message = SetPolicyRequest {
+            request_id: self.id(),
+            policy_toml: toml::to_string(policy).unwrap(),
+            approval: Some(self.signed(operator, &act).await),
+            ..SetPolicyRequest::default()
+        };
+        let answer = send(
+            self.operators(operator),
+            &message,
+            rpc!(PolicyServiceClient::set_policy),
+        );
+        Ok(answer.await?.approval_count)
+    }
+
+    /// Both operators set the policy.
+    ///
+    /// # Panics
+    /// If one is refused.
+    pub async fn has_policy(&self, policy: &Policy) {
+        for operator in [1, 2] {
+            self.set_policy(operator, policy).await.unwrap();
+        }
+        assert_eq!(self.policy().await, *policy);
+    }
+}
