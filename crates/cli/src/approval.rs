@@ -1,6 +1,6 @@
-//! Signed approvals, as an operator makes them: the statement shown, then signed with the key of
-//! the operator's own profile (LOGIN.md, "Administration"). What an act's arguments are is
-//! `domain`'s to say; this side and the service use the same definition.
+//! Signs an operator's approval with the key in their profile, after printing the statement.
+//!
+//! `domain` defines the statement, so the CLI and the nodes agree on it.
 
 use domain::access::approval::Act;
 use domain::{ClusterId, UnixMs};
@@ -8,17 +8,17 @@ use proto::approval::v1::Approval;
 use proto::operator::v1::GetStatusResponse;
 use zeroize::Zeroizing;
 
-use crate::drill::words;
 use crate::exit::Failure;
 use crate::profile::{Identity, Profile};
 use crate::render::Output;
+use crate::wire;
 
-/// How long an approval is valid: less than it may be, so that clocks may differ a little.
+/// How long an approval is valid. Below the nodes' limit, to allow for clock skew.
 const LIFE_MS: u64 = 25 * 60_000;
 
-/// What an operator has been shown: the place of the main line that a statement names.
+/// The position on the main line at which an operator saw what they approve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Seen {
+pub struct LinePosition {
     /// The cluster.
     pub cluster: ClusterId,
     /// The main line's epoch.
@@ -29,12 +29,12 @@ pub struct Seen {
     pub now: UnixMs,
 }
 
-impl Seen {
-    /// The place that a node's status shows.
+impl LinePosition {
+    /// Reads the position from a node's status.
     ///
     /// # Errors
     /// If it shows no main line.
-    pub fn of(status: &GetStatusResponse) -> Result<Self, Failure> {
+    pub fn from_status(status: &GetStatusResponse) -> Result<Self, Failure> {
         let main = status.lines.first();
         let line = main.and_then(|main| main.line.as_ref());
         // A node that was restarted alone knows of no entry yet that it is committed.
@@ -45,29 +45,30 @@ impl Seen {
                 cluster,
                 epoch: line.epoch,
                 index,
-                now: words::unix_ms(status.clock_time.as_ref()),
+                now: wire::unix_ms(status.clock_time.as_ref()),
             }),
-            _ => Err(Failure::pre_check(
-                "the node shows no main line that could be approved on",
-            )),
+            _ => Err(
+                Failure::pre_check("cannot sign: the node has not joined the main line yet")
+                    .next("tidemark status"),
+            ),
         }
     }
 }
 
-/// What an operator signs with.
+/// An operator's certificate and private key.
 #[derive(Clone)]
-pub struct Pen {
+pub struct Signer {
     certificate_pem: String,
     key_pem: Zeroizing<String>,
 }
 
-impl std::fmt::Debug for Pen {
+impl std::fmt::Debug for Signer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Pen").finish_non_exhaustive()
+        f.debug_struct("Signer").finish_non_exhaustive()
     }
 }
 
-impl Pen {
+impl Signer {
     /// The key and certificate of an identity of the profile.
     ///
     /// # Errors
@@ -79,7 +80,7 @@ impl Pen {
         ))
     }
 
-    /// A pen of a certificate and its key, both PEM.
+    /// Takes a certificate and its key, both in PEM.
     #[must_use]
     pub fn new(certificate_pem: String, key_pem: Zeroizing<String>) -> Self {
         Self {
@@ -92,7 +93,7 @@ impl Pen {
     ///
     /// # Errors
     /// If the key or the certificate cannot be used.
-    pub fn sign(&self, act: &Act, seen: &Seen) -> Result<Approval, Failure> {
+    pub fn sign(&self, act: &Act, seen: &LinePosition) -> Result<Approval, Failure> {
         self.sign_until(act, seen, seen.now.plus(LIFE_MS))
     }
 
@@ -103,7 +104,7 @@ impl Pen {
     pub fn sign_until(
         &self,
         act: &Act,
-        seen: &Seen,
+        seen: &LinePosition,
         expires_at: UnixMs,
     ) -> Result<Approval, Failure> {
         let statement = act.statement((seen.cluster, seen.epoch), seen.index, expires_at);
@@ -114,17 +115,17 @@ impl Pen {
             certificate: signed.certificate,
             signature: signed.signature,
             index: seen.index,
-            expire_time: Some(words::timestamp(expires_at)),
+            expire_time: Some(wire::timestamp(expires_at)),
         })
     }
 }
 
-/// An argument as people read it; what is signed of a time is its number.
-fn told(act: &Act, name: &str, value: String) -> String {
+/// Formats an argument for display. Times are signed as numbers.
+fn display_argument(act: &Act, name: &str, value: String) -> String {
     match (act, name) {
-        (Act::Grant(terms), "from") => words::local(Some(&words::timestamp(terms.from))),
-        (Act::Grant(terms), "until") => words::local(Some(&words::timestamp(terms.until))),
-        // Not that nothing is: what else a node that goes has answered is not read for this.
+        (Act::Grant(terms), "from") => wire::local(Some(&wire::timestamp(terms.from))),
+        (Act::Grant(terms), "until") => wire::local(Some(&wire::timestamp(terms.until))),
+        // This does not claim that nothing is dropped: the removed node's log was not read.
         (Act::Nodes(change), "dropped") if change.tail.is_none() => {
             "no list of an old primary's answers".to_owned()
         }
@@ -133,17 +134,20 @@ fn told(act: &Act, name: &str, value: String) -> String {
 }
 
 /// Shows what is to be signed, on stderr.
-pub(crate) fn show(act: &Act, seen: &Seen, output: Output) {
+pub(crate) fn show(act: &Act, seen: &LinePosition, output: Output) {
     let mut text = format!("signing       {}", act.name());
     for (name, value) in act.arguments() {
-        text.push_str(&format!("\n  {name:<11} {}", told(act, name, value)));
+        text.push_str(&format!(
+            "\n  {name:<11} {}",
+            display_argument(act, name, value)
+        ));
     }
-    let until = words::local(Some(&words::timestamp(seen.now.plus(LIFE_MS))));
+    let until = wire::local(Some(&wire::timestamp(seen.now.plus(LIFE_MS))));
     text.push_str(&format!(
         "\n  {:<12}{}, epoch {}, as of entry {}, until {until}",
         "cluster", seen.cluster, seen.epoch, seen.index
     ));
-    output.talk(&text);
+    output.note(&text);
 }
 
 #[cfg(test)]
@@ -160,7 +164,7 @@ mod tests {
     fn shown(act: &Act, name: &str) -> String {
         let mut arguments = act.arguments().into_iter();
         let (_, value) = arguments.find(|(of, _)| *of == name).unwrap();
-        told(act, name, value)
+        display_argument(act, name, value)
     }
 
     #[test]

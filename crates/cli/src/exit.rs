@@ -1,4 +1,4 @@
-//! How a command ends: the exit codes that scripts rely on, and the failure that people read.
+//! Exit codes, and the error type of every command.
 
 use std::fmt;
 use std::process::ExitCode;
@@ -9,21 +9,21 @@ use std::process::ExitCode;
 pub enum Exit {
     /// Done and verified.
     Done,
-    /// A fault of this program or of a node.
+    /// An internal error in this binary or a node.
     Internal,
     /// Wrong usage, or a confirmation is missing.
     Usage,
-    /// A check before the act failed; nothing was changed.
+    /// A precondition failed; nothing was changed.
     PreCheck,
     /// Refused by policy, session or approval; nothing was changed.
     Refused,
-    /// Nobody knows whether it was done: repeat with the same request id.
+    /// The outcome is unknown: retry with the same request id.
     Unknown,
     /// Done, with loss or degraded.
     Loss,
-    /// What must be equal is not: wake someone.
+    /// Digests or records that must be equal differ: escalate.
     Mismatch,
-    /// It is so already; nothing was changed.
+    /// The state is already as requested; nothing was changed.
     Already,
 }
 
@@ -51,7 +51,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Why a command did not do what was asked, in words for a person.
+/// A command's error: what failed, and what to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     /// How the process ends.

@@ -57,7 +57,7 @@ pub(crate) async fn ask_hidden(output: Output, question: &'static str) -> Result
         () = interrupts.recv() => {
             // This fails only if the terminal is gone.
             let _closed = std::process::Command::new("stty").arg("echo").status();
-            output.talk("");
+            output.note("");
             Err(Failure::new(Exit::Refused, "interrupted"))
         }
     }

@@ -4,9 +4,9 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use tidemark::args::Tidemark;
 use tidemark::exit::{Exit, Failure};
 use tidemark::logging;
+use tidemark::parser::Tidemark;
 use tidemark::render::{Format, Output, stdout};
 
 /// A change allocates some hundred times, on several threads: the system's allocator takes a fifth of

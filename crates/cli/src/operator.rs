@@ -1,108 +1,89 @@
-//! Connections to nodes over mutual TLS. Any node takes an operator's call: it forwards to the
-//! leader by itself, so all there is to find is a node that answers.
+//! An operator's connection to the cluster. Every node forwards calls to the leader, so any node
+//! that responds will do.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use proto::admin::v1::account_service_client::AccountServiceClient;
-use proto::admin::v1::change_request_service_client::ChangeRequestServiceClient;
-use proto::admin::v1::import_service_client::ImportServiceClient;
-use proto::admin::v1::participant_service_client::ParticipantServiceClient;
-use proto::admin::v1::readiness_service_client::ReadinessServiceClient;
-use proto::audit::v1::audit_service_client::AuditServiceClient;
-use proto::operator::v1::backup_service_client::BackupServiceClient;
-use proto::operator::v1::calendar_service_client::CalendarServiceClient;
-use proto::operator::v1::centre_service_client::CentreServiceClient;
-use proto::operator::v1::clock_service_client::ClockServiceClient;
-use proto::operator::v1::cluster_service_client::ClusterServiceClient;
-use proto::operator::v1::emergency_service_client::EmergencyServiceClient;
-use proto::operator::v1::key_service_client::KeyServiceClient;
-use proto::operator::v1::node_service_client::NodeServiceClient;
-use proto::operator::v1::policy_service_client::PolicyServiceClient;
-use proto::operator::v1::registration_service_client::RegistrationServiceClient;
-use proto::operator::v1::revocation_list_service_client::RevocationListServiceClient;
-use proto::operator::v1::script_service_client::ScriptServiceClient;
-use proto::operator::v1::session_service_client::SessionServiceClient;
-use proto::operator::v1::{GetStatusRequest, GetStatusResponse};
+use client::{RequestIds, Tls, is_degraded};
+use proto::operator::v1::{self as operator, GetStatusRequest, GetStatusResponse};
+use proto::{admin::v1 as admin, audit::v1 as audit};
+use server::transport::gate;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
-use tonic::{Request, Status};
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
 
-use crate::approval::{self, Pen, Seen};
+use crate::approval::{self, LinePosition, Signer};
 use crate::args::{Change, Connection};
-use crate::drill::clock::{ahead, mint, time};
-use crate::drill::words;
 use crate::exit::{Exit, Failure};
 use crate::profile::{Identity, Profile};
 use crate::render::Output;
 use crate::render::refusal::{self, Asked};
+use crate::wire;
 
-/// How long a node may take to accept a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a node is waited for alone before the next one is asked beside it: a machine that is
-/// lost says nothing, and people wait.
+/// How long a node may take to respond to the first status request.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long to wait for one node before also trying the next. A dead machine sends no error.
 const HEAD_START: Duration = Duration::from_secs(1);
-/// Largest message that is taken from a node.
+/// The largest response accepted from a node.
 const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// A channel to `address` that connects when it is first used.
+/// Returns a channel to `address` that connects on first use.
 ///
 /// # Errors
-/// If a PEM file cannot be read, or the address is none.
+/// If a PEM file cannot be read, or the address is invalid.
 pub fn dial(profile: &Profile, identity: &Identity, address: &str) -> Result<Channel, Failure> {
     let file = profile.file();
-    let tls = ClientTlsConfig::new()
-        .ca_certificate(Certificate::from_pem(profile.text(&file.ca)?))
-        .identity(tonic::transport::Identity::from_pem(
-            profile.text(&identity.cert)?,
-            profile.text(&identity.key)?,
-        ))
-        .domain_name(&file.server_name);
-    let endpoint = Endpoint::from_shared(format!("https://{address}"))
-        .and_then(|endpoint| endpoint.tls_config(tls))
-        .map_err(|error| Failure::pre_check(format!("cannot dial {address}: {error}")))?;
-    Ok(endpoint
-        .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_nodelay(true)
-        .connect_lazy())
+    let tls = Tls::from_pem(
+        &profile.text(&file.ca)?,
+        &profile.text(&identity.cert)?,
+        &profile.text(&identity.key)?,
+        &file.server_name,
+    );
+    tls.channel(address).map_err(|error| {
+        Failure::pre_check(error.to_string()).next("check the addresses and files in the profile")
+    })
 }
 
-/// Whether a change of this process was committed without being protected.
-static DEGRADED: AtomicBool = AtomicBool::new(false);
-/// Whether a node showed this process something that nobody confirmed.
-static UNCONFIRMED: AtomicBool = AtomicBool::new(false);
-/// What people are told of it.
-pub const SHOWN_AS_THERE: &str = "not confirmed: this is the main line as the node that was asked \
-    has it; something newer may be missing, and what the other centre lacks may be lost\n  \
-    next: tidemark status";
+/// Sends a change with its request id, through [`Operator::change`]:
+/// `send!(node.account().suspend_account(message), change)`.
+///
+/// This is a macro because the generated clients and messages share no trait.
+macro_rules! send {
+    ($node:ident.$service:ident().$method:ident($message:expr), $change:expr) => {{
+        let (id, mut message) = ($node.request_id($change), $message);
+        message.request_id = id.to_string();
+        let call = |request| {
+            let mut client = $node.$service();
+            async move { client.$method(request).await }
+        };
+        $node.change(id, $change, message, call).await
+    }};
+}
+pub(crate) use send;
 
-/// Whether a change that this process asked for was committed while the secondary centre did not
-/// confirm: it is lost if the primary is lost before the secondary has it.
+/// Set when a change was committed while replication to the secondary centre was asynchronous.
+static DEGRADED: AtomicBool = AtomicBool::new(false);
+/// Set when a node served a read from its own state, without the leader or the secondary centre.
+static UNCONFIRMED: AtomicBool = AtomicBool::new(false);
+/// The warning for an unconfirmed read.
+pub const UNCONFIRMED_WARNING: &str = "not confirmed: this is one node's local view. It may be out \
+    of date, or include changes that the other centre lacks\n  next: tidemark status";
+
+/// Whether this process made a change that is lost if the primary centre fails now.
 #[must_use]
 pub fn was_degraded() -> bool {
     DEGRADED.load(Ordering::Relaxed)
 }
 
-/// Whether something that this process read was shown by a node as it has it, because nobody could
-/// confirm it: no leader answers, or the secondary centre does not.
+/// Whether this process read something that the leader or the secondary centre did not confirm.
 #[must_use]
 pub fn was_unconfirmed() -> bool {
     UNCONFIRMED.load(Ordering::Relaxed)
 }
 
-/// Whether the answer's protection is this.
-fn says<T>(answer: &tonic::Response<T>, word: &str) -> bool {
-    let said = answer.metadata().get(server::transport::gate::PROTECTION);
-    said.is_some_and(|said| said == word)
-}
-
-fn is_degraded<T>(answer: &tonic::Response<T>) -> bool {
-    says(answer, "degraded")
-}
-
-/// Notes that an act was answered: that nobody confirmed what was read before it is not told then.
+/// A successful change makes a warning about the reads before it unnecessary.
 fn note_decided<T>(answer: &Result<tonic::Response<T>, Status>) {
     if answer.is_ok() {
         UNCONFIRMED.store(false, Ordering::Relaxed);
@@ -124,19 +105,18 @@ pub(crate) fn is_stalled(status: &GetStatusResponse) -> bool {
 #[derive(Debug, Clone)]
 pub struct Operator {
     channel: Channel,
-    pen: Pen,
+    signer: Signer,
     node: u64,
     /// The id that `--node` gave, if it is a later one than the profile's number for that slot.
     expected_id: Option<u64>,
     timeout: Duration,
-    /// How far the cluster's clock is ahead of this machine's; 0 unless it is simulated.
-    ahead_ms: i64,
+    /// Follows the cluster's clock, if that is simulated.
+    ids: RequestIds,
 }
 
 impl Operator {
-    /// Connects as the flags say: to the node that they name, or to the first that answers. One
-    /// whose line has stopped for another centre's promotion comes last: it knows no more. A
-    /// stalled node comes just before it.
+    /// Connects to the node that the flags name, or to the first that responds. A stalled node is
+    /// used only if no healthy one responds, and a node fenced by a promotion only after that.
     ///
     /// # Errors
     /// If the profile lacks the operator or the node, or no node answers.
@@ -145,14 +125,14 @@ impl Operator {
         Self::first(Self::each(flags, &profile)?).await
     }
 
-    /// The first of these that answers.
+    /// Returns the first of these nodes that responds.
     async fn first(nodes: Vec<Self>) -> Result<Self, Failure> {
         let (mut failures, mut stalled, mut stopped) = (Vec::new(), None, None);
         let (mut left, mut asked) = (nodes.into_iter(), JoinSet::new());
         loop {
-            if let Some(mut node) = left.next() {
+            if let Some(node) = left.next() {
                 asked.spawn(async move {
-                    let answer = node.answers().await;
+                    let answer = node.probe().await;
                     (node, answer)
                 });
             } else if asked.is_empty() {
@@ -191,7 +171,7 @@ impl Operator {
             Exit::PreCheck,
             format!("no node answers:\n  {}", failures.join("\n  ")),
         )
-        .next("start the nodes, or check the addresses in the profile"))
+        .next("start the nodes with `tidemark serve`, or check the addresses in the profile"))
     }
 
     fn check_id(&self, status: &GetStatusResponse) -> Result<(), Failure> {
@@ -226,8 +206,8 @@ impl Operator {
         Self::first(nodes).await
     }
 
-    /// As `connect`, to a node of the centre that serves, unless the flags name a node: there
-    /// accounts are looked after. Between sessions any node takes operators' calls.
+    /// Like `connect`, but prefers the serving centre, where account changes must be made. Between
+    /// sessions, any node accepts them.
     ///
     /// # Errors
     /// As `connect`.
@@ -244,7 +224,7 @@ impl Operator {
         if let Ok(found) = Self::connect_at(flags, &serving.centre).await {
             return Ok(found);
         }
-        // It says which centre serves, in its own words.
+        // Its rejection will name the serving centre.
         Ok(first)
     }
 
@@ -254,7 +234,7 @@ impl Operator {
     /// If the profile lacks the operator or the node.
     pub fn each(flags: &Connection, profile: &Profile) -> Result<Vec<Self>, Failure> {
         let identity = profile.actor(flags.operator.as_deref())?;
-        let pen = Pen::read(profile, identity)?;
+        let signer = Signer::read(profile, identity)?;
         let wanted = |id: u64| flags.node.is_none_or(|only| slot(only) == slot(id));
         let nodes = profile
             .nodes()
@@ -263,56 +243,58 @@ impl Operator {
             .map(|node| {
                 Ok(Self {
                     channel: dial(profile, identity, &node.operator)?,
-                    pen: pen.clone(),
+                    signer: signer.clone(),
                     node: node.id,
                     expected_id: flags.node.filter(|only| *only > node.id),
                     timeout: flags.timeout,
-                    ahead_ms: 0,
+                    ids: RequestIds::default(),
                 })
             })
             .collect::<Result<Vec<Self>, Failure>>()?;
         match (nodes.is_empty(), flags.node) {
-            (true, Some(only)) => Err(Failure::usage(format!("the profile has no node {only}"))),
+            (true, Some(only)) => Err(Failure::usage(format!("the profile has no node {only}"))
+                .next("list the nodes: tidemark node list")),
             (true, None) | (false, _) => Ok(nodes),
         }
     }
 
-    async fn answers(&mut self) -> Result<GetStatusResponse, Status> {
+    async fn probe(&self) -> Result<GetStatusResponse, Status> {
         let mut request = Request::new(GetStatusRequest {});
-        request.set_timeout(CONNECT_TIMEOUT);
-        // A machine that takes connections and says nothing is bound by no limit of the request's.
+        request.set_timeout(PROBE_TIMEOUT);
+        // A frozen node ignores the request's own timeout.
         let mut client = self.cluster();
-        let answer = tokio::time::timeout(CONNECT_TIMEOUT, client.get_status(request)).await;
-        let answer = answer.map_err(|_| Status::deadline_exceeded("no answer in time"))?;
+        let answer = tokio::time::timeout(PROBE_TIMEOUT, client.get_status(request)).await;
+        let answer = answer.map_err(|_| Status::deadline_exceeded("no response in time"))?;
         let status = answer?.into_inner();
         if status.simulated_clock {
-            self.ahead_ms = ahead(words::unix_ms(status.clock_time.as_ref()));
+            self.ids
+                .set_cluster_time(wire::unix_ms(status.clock_time.as_ref()).0);
         }
         Ok(status)
     }
 
-    /// The id of a change: the one that is repeated, or a new one that carries the time.
+    /// Returns `--request-id`, or a new id.
     #[must_use]
     pub fn request_id(&self, change: &Change) -> uuid::Uuid {
-        change.request_id.unwrap_or_else(|| mint(self.ahead_ms))
+        change.request_id.unwrap_or_else(|| self.ids.mint())
     }
 
     /// The cluster's time, as this machine knows it.
     #[must_use]
     pub fn now(&self) -> domain::UnixMs {
-        time(self.ahead_ms)
+        domain::UnixMs(self.ids.now_ms())
     }
 
-    /// The place of the main line that this node shows now: what an approval is made of. Asked for
-    /// before what is approved is shown, so that nothing older is.
+    /// Returns the node's position on the main line, for an approval. Call this before reading what
+    /// is to be approved, so that the operator never signs for a later state than they saw.
     ///
     /// # Errors
     /// If the node does not answer, or has no main line yet.
-    pub async fn seen(&self) -> Result<Seen, Failure> {
-        Seen::of(&self.status().await?)
+    pub async fn seen(&self) -> Result<LinePosition, Failure> {
+        LinePosition::from_status(&self.status().await?)
     }
 
-    /// What the node says of itself and the cluster.
+    /// Returns the node's view of the cluster.
     ///
     /// # Errors
     /// If the node does not answer.
@@ -321,21 +303,21 @@ impl Operator {
         told(self.cluster().get_status(request).await)
     }
 
-    /// Shows what is signed, and signs it with the operator's key.
+    /// Prints the statement and signs it with the operator's key.
     ///
     /// # Errors
     /// If the key cannot be used.
     pub fn sign(
         &self,
         act: &domain::access::approval::Act,
-        seen: &Seen,
+        seen: &LinePosition,
         output: Output,
     ) -> Result<proto::approval::v1::Approval, Failure> {
         approval::show(act, seen, output);
-        self.pen.sign(act, seen)
+        self.signer.sign(act, seen)
     }
 
-    /// As `sign`; in a dry run it is shown alone, and nothing is signed.
+    /// Like `sign`, but a dry run only prints the statement.
     ///
     /// # Errors
     /// If the key cannot be used.
@@ -343,18 +325,18 @@ impl Operator {
         &self,
         change: &Change,
         act: &domain::access::approval::Act,
-        seen: &Seen,
+        seen: &LinePosition,
         output: Output,
     ) -> Result<Option<proto::approval::v1::Approval>, Failure> {
         if change.dry_run {
-            output.talk("dry run: nothing is signed; it would be");
+            output.note("dry run: nothing is signed; the statement would be:");
             approval::show(act, seen, output);
             return Ok(None);
         }
         self.sign(act, seen, output).map(Some)
     }
 
-    /// How long the flags say to wait.
+    /// Returns `--timeout`.
     #[must_use]
     pub fn patience(&self) -> Duration {
         self.timeout
@@ -366,11 +348,11 @@ impl Operator {
         self.node
     }
 
-    /// A request that waits as long as the flags say, with the reason for the audit.
+    /// Wraps a message in a request with the timeout and the reason for the audit trail.
     pub fn request<T>(&self, message: T, reason: Option<&str>) -> Request<T> {
         let mut request = Request::new(message);
         request.set_timeout(self.timeout);
-        // Texts of other scripts cannot stand in metadata as they are.
+        // Binary metadata, because the reason need not be ASCII.
         if let Some(reason) = reason {
             request.metadata_mut().insert_bin(
                 "tidemark-reason-bin",
@@ -380,8 +362,8 @@ impl Operator {
         request
     }
 
-    /// Asks for a change with its request id, and again for as long as the flags say while the
-    /// service says that it changes over: that is the one answer that clients retry by themselves.
+    /// Sends a change. Retries it with the same id until the timeout, for as long as the node is
+    /// unavailable and names a retry delay.
     ///
     /// # Errors
     /// The node's refusal.
@@ -400,11 +382,9 @@ impl Operator {
         loop {
             let request = self.request(message.clone(), change.reason.as_deref());
             let answer = call(request).await;
-            let wait = answer
-                .as_ref()
-                .err()
-                .filter(|status| refusal::passing(status));
-            match wait.and_then(refusal::retry_after) {
+            let error = answer.as_ref().err().map(client::Error::from);
+            let unavailable = error.filter(|error| error.code() == Code::Unavailable);
+            match unavailable.and_then(|error| error.retry_delay()) {
                 Some(wait) if Instant::now() + wait < deadline => tokio::time::sleep(wait).await,
                 Some(_) | None => {
                     if !change.dry_run && answer.as_ref().is_ok_and(is_degraded) {
@@ -418,127 +398,44 @@ impl Operator {
             }
         }
     }
-
-    /// The nodes and their lines.
-    #[must_use]
-    pub fn cluster(&self) -> ClusterServiceClient<Channel> {
-        ClusterServiceClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    /// Sessions.
-    #[must_use]
-    pub fn session(&self) -> SessionServiceClient<Channel> {
-        SessionServiceClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    /// The nodes.
-    #[must_use]
-    pub fn nodes(&self) -> NodeServiceClient<Channel> {
-        NodeServiceClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    /// The centres.
-    #[must_use]
-    pub fn centre(&self) -> CentreServiceClient<Channel> {
-        CentreServiceClient::new(self.channel.clone())
-    }
-
-    /// The calendar.
-    #[must_use]
-    pub fn calendar(&self) -> CalendarServiceClient<Channel> {
-        CalendarServiceClient::new(self.channel.clone())
-    }
-
-    /// The cluster's clock.
-    #[must_use]
-    pub fn clock(&self) -> ClockServiceClient<Channel> {
-        ClockServiceClient::new(self.channel.clone())
-    }
-
-    /// Imports.
-    #[must_use]
-    pub fn import(&self) -> ImportServiceClient<Channel> {
-        ImportServiceClient::new(self.channel.clone())
-    }
-
-    /// Readiness.
-    #[must_use]
-    pub fn readiness(&self) -> ReadinessServiceClient<Channel> {
-        ReadinessServiceClient::new(self.channel.clone())
-    }
-
-    /// Accounts.
-    #[must_use]
-    pub fn account(&self) -> AccountServiceClient<Channel> {
-        AccountServiceClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    /// Participants.
-    #[must_use]
-    pub fn participant(&self) -> ParticipantServiceClient<Channel> {
-        ParticipantServiceClient::new(self.channel.clone())
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    /// Change requests.
-    #[must_use]
-    pub fn change_request(&self) -> ChangeRequestServiceClient<Channel> {
-        ChangeRequestServiceClient::new(self.channel.clone())
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    /// Emergencies, on the main line.
-    #[must_use]
-    pub fn emergency(&self) -> EmergencyServiceClient<Channel> {
-        EmergencyServiceClient::new(self.channel.clone())
-    }
-
-    /// The policy.
-    #[must_use]
-    pub fn policy(&self) -> PolicyServiceClient<Channel> {
-        PolicyServiceClient::new(self.channel.clone())
-    }
-
-    /// The keys.
-    #[must_use]
-    pub fn keys(&self) -> KeyServiceClient<Channel> {
-        KeyServiceClient::new(self.channel.clone())
-    }
-
-    /// Backups.
-    #[must_use]
-    pub fn backup(&self) -> BackupServiceClient<Channel> {
-        BackupServiceClient::new(self.channel.clone())
-    }
-
-    /// Who may call.
-    #[must_use]
-    pub fn registration(&self) -> RegistrationServiceClient<Channel> {
-        RegistrationServiceClient::new(self.channel.clone())
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    /// What scripts may do.
-    #[must_use]
-    pub fn script(&self) -> ScriptServiceClient<Channel> {
-        ScriptServiceClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    /// The revocation lists of smartcards.
-    #[must_use]
-    pub fn revocation_list(&self) -> RevocationListServiceClient<Channel> {
-        RevocationListServiceClient::new(self.channel.clone())
-    }
-
-    /// The audit trail.
-    #[must_use]
-    pub fn audit(&self) -> AuditServiceClient<Channel> {
-        AuditServiceClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
 }
 
-/// The answer of an act that has no request id, or the failure that a person reads: a lost answer
-/// leaves an unknown outcome.
+/// Defines an accessor for each gRPC service that operators call.
+macro_rules! services {
+    ($($name:ident: $client:ty,)*) => {
+        impl Operator {$(
+            #[doc = concat!("Returns a `", stringify!($client), "` for this node.")]
+            #[must_use]
+            pub fn $name(&self) -> $client {
+                <$client>::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+            }
+        )*}
+    };
+}
+
+services! {
+    account: admin::account_service_client::AccountServiceClient<Channel>,
+    audit: audit::audit_service_client::AuditServiceClient<Channel>,
+    backup: operator::backup_service_client::BackupServiceClient<Channel>,
+    calendar: operator::calendar_service_client::CalendarServiceClient<Channel>,
+    centre: operator::centre_service_client::CentreServiceClient<Channel>,
+    change_request: admin::change_request_service_client::ChangeRequestServiceClient<Channel>,
+    clock: operator::clock_service_client::ClockServiceClient<Channel>,
+    cluster: operator::cluster_service_client::ClusterServiceClient<Channel>,
+    emergency: operator::emergency_service_client::EmergencyServiceClient<Channel>,
+    import: admin::import_service_client::ImportServiceClient<Channel>,
+    keys: operator::key_service_client::KeyServiceClient<Channel>,
+    nodes: operator::node_service_client::NodeServiceClient<Channel>,
+    participant: admin::participant_service_client::ParticipantServiceClient<Channel>,
+    policy: operator::policy_service_client::PolicyServiceClient<Channel>,
+    readiness: admin::readiness_service_client::ReadinessServiceClient<Channel>,
+    registration: operator::registration_service_client::RegistrationServiceClient<Channel>,
+    revocation_list: operator::revocation_list_service_client::RevocationListServiceClient<Channel>,
+    script: operator::script_service_client::ScriptServiceClient<Channel>,
+    session: operator::session_service_client::SessionServiceClient<Channel>,
+}
+
+/// Unwraps the response to an operation without a request id. If it is lost, the outcome is unknown.
 ///
 /// # Errors
 /// The node's refusal.
@@ -549,13 +446,16 @@ pub fn acted<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Failure
         .map_err(|status| refusal::failure(&status, Asked::Act))
 }
 
-/// The answer of a read, or the failure that a person reads.
+/// Unwraps the response to a read, and records whether it was unconfirmed.
 ///
 /// # Errors
 /// The node's refusal.
 pub fn told<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Failure> {
-    let said = answer.as_ref();
-    if said.is_ok_and(|answer| says(answer, server::transport::gate::UNCONFIRMED)) {
+    let protection = answer
+        .as_ref()
+        .ok()
+        .and_then(|answer| answer.metadata().get(gate::PROTECTION));
+    if protection.is_some_and(|value| value == gate::UNCONFIRMED) {
         UNCONFIRMED.store(true, Ordering::Relaxed);
     }
     answer

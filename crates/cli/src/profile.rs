@@ -1,5 +1,7 @@
-//! The profile: how to reach a cluster, and as whom. `tidemark init` writes one that knows every
-//! identity it made; an operator's own holds that operator alone. Paths in it are relative to it.
+//! The profile file: a cluster's addresses, and the credentials to connect with.
+//!
+//! `tidemark init` writes one with every identity that it created. `tidemark certificate issue`
+//! writes one for a single operator or script. Paths in it are relative to the file.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -83,22 +85,27 @@ impl Profile {
     /// # Errors
     /// If it cannot be read, has unknown fields, or names no node.
     pub fn read(path: &Path) -> Result<Self, Failure> {
-        let text = InputFile::Profile
-            .read_text(path)
-            .map_err(|error| file_failure("read", path, &error))?;
+        let text = InputFile::Profile.read_text(path).map_err(|error| {
+            file_failure("read", path, &error).next(
+                "check --profile or TIDEMARK_PROFILE; `tidemark init` writes DIR/profile.toml",
+            )
+        })?;
         let file: File = toml::from_str(&text).map_err(|error| {
-            Failure::pre_check(format!("{} is no profile: {error}", path.display()))
+            Failure::pre_check(format!(
+                "{} is not a valid profile: {error}",
+                path.display()
+            ))
         })?;
         let cluster = file.cluster.parse().map_err(|_| {
             Failure::pre_check(format!(
-                "{}: cluster is no uuid: \"{}\"",
+                "{}: `cluster` is not a UUID: \"{}\"",
                 path.display(),
                 file.cluster
             ))
         })?;
         if file.node.is_empty() {
             return Err(Failure::pre_check(format!(
-                "{} names no node: add a [[node]] with its addresses",
+                "{} lists no node: add a [[node]] with its addresses",
                 path.display()
             )));
         }
@@ -147,7 +154,7 @@ impl Profile {
                 Some(name) => format!("the profile has no operator \"{name}\""),
                 None => "the profile has no operator".to_owned(),
             })
-            .next(format!("it has: {}", known.join(", ")))
+            .next(format!("pass --as with one of: {}", known.join(", ")))
         })
     }
 
@@ -229,7 +236,7 @@ operator = "127.0.0.1:7012"
         assert_eq!(profile.operator(Some("bob")).unwrap().0.as_str(), "bob");
         let missing = profile.operator(Some("carol")).unwrap_err();
         assert_eq!(missing.exit, crate::exit::Exit::Usage);
-        assert_eq!(missing.next.unwrap(), "it has: alice, bob");
+        assert_eq!(missing.next.unwrap(), "pass --as with one of: alice, bob");
     }
 
     #[test]

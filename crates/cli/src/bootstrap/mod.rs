@@ -1,6 +1,5 @@
-//! Founding a cluster: authorities, certificates, keys, and a folder for each node that holds
-//! everything that this node needs and nothing of another's. There are no default accounts
-//! (S27): the first operators are named here, by their keys.
+//! Creates a cluster folder: certificate authorities, certificates, keys, and one self-contained
+//! folder per node. There are no default accounts (S27); the first operators are pinned by key.
 
 use std::fs;
 use std::io::Write as _;
@@ -124,7 +123,7 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
     if !problems.is_empty() {
         let listed: Vec<String> = problems.iter().map(ToString::to_string).collect();
         return Err(Failure::pre_check(format!(
-            "the calendar cannot be:\n  {}",
+            "the calendar is invalid:\n  {}",
             listed.join("\n  ")
         )));
     }
@@ -181,7 +180,7 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
         None => key_file::found(plan.now, &SystemEntropy::new()),
     };
     let keyring = Keyring::parse(&keys)
-        .map_err(|error| Failure::internal(format!("the keys were not made: {error}")))?;
+        .map_err(|error| Failure::internal(format!("cannot load the keys: {error}")))?;
     let mut founding = Founding {
         keys: keyring.proofs(cluster),
         ..record(plan, cluster, &operators, &front_ends, &back_ends)?
@@ -262,12 +261,12 @@ fn possible(founding: &Founding) -> Result<(), Failure> {
     }
     let listed = problems.join("\n  ");
     Err(Failure::pre_check(format!(
-        "the cluster cannot be:\n  {listed}"
+        "the cluster's configuration is invalid:\n  {listed}"
     )))
 }
 
 fn not_made(error: &dyn std::fmt::Display) -> Failure {
-    Failure::internal(format!("a certificate was not made: {error}"))
+    Failure::internal(format!("cannot create a certificate: {error}"))
 }
 
 /// Makes the folder; one with something in it is left alone.
@@ -277,7 +276,7 @@ fn empty(folder: &Path) -> Result<(), Failure> {
     if there.next().is_some() {
         return Err(
             Failure::pre_check(format!("{} is not empty", folder.display()))
-                .next("name a new folder: the keys of a cluster are never written over"),
+                .next("choose a new or empty folder; a cluster's keys are never overwritten"),
         );
     }
     Ok(())
@@ -531,13 +530,13 @@ impl Writer<'_> {
 pub(crate) fn configuration(node: &PlannedNode) -> String {
     let [front, back, operator, peer] = node.listen;
     let health = node.health.map_or_else(String::new, |address| {
-        format!("# Plain HTTP, for load balancers alone: GET /serving.\nhealth = \"{address}\"\n")
+        format!("# Plain HTTP, for load balancers only: GET /serving.\nhealth = \"{address}\"\n")
     });
     let metrics = node.metrics.map_or_else(String::new, |address| {
-        format!("# Plain HTTP, for monitoring alone: GET /metrics.\nmetrics = \"{address}\"\n")
+        format!("# Plain HTTP, for monitoring only: GET /metrics.\nmetrics = \"{address}\"\n")
     });
     format!(
-        "# Node {id}, centre {centre}. Relative paths begin at this file's folder.\n\
+        "# Node {id}, centre {centre}. Paths are relative to this file.\n\
          node = {id}\n\
          data = \"data\"\n\
          founding = \"founding.json\"\n\
@@ -550,7 +549,7 @@ pub(crate) fn configuration(node: &PlannedNode) -> String {
          operator = \"{operator}\"\n\
          peer = \"{peer}\"\n\
          {health}{metrics}\n\
-         # Whom each listener trusts.\n\
+         # The certificate authorities that each listener trusts.\n\
          [anchors]\n\
          front = \"anchors/front.pem\"\n\
          back = \"anchors/back.pem\"\n\

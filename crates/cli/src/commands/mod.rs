@@ -1,4 +1,4 @@
-//! The verbs: flags resolved, nodes asked, answers shown. One file a noun.
+//! The commands, one module each, and the output helpers that they share.
 
 pub mod access;
 pub mod cluster;
@@ -21,8 +21,7 @@ pub(crate) fn approved(output: Output, what: &str, have: u32, need: u32) -> Resu
             format!("{what}: done, {have} of {need} operators have approved")
         } else {
             format!(
-                "{what}: {have} of {need} operators have approved; nothing is changed until another \
-                 approves the same within 30 minutes, with --as"
+                "{what}: {have} of {need} operators have approved; nothing is changed until another operator runs the same command within 30 minutes (--as OPERATOR)"
             )
         }
     })
@@ -30,7 +29,7 @@ pub(crate) fn approved(output: Output, what: &str, have: u32, need: u32) -> Resu
 
 /// Tells what would be done: a node has judged it by the line's own rules, and changed nothing.
 pub(crate) fn would(output: Output, act: &str) -> Result<(), Failure> {
-    output.talk("dry run: nothing was changed");
+    output.note("dry run: nothing was changed");
     let document = serde_json::json!({ "dry_run": true, "act": act });
     output.data(&document, || format!("would {act}"))
 }
@@ -52,7 +51,7 @@ pub(crate) fn well_if_done(
 ) -> Result<(), Failure> {
     match done {
         Err(failure) if failure.exit == Exit::Already && ok_if_done => {
-            output.talk(&failure.what);
+            output.note(&failure.what);
             Ok(())
         }
         other => other,
@@ -69,14 +68,14 @@ pub(crate) fn confirmed(
     let given = confirm
         .confirm
         .clone()
-        .or_else(|| output.ask(&format!("{question} Type {id} to go on:")));
+        .or_else(|| output.ask(&format!("{question} Type {id} to continue:")));
     match given {
         Some(given) if given == id => Ok(()),
         Some(given) => Err(Failure::usage(format!(
             "\"{given}\" is not {id}; nothing was changed"
         ))),
         None => Err(
-            Failure::usage("this act wants a confirmation; nothing was changed")
+            Failure::usage("this command needs confirmation; nothing was changed")
                 .next(format!("add --confirm {id}")),
         ),
     }

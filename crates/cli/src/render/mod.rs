@@ -1,10 +1,10 @@
-//! The only place that prints: data to stdout, as a table, JSON or CSV, and messages to stderr.
+//! All printing: data to stdout as a table, JSON or CSV, and messages to stderr.
 //!
-//! What others wrote cannot move the cursor or turn a line around: whoever signs an act rests on
-//! what is shown here.
+//! Control and bidirectional characters in untrusted text are escaped, because operators sign what
+//! they see here.
 
 use std::borrow::Cow;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, BufRead as _, IsTerminal, Read as _, Write};
 
 use domain::primitives::text::misleads;
 use serde::Serialize;
@@ -12,19 +12,22 @@ use serde::Serialize;
 use crate::exit::Failure;
 use crate::logging;
 
+pub(crate) mod progress;
 pub mod refusal;
 pub mod stdout;
 mod table;
 
 pub use table::Table;
 
-/// Rows of a long list between two words of how far it is.
+/// The longest line that is read from stdin.
+const LINE_BYTES_MAX: u64 = 4_096;
+/// Rows of a long list between two progress lines.
 const COUNTED_EACH: usize = 5_000;
 
 /// The form of the data on stdout.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Aligned text.
     #[default]
     Table,
     /// One JSON document.
@@ -144,46 +147,47 @@ impl Output {
     }
 
     /// Prints the completions of a shell.
-    pub fn completions(self, shell: clap_complete::Shell) {
-        let mut command = <crate::args::Tidemark as clap::CommandFactory>::command();
+    pub fn completions(self, shell: clap_complete::Shell, mut command: clap::Command) {
         let mut text = Vec::new();
         clap_complete::generate(shell, &mut command, "tidemark", &mut text);
         print_line(&String::from_utf8_lossy(&text));
     }
 
-    /// Says something to whoever watches.
-    pub fn talk(self, text: &str) {
+    /// Prints a message to stderr.
+    pub fn note(self, text: &str) {
         logging::write_stderr(&terminated(&lines(text)));
     }
 
-    /// Says how far a long list is, each time that it has grown past so many rows more.
+    /// Prints a progress line each time a long list passes a multiple of `COUNTED_EACH` rows.
     pub fn counted(self, before: usize, now: usize, what: &str) {
         if before / COUNTED_EACH < now / COUNTED_EACH {
-            self.talk(&format!("{now} {what} so far"));
+            self.note(&format!("{now} {what} so far"));
         }
     }
 
-    /// Says why the command failed.
+    /// Prints the error and the next step.
     pub fn failure(self, failure: &Failure) {
         let reason = failure
             .reason
             .as_ref()
             .map_or_else(String::new, |reason| format!(" [{reason}]"));
-        self.talk(&format!("tidemark: {}{reason}", failure.what));
+        self.note(&format!("tidemark: {}{reason}", failure.what));
         if let Some(next) = &failure.next {
-            self.talk(&format!("  next: {next}"));
+            self.note(&format!("  next: {next}"));
         }
     }
 
-    /// Has a secret typed that the terminal does not show.
+    /// Prompts for a secret, with the terminal's echo off.
     ///
     /// # Errors
-    /// Without a terminal: nothing is ever asked of a script.
+    /// If there is no terminal.
     pub fn ask_hidden(self, question: &str) -> Result<String, Failure> {
-        let shown = || Failure::usage("the terminal cannot be kept from showing what is typed");
+        let shown = || Failure::usage("cannot turn off the terminal's echo");
         if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-            return Err(Failure::usage("there is no terminal to type a secret at")
-                .next("put it into a file that nobody else can read, and name that"));
+            return Err(Failure::usage(
+                "cannot prompt for a secret: stdin or stderr is not a terminal",
+            )
+            .next("run the command at a terminal, or pipe the secret to stdin"));
         }
         let echo = |flag: &str| {
             let set = std::process::Command::new("stty").arg(flag).status();
@@ -192,36 +196,45 @@ impl Output {
         if !echo("-echo") {
             return Err(shown());
         }
-        let typed = self.ask(question);
+        let typed = prompt(question);
         let restored = echo("echo");
-        self.talk("");
+        self.note("");
         if !restored {
             return Err(shown().next("type: stty echo"));
         }
         typed.ok_or_else(|| Failure::usage("nothing was typed"))
     }
 
-    /// Whether anybody can be asked.
+    /// Whether there is a terminal to prompt at.
     #[must_use]
     pub fn can_ask(self) -> bool {
         io::stdin().is_terminal() && io::stderr().is_terminal()
     }
 
-    /// Asks for a name to be typed. None without a terminal: nothing is ever asked of a script.
+    /// Prompts for a line. Returns `None` without a terminal.
     #[must_use]
     pub fn ask(self, question: &str) -> Option<String> {
-        if !self.can_ask() {
-            return None;
-        }
-        // Whoever else has to say something while it waits can.
-        {
-            let mut stderr = io::stderr().lock();
-            let _closed = write!(stderr, "{question} ").and_then(|()| stderr.flush());
-        }
-        let mut typed = String::new();
-        io::stdin().read_line(&mut typed).ok()?;
+        let typed = self.can_ask().then(|| prompt(question))??;
         Some(typed.trim().to_owned())
     }
+}
+
+fn prompt(question: &str) -> Option<String> {
+    let _closed = write!(io::stderr(), "{question} ");
+    read_line()
+}
+
+/// Reads a line from stdin, without its line ending. Spaces stay: a password may have them.
+/// Returns `None` at the end of the input, or if the line is too long or not UTF-8.
+pub(crate) fn read_line() -> Option<String> {
+    let mut line = String::new();
+    let read = io::stdin()
+        .lock()
+        .take(LINE_BYTES_MAX)
+        .read_line(&mut line)
+        .ok()?;
+    line.truncate(line.trim_end_matches(['\r', '\n']).len());
+    (read > 0 && (read as u64) < LINE_BYTES_MAX).then_some(line)
 }
 
 /// The text with such characters written out.

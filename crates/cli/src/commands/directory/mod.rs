@@ -1,8 +1,35 @@
 //! Commands for participants, accounts and their logins.
 
 pub mod account;
+pub mod login;
 pub mod method;
 pub mod participant;
 pub mod request;
 pub mod revocation;
 pub mod token;
+
+use crate::exit::Failure;
+
+/// Adds the way forward to a rejection that is about who may act on an account.
+fn with_next_step(failure: Failure) -> Failure {
+    let next = match failure.reason.as_deref() {
+        Some("LOOKED_AFTER_BY_ADMINS") => {
+            "one of the firm's delegated administrators must do this, in the DMS portal\n    \
+             list them:      tidemark account list --class da --participant ID\n    \
+             create one:     tidemark account create participants/ID/delegatedAdmins/USER\n    \
+             or load users:  tidemark account import FILE"
+        }
+        Some("ISSUER_CHOSE_EMAIL") => {
+            "an operator who neither entered nor approved the address must issue the code: add \
+             --as OPERATOR. If there is none, register a third operator:\n    \
+             tidemark certificate issue operator/NAME --dir DIR\n    \
+             tidemark caller register DIR/operators/NAME.pem --reason TEXT --as OPERATOR (run by \
+             two operators)\n    \
+             tidemark account issue-code USER --profile DIR/operators/NAME.profile.toml"
+        }
+        Some("MAKER_IS_CHECKER") => "another operator must approve it: add --as OPERATOR",
+        Some("NO_EMAIL") => "register an address: tidemark account set-email USER ADDRESS",
+        Some(_) | None => return failure,
+    };
+    failure.next(next)
+}

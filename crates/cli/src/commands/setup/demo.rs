@@ -1,14 +1,14 @@
-//! `demo`: six nodes in this process, on real sockets and disks, and a drill played against them
-//! by the same code as `drill run`.
+//! `demo`: runs a drill against six nodes in this process, on real sockets and disks.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
+use clap::Args;
+use domain::schedule::calendar::{Calendar, Timetable};
 use domain::{CentreName, NodeId};
 use server::node::Node;
 
 use super::{init, serve};
-use crate::args::cluster::Demo;
 use crate::bootstrap::{self, Plan, PlannedNode};
 use crate::commands::sessions::drill as verb;
 use crate::drill::{self, BuiltinDrill, Drill, Report};
@@ -19,24 +19,36 @@ use crate::render::Output;
 /// Nodes in each centre.
 const NODES: usize = 3;
 
-/// Founds six nodes, plays the drill, and writes the report.
+/// Flags of `demo`.
+#[derive(Debug, Clone, Args)]
+pub struct Demo {
+    /// The folder for the nodes' data. Default: a temporary folder.
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: Option<PathBuf>,
+    /// Write the evidence report to this folder.
+    #[arg(long, value_name = "DIR")]
+    pub report: Option<PathBuf>,
+    /// Run this drill file instead of the built-in one.
+    #[arg(long, value_name = "FILE")]
+    pub drill: Option<PathBuf>,
+    /// Keep the cluster running afterwards, and print how to connect to it.
+    #[arg(long)]
+    pub keep: bool,
+}
+
+/// Starts six nodes, runs the drill, and writes the report.
 ///
 /// # Errors
 /// What went wrong, with its exit code; 7 if a proof failed.
 pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
-    let temporary = match &flags.data_dir {
-        Some(_) => None,
-        None => Some(
-            tempfile::Builder::new()
-                .prefix("tidemark-")
-                .tempdir()
-                .map_err(|error| Failure::internal(format!("no temporary folder: {error}")))?,
-        ),
-    };
-    let folder = match (&flags.data_dir, &temporary) {
-        (Some(folder), _) => folder.clone(),
-        (None, Some(temporary)) => temporary.path().to_path_buf(),
-        (None, None) => return Err(Failure::internal("there is no folder")),
+    let (folder, temporary) = match &flags.data_dir {
+        Some(folder) => (folder.clone(), None),
+        None => {
+            let temporary = tempfile::TempDir::with_prefix("tidemark-").map_err(|error| {
+                file_failure("create a folder in", &std::env::temp_dir(), &error)
+            })?;
+            (temporary.path().to_path_buf(), Some(temporary))
+        }
     };
     let builtin;
     let file = match &flags.drill {
@@ -49,21 +61,21 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
     let drill = Drill::read(&file)?;
     let plan = plan(&drill, &file)?;
     bootstrap::found(&plan, &folder)?;
-    output.talk(&format!("six nodes in {}", folder.display()));
+    output.note(&format!("six nodes in {}", folder.display()));
     let mut nodes = Vec::new();
     let played = match start_all(&plan, &folder, &mut nodes).await {
         Ok(()) => Box::pin(play(&file, &folder, output)).await,
         Err(failure) => Err(failure),
     };
     if flags.keep && played.is_ok() {
-        output.talk(&how_to_go_on(&plan, &drill, &folder));
+        output.note(&how_to_go_on(&plan, &drill, &folder));
         serve::stopped().await?;
     }
     Node::stop_cluster(nodes).await;
     if flags.keep
         && let Some(temporary) = temporary
     {
-        output.talk(&format!("kept: {}", temporary.keep().display()));
+        output.note(&format!("kept: {}", temporary.keep().display()));
     }
     verb::finish(&played?, flags.report.as_deref(), output)
 }
@@ -126,7 +138,7 @@ fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
         primary,
         secondary: Some(secondary),
         nodes,
-        server_name: "www.ccass.com".to_owned(),
+        server_name: init::DEFAULT_SERVER_NAME.to_owned(),
         operators: vec![
             "alice".parse().map_err(parsed)?,
             "bob".parse().map_err(parsed)?,
@@ -134,7 +146,10 @@ fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
         front_ends: vec!["web-1".parse().map_err(parsed)?],
         back_ends: vec!["ccms-1".parse().map_err(parsed)?],
         // The drill sets the timetable itself.
-        calendar: init::calendar(None, Some(&beside.join(&drill.data.holidays)))?,
+        calendar: Calendar::new(
+            Timetable::default(),
+            init::holidays(Some(&beside.join(&drill.data.holidays)))?,
+        ),
         now: init::now()?,
         simulated: Some(drill.begins.0),
     })
@@ -144,7 +159,7 @@ fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
 fn how_to_go_on(plan: &Plan, drill: &Drill, folder: &Path) -> String {
     let profile = folder.join("profile.toml");
     let mut text = format!(
-        "\nthe cluster stays up until you press Ctrl-C\n  profile       {}\n  certificates  {}",
+        "\nthe cluster keeps running until you press Ctrl-C\n  profile       {}\n  certificates  {}",
         profile.display(),
         folder.display()
     );
@@ -168,7 +183,7 @@ fn how_to_go_on(plan: &Plan, drill: &Drill, folder: &Path) -> String {
         ));
     }
     text.push_str(&format!(
-        "\ngo on with:\n  export TIDEMARK_PROFILE={}\n  tidemark status\n  \
+        "\nnext steps:\n  export TIDEMARK_PROFILE={}\n  tidemark status\n  \
          tidemark calendar show\n  tidemark session report {}\n  tidemark audit verify --all-nodes",
         profile.display(),
         drill.second_session

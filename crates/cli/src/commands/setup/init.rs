@@ -1,22 +1,96 @@
-//! `init`: founds a cluster from the flags.
+//! `init`: creates the folder of a new cluster.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use domain::schedule::calendar::{Calendar, Day, Timetable, parse_holidays};
+use clap::Args;
+use domain::schedule::calendar::{Calendar, Day, Problem, Timetable, parse_holidays};
 use domain::{CentreName, NodeId, UnixMs};
 use server::config::input_file::InputFile;
 
-use crate::args::cluster::Init;
 use crate::bootstrap::{self, Plan, PlannedNode};
 use crate::exit::{Failure, file_failure};
 use crate::render::Output;
 
-/// How far the ports of two nodes are apart.
+/// The timetable of `--always-open`. A session cannot cross midnight.
+const ALWAYS_OPEN: &str = r#"
+[[weekly]]
+id = "day"
+weekdays = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"]
+opens = "00:00"
+closes = "23:59"
+"#;
+/// The distance between the ports of two nodes that share an address.
 const PORTS_A_NODE: u16 = 10;
 
-/// Founds a cluster.
+/// The default of `--server-name`.
+pub const DEFAULT_SERVER_NAME: &str = "www.ccass.com";
+
+/// Flags of `init`.
+#[derive(Debug, Clone, Args)]
+pub struct Init {
+    /// The folder to create. It must be new or empty.
+    #[arg(long, value_name = "DIR")]
+    pub dir: PathBuf,
+    /// A display name for the cluster.
+    #[arg(long, default_value = "tidemark")]
+    pub title: String,
+    /// The name of the primary data centre.
+    #[arg(long, default_value = "east")]
+    pub primary: String,
+    /// The name of the secondary data centre.
+    #[arg(long, default_value = "west")]
+    pub secondary: String,
+    /// Create only the primary centre. There is then no failover.
+    #[arg(long, conflicts_with = "secondary")]
+    pub single_centre: bool,
+    /// The number of nodes in each centre.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=7))]
+    pub nodes: u16,
+    /// The IP address of all nodes, or one address per node, with the primary's nodes first.
+    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1")]
+    pub host: Vec<IpAddr>,
+    /// The first of a node's four ports. If the nodes share an address, each next node starts ten
+    /// ports higher.
+    #[arg(long, default_value_t = 7010)]
+    pub port: u16,
+    /// Serve health checks for load balancers on a fifth port, in plain HTTP without
+    /// authentication.
+    #[arg(long)]
+    pub health: bool,
+    /// Serve metrics on a sixth port, in plain HTTP without authentication.
+    #[arg(long)]
+    pub metrics: bool,
+    /// The DNS name that clients use for both centres.
+    #[arg(long, default_value = DEFAULT_SERVER_NAME)]
+    pub server_name: String,
+    /// The initial operators, at least two. Onboarding a person without a smartcard takes a third,
+    /// who can also be registered later.
+    #[arg(long, value_delimiter = ',', default_value = "alice,bob")]
+    pub operators: Vec<String>,
+    /// The initial front ends: web servers that log people in.
+    #[arg(long, value_delimiter = ',', default_value = "web-1")]
+    pub front_ends: Vec<String>,
+    /// The initial back ends: systems that validate tokens.
+    #[arg(long, value_delimiter = ',', default_value = "ccms-1")]
+    pub back_ends: Vec<String>,
+    /// The initial timetable. People can log in only during its sessions.
+    #[arg(long, value_name = "FILE")]
+    pub timetable: Option<PathBuf>,
+    /// Start with a timetable for trials: a session every day, from 00:00 to 23:59 Hong Kong time.
+    #[arg(long, conflicts_with = "timetable")]
+    pub always_open: bool,
+    /// The initial holidays.
+    #[arg(long, value_name = "FILE")]
+    pub holidays: Option<PathBuf>,
+    /// Create a test cluster whose clock drills can advance, starting at this Hong Kong time, such
+    /// as 2023-06-10T17:55. It can never be used in production.
+    #[arg(long, value_name = "TIME")]
+    pub simulated_clock: Option<jiff::civil::DateTime>,
+}
+
+/// Writes the folder of a new cluster.
 ///
 /// # Errors
 /// What went wrong, with its exit code.
@@ -28,17 +102,23 @@ pub fn run(flags: &Init, output: Output) -> Result<(), Failure> {
         "folder": flags.dir,
         "nodes": plan.nodes.iter().map(|node| node.id.0).collect::<Vec<u64>>(),
     });
-    output.data(&document, || {
-        let dir = flags.dir.display();
-        format!(
-            "cluster {cluster}: {} nodes in {}\n\
-             start each node:  tidemark serve --config {dir}/nodes/1/node.toml\n\
-             then look at it:  tidemark status --profile {dir}/profile.toml\n\
-             take {dir}/ca/*.key into a safe: no node needs them",
-            plan.nodes.len(),
-            plan.centres(),
-        )
-    })
+    output.data(&document, || next_steps(&plan, cluster, flags))
+}
+
+fn next_steps(plan: &Plan, cluster: domain::ClusterId, flags: &Init) -> String {
+    let (dir, count) = (flags.dir.display(), plan.nodes.len());
+    let mut text = format!(
+        "created cluster {cluster}: {count} nodes in {}\n\
+         start each node:  tidemark serve --config {dir}/nodes/1/node.toml\n\
+         use the profile:  export TIDEMARK_PROFILE={dir}/profile.toml\n\
+         check the nodes:  tidemark status\n\
+         Store {dir}/ca/*.key offline. Nodes do not need these keys.",
+        plan.centres(),
+    );
+    if flags.timetable.is_none() && !flags.always_open {
+        text.push_str("\nNobody can log in until you set a timetable: tidemark calendar set FILE");
+    }
+    text
 }
 
 /// The plan of the flags.
@@ -50,13 +130,13 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
         false => Some(flags.secondary.parse().map_err(|error| wrong(&error))?),
     };
     if secondary.as_ref() == Some(&primary) {
-        return Err(Failure::usage("the two centres must have two names"));
+        return Err(Failure::usage("--primary and --secondary must differ"));
     }
     let centres: Vec<&CentreName> = std::iter::once(&primary).chain(&secondary).collect();
     let nodes = nodes(flags, &centres)?;
     if flags.operators.len() < 2 {
         return Err(Failure::usage(
-            "a cluster needs two operators at least (S34)",
+            "a cluster needs at least two operators, such as --operators alice,bob",
         ));
     }
     Ok(Plan {
@@ -68,7 +148,7 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
         operators: parsed(&flags.operators)?,
         front_ends: parsed(&flags.front_ends)?,
         back_ends: parsed(&flags.back_ends)?,
-        calendar: calendar(flags.timetable.as_deref(), flags.holidays.as_deref())?,
+        calendar: Calendar::new(timetable(flags)?, holidays(flags.holidays.as_deref())?),
         now: now()?,
         simulated: flags.simulated_clock.map(moment).transpose()?,
     })
@@ -93,7 +173,9 @@ fn nodes(flags: &Init, centres: &[&CentreName]) -> Result<Vec<PlannedNode>, Fail
                 hosts.len(),
                 of.len()
             ))
-            .next("name one address for all nodes, or one for each, the primary's first"));
+            .next(
+                "pass one address for all nodes, or one per node with the primary's nodes first",
+            ));
         }
     };
     let alone: BTreeSet<&(IpAddr, u16)> = hosts.iter().collect();
@@ -107,7 +189,9 @@ fn nodes(flags: &Init, centres: &[&CentreName]) -> Result<Vec<PlannedNode>, Fail
                 .checked_add(*later)
                 .and_then(|first| first.checked_add(offset))
                 .map(|port| SocketAddr::new(*host, port))
-                .ok_or_else(|| Failure::usage("the ports do not fit: choose a lower --port"))
+                .ok_or_else(|| {
+                    Failure::usage("the ports would exceed 65535: choose a lower --port")
+                })
         };
         Ok(PlannedNode {
             id: NodeId(id),
@@ -132,29 +216,34 @@ fn parsed<T: std::str::FromStr<Err: std::fmt::Display>>(
         .collect()
 }
 
-/// The calendar of two files, either of which may be absent.
-pub(crate) fn calendar(
-    timetable: Option<&Path>,
-    holidays: Option<&Path>,
-) -> Result<Calendar, Failure> {
-    let read = |path: &Path| {
-        InputFile::Calendar
-            .read_text(path)
-            .map_err(|error| file_failure("read", path, &error))
-    };
-    let listed = |path: &Path, problems: &[domain::schedule::calendar::Problem]| {
+fn timetable(flags: &Init) -> Result<Timetable, Failure> {
+    match &flags.timetable {
+        Some(path) => read_calendar_file(path, Timetable::parse),
+        None if flags.always_open => Timetable::parse(ALWAYS_OPEN)
+            .map_err(|_| Failure::internal("the built-in timetable is invalid")),
+        None => Ok(Timetable::default()),
+    }
+}
+
+/// Reads the holidays file, if there is one.
+pub(crate) fn holidays(path: Option<&Path>) -> Result<BTreeSet<Day>, Failure> {
+    path.map_or(Ok(BTreeSet::new()), |path| {
+        read_calendar_file(path, parse_holidays)
+    })
+}
+
+fn read_calendar_file<T>(
+    path: &Path,
+    parse: fn(&str) -> Result<T, Vec<Problem>>,
+) -> Result<T, Failure> {
+    let text = InputFile::Calendar
+        .read_text(path)
+        .map_err(|error| file_failure("read", path, &error))?;
+    parse(&text).map_err(|problems| {
         let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
         Failure::pre_check(format!("{}:\n  {}", path.display(), lines.join("\n  ")))
-    };
-    let timetable = match timetable {
-        Some(path) => Timetable::parse(&read(path)?).map_err(|found| listed(path, &found))?,
-        None => Timetable::default(),
-    };
-    let holidays = match holidays {
-        Some(path) => parse_holidays(&read(path)?).map_err(|found| listed(path, &found))?,
-        None => BTreeSet::new(),
-    };
-    Ok(Calendar::new(timetable, holidays))
+            .next("correct the file and run the command again")
+    })
 }
 
 /// The machine's time.

@@ -1,14 +1,14 @@
-//! `serve`: one node as a process, until it is told to stop.
+//! `serve`: runs one node until it receives a stop signal.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::Args;
 use server::Config;
 use server::node::{Fault, Node};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
-use crate::args::cluster::Serve;
 use crate::exit::Failure;
 use crate::logging;
 use crate::render::Output;
@@ -18,6 +18,14 @@ const FREED_WITHIN: Duration = Duration::from_secs(30);
 /// How long a shutdown may take before the process exits anyway.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// Flags of `serve`.
+#[derive(Debug, Clone, Args)]
+pub struct Serve {
+    /// The node's configuration file, `node.toml`.
+    #[arg(long, value_name = "FILE")]
+    pub config: PathBuf,
+}
 
 /// Runs a node.
 ///
@@ -46,7 +54,7 @@ async fn serve(node: Node, hangups: &mut Signal, output: Output) -> Result<Next,
     let pages = [("health", addresses.health), ("metrics", addresses.metrics)];
     let pages = pages.iter().filter_map(|(name, at)| Some((name, (*at)?)));
     let pages: Vec<String> = pages.map(|(name, at)| format!(", {name} {at}")).collect();
-    output.talk(&format!(
+    output.note(&format!(
         "serving: front {}, back {}, operator {}, peer {}{}",
         addresses.front,
         addresses.back,
@@ -59,7 +67,7 @@ async fn serve(node: Node, hangups: &mut Signal, output: Output) -> Result<Next,
         () = reload_on_hangup(&node, hangups, output) => Ok(Next::Nothing),
         fault = node.failed() => match fault {
             Fault::AnotherLife(_) => {
-                output.talk(&fault.to_string());
+                output.note(&fault.to_string());
                 Ok(Next::Again)
             }
             // A node that does nothing must not look as if it ran: whoever watches it starts it anew.
@@ -68,7 +76,7 @@ async fn serve(node: Node, hangups: &mut Signal, output: Output) -> Result<Next,
             }
         },
     };
-    output.talk("stopping");
+    output.note("stopping");
     if tokio::time::timeout(STOP_TIMEOUT, node.stop())
         .await
         .is_err()
@@ -84,7 +92,7 @@ async fn serve(node: Node, hangups: &mut Signal, output: Output) -> Result<Next,
 async fn reload_on_hangup(node: &Node, hangups: &mut Signal, output: Output) {
     while hangups.recv().await.is_some() {
         match node.reload_certificates().await {
-            Ok(()) => output.talk("reloaded the certificate and the trust anchors"),
+            Ok(()) => output.note("reloaded the certificate and the trust anchors"),
             Err(error) => tracing::error!(
                 "reload failed, the previous certificate and trust anchors stay in use: {error}"
             ),
@@ -95,13 +103,12 @@ async fn reload_on_hangup(node: &Node, hangups: &mut Signal, output: Output) {
 fn failure(fault: &Fault) -> Failure {
     let next = match fault {
         Fault::Line { .. } => {
-            "start the node again; if it ends so again and names no later program, restore it from \
-             its peers"
+            "restart the node. If the error names a newer tidemark version, use that version. If it recurs, rebuild the node: tidemark node replace"
         }
         Fault::AnotherLife(_) | Fault::Task(_) => "start the node again",
         Fault::RolledBack(_) => "follow docs/runbooks/nodes.md, \"A node runs on an older copy\"",
         Fault::Founding => "start the node with the founding file that tidemark init wrote",
-        Fault::Keys(_) => "put the key file of another node in its place, and start again",
+        Fault::Keys(_) => "copy keys.toml from another node, and restart this one",
     };
     Failure::internal(fault.to_string()).next(next)
 }
@@ -130,7 +137,7 @@ fn read(path: &Path) -> Result<Config, Failure> {
 }
 
 fn not_started(error: server::node::Error) -> Failure {
-    Failure::pre_check(format!("the node does not start: {error}"))
+    Failure::pre_check(format!("cannot start the node: {error}"))
 }
 
 fn listen_for(kind: SignalKind) -> Result<Signal, Failure> {

@@ -7,34 +7,40 @@ use credential::keys::checkpoint::PublicKey;
 
 use crate::args::{Connection, MaybeConnection};
 
-/// Acts on the audit trail.
+/// Audit trail commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Audit {
-    /// Check a trail: its chain at a node, or an exported file with its signatures.
+    /// Verify the hash chain of a node's trail, or the chain and signatures of an export.
+    #[command(after_help = "Example:\n  tidemark audit verify --all-nodes")]
     Verify(Verify),
-    /// Write a trail to a file that anybody can check who has the public key.
+    /// Write a trail to a file that anyone with the public key can verify.
+    #[command(after_help = "Example:\n  tidemark audit export main.audit")]
     Export(Export),
     /// List events of all epochs, oldest first. Exits with 6 if the node lacks some.
+    #[command(
+        after_help = "Example:\n  tidemark audit list --account C00001U1 --from \"2023-06-10 18:00\""
+    )]
     List(List),
-    /// Tell events as they happen, until interrupted.
+    /// Print events as they happen, until interrupted.
+    #[command(after_help = "Example:\n  tidemark audit watch --kind PasswordChanged")]
     Watch(Watch),
 }
 
 /// Flags of `audit verify`.
 #[derive(Debug, Clone, Args)]
 pub struct Verify {
-    /// An exported trail to check without asking a node; needs no profile.
+    /// An exported trail to verify offline. No profile is needed.
     pub file: Option<PathBuf>,
-    /// A public key whose signatures are believed; `tidemark key list` prints it.
+    /// A trusted public key, as `tidemark key list` prints it.
     #[arg(long = "key", value_name = "HEX")]
     pub keys: Vec<PublicKey>,
-    /// `main`, the session whose branch is meant, or `reads` for what was read at the node.
+    /// `main`, a session id for that session's branch, or `reads` for the node's record of reads.
     #[arg(long, default_value = "main")]
     pub line: String,
-    /// Compare the trails of all nodes, not only one.
+    /// Verify and compare the trails of all nodes.
     #[arg(long, conflicts_with = "file")]
     pub all_nodes: bool,
-    /// The hash that the last row must have, as evidence or another node tells it.
+    /// The expected hash of the last record, from a session report or another node.
     #[arg(long, value_name = "HASH")]
     pub head: Option<domain::Digest>,
     #[command(flatten)]
@@ -44,7 +50,7 @@ pub struct Verify {
 /// Flags of `audit export`.
 #[derive(Debug, Clone, Args)]
 pub struct Export {
-    /// `main`, the session whose branch is meant, or `reads` for what was read at the node.
+    /// `main`, a session id for that session's branch, or `reads` for the node's record of reads.
     #[arg(long, default_value = "main")]
     pub line: String,
     /// The file to write.
@@ -53,19 +59,19 @@ pub struct Export {
     pub connection: Connection,
 }
 
-/// Which events.
+/// Selects events.
 #[derive(Debug, Clone, Args)]
 pub struct Filter {
-    /// About this account alone: a user id.
+    /// Only events about this user id.
     #[arg(long, value_name = "ID")]
     pub account: Option<String>,
-    /// About accounts of this participant alone.
+    /// Only events about this participant's accounts.
     #[arg(long, value_name = "ID")]
     pub participant: Option<String>,
-    /// Of these kinds alone, such as `PasswordChanged`.
+    /// Only these kinds of event, such as `PasswordChanged`.
     #[arg(long = "kind", value_name = "KIND", value_delimiter = ',')]
     pub kinds: Vec<String>,
-    /// In this online session alone.
+    /// Only events in this online session.
     #[arg(long, value_name = "ID")]
     pub session: Option<String>,
 }
@@ -73,19 +79,18 @@ pub struct Filter {
 /// Flags of `audit list`.
 #[derive(Debug, Clone, Args)]
 pub struct List {
-    /// `main`, the session whose branch is meant, `reads` for what was read at the node, or the
-    /// name of what was dropped of an old primary.
+    /// `main`, a session id, `reads`, or the name of a trail dropped from an old primary.
     #[arg(long, default_value = "main")]
     pub line: String,
     #[command(flatten)]
     pub filter: Filter,
-    /// At this time or later: `2023-06-10 18:00` in Hong Kong.
+    /// Only events at or after this Hong Kong time, such as `2023-06-10 18:00`.
     #[arg(long, value_name = "TIME", value_parser = local)]
     pub from: Option<domain::UnixMs>,
-    /// Before this time.
+    /// Only events before this time.
     #[arg(long, value_name = "TIME", value_parser = local)]
     pub until: Option<domain::UnixMs>,
-    /// At most so many.
+    /// The maximum number of events.
     #[arg(long, default_value_t = 1_000)]
     pub limit: usize,
     #[command(flatten)]
@@ -95,18 +100,18 @@ pub struct List {
 /// Flags of `audit watch`.
 #[derive(Debug, Clone, Args)]
 pub struct Watch {
-    /// `main`, a session or `reads`; the main line and whatever branch runs if not said.
+    /// `main`, a session id or `reads`. Default: the main line and any running branch.
     #[arg(long)]
     pub line: Option<String>,
     #[command(flatten)]
     pub filter: Filter,
-    /// Go on at a position that an earlier watch printed.
+    /// Resume at a position that an earlier watch printed.
     #[arg(long, value_name = "POSITION")]
     pub position: Option<String>,
-    /// Begin with the first event, not with the next one.
+    /// Start with the oldest event instead of the next new one.
     #[arg(long, conflicts_with = "position")]
     pub from_start: bool,
-    /// End after so many events.
+    /// Exit after this many events.
     #[arg(long, value_name = "COUNT")]
     pub count: Option<usize>,
     #[command(flatten)]
@@ -115,7 +120,7 @@ pub struct Watch {
 
 /// Reads a local time.
 fn local(text: &str) -> Result<domain::UnixMs, String> {
-    let wrong = || format!("\"{text}\" is no time: write it as 2023-06-10 18:00");
+    let wrong = || format!("\"{text}\" is not a valid time; write it as 2023-06-10 18:00");
     let (day, time) = text.split_once([' ', 'T']).ok_or_else(wrong)?;
     let day: domain::schedule::calendar::Day = day.parse().map_err(|_| wrong())?;
     day.at(time.parse().map_err(|_| wrong())?).ok_or_else(wrong)

@@ -153,7 +153,7 @@ impl Coverage {
 
     /// Prints the notes and returns the verdict.
     pub(super) fn report(&self, output: Output) -> Result<(), Failure> {
-        self.notes().for_each(|note| output.talk(&note));
+        self.notes().for_each(|note| output.note(&note));
         self.verdict()
     }
 }

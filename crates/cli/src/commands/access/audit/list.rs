@@ -4,10 +4,10 @@ use proto::audit::v1::{AuditEvent, AuditFilter, ListAuditEventsRequest};
 
 use super::coverage::Coverage;
 use crate::commands::access::audit::args::{Filter, List};
-use crate::drill::words;
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
 use crate::render::{Output, Table};
+use crate::wire;
 
 const PAGE: usize = 1_000;
 
@@ -28,7 +28,7 @@ pub(in crate::commands) fn document(event: &AuditEvent) -> serde_json::Value {
     let record: serde_json::Value = serde_json::from_str(&event.detail_json).unwrap_or_default();
     serde_json::json!({
         "sequence": event.sequence,
-        "time": words::local(event.time.as_ref()),
+        "time": wire::local(event.time.as_ref()),
         "kind": event.kind,
         "verdict": event.verdict,
         "by": event.by,
@@ -53,7 +53,7 @@ pub(in crate::commands) fn cells(event: &AuditEvent) -> [String; 6] {
     };
     [
         event.sequence.to_string(),
-        words::local(event.time.as_ref()),
+        wire::local(event.time.as_ref()),
         match event.verdict.as_str() {
             "Done" => event.kind.clone(),
             verdict => format!("{} ({verdict})", event.kind),
@@ -70,8 +70,8 @@ pub(super) const HEADINGS: [&str; 6] = ["ROW", "TIME", "WHAT", "BY", "ABOUT", "D
 pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let filter = AuditFilter {
-        from_time: flags.from.map(words::timestamp),
-        until_time: flags.until.map(words::timestamp),
+        from_time: flags.from.map(wire::timestamp),
+        until_time: flags.until.map(wire::timestamp),
         ..filter(&flags.filter)
     };
     let mut events = Vec::new();
@@ -103,7 +103,7 @@ pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
     }
     if !page_token.is_empty() {
         coverage.truncate();
-        output.talk("partial: there are more: raise --limit, or narrow the filter");
+        output.note("partial: more events match; raise --limit, or narrow the filter");
     }
     let documents: Vec<_> = events.iter().map(document).collect();
     let mut document = serde_json::json!({ "line": flags.line, "events": documents });

@@ -1,5 +1,5 @@
-//! `audit`: verify, export, list and watch. The chain is checked here, row by row, from what the
-//! node sent or what a file holds: the node's own word on the matter is not asked.
+//! `audit`: verifies, exports, lists and watches the audit trail. The hash chain is verified
+//! locally, so a node is never trusted to check itself.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -11,18 +11,16 @@ use proto::audit::v1::ExportAuditRequest;
 use serde::Serialize;
 
 use self::coverage::Coverage;
-use self::progress::Progress;
 use crate::commands::access::audit::args::{Audit, Export, Verify};
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, told};
 use crate::profile::Profile;
 use crate::render::refusal::{self, Asked};
-use crate::render::{Output, Table};
+use crate::render::{Output, Table, progress};
 
 pub mod args;
 mod coverage;
 pub(super) mod list;
-mod progress;
 mod watch;
 
 /// Bytes of a file that are read at once.
@@ -89,7 +87,7 @@ fn check_head(found: Option<&Digest>, wanted: Option<&Digest>) -> Result<(), Fai
             "the trail ends with {}, not with {wanted}",
             found.map_or_else(|| "no row".to_owned(), ToString::to_string)
         ))
-        .next("a trail that was cut, or that goes on, ends with another row")),
+        .next("the trail is truncated or has grown since; compare the nodes: tidemark audit verify --all-nodes")),
     }
 }
 
@@ -103,15 +101,15 @@ fn head(of: &Whole) -> String {
 /// Checks an exported trail; no node is asked.
 fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failure> {
     if flags.keys.is_empty() && flags.head.is_none() {
-        return Err(Failure::usage(
-            "nobody's signature is believed: a trail could have been made anew",
-        )
-        .next("give --key HEX, which tidemark key list prints, or --head HASH"));
+        return Err(
+            Failure::usage("cannot verify the file without a trusted key or head hash")
+                .next("pass --key HEX (from `tidemark key list`) or --head HASH"),
+        );
     }
     let failed = |error: std::io::Error| file_failure("read", path, &error);
     let mut file = std::fs::File::open(path).map_err(failed)?;
     let mut part = vec![0; PART_BYTES];
-    let mut progress = Progress::new("checked", output);
+    let progress = progress::bytes("verifying");
     let mut chain = Chain::believing(&flags.keys);
     let wrong = |fault: Fault| Failure::mismatch(format!("{}: {fault}", path.display()));
     loop {
@@ -121,8 +119,9 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
             break;
         }
         chain.take(read).map_err(wrong)?;
-        progress.took(read.len());
+        progress.inc(read.len() as u64);
     }
+    progress.finish_and_clear();
     let whole = chain.end().map_err(wrong)?;
     check_head(
         whole.head.map(|head| head.hash).as_ref(),
@@ -169,7 +168,7 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     };
     let mut found = Vec::new();
     for node in &nodes {
-        found.push(one(node, &flags.line, &flags.keys, output).await?);
+        found.push(one(node, &flags.line, &flags.keys).await?);
     }
     output.data(
         &serde_json::json!({ "line": flags.line, "nodes": found }),
@@ -195,13 +194,13 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     if broken > 0 {
         return Err(
             Failure::mismatch(format!("the trail is broken at {broken} nodes"))
-                .next("keep the data folders as they are, and call whoever is responsible"),
+                .next("do not change the data folders; run `tidemark doctor` and report a possible tampering incident"),
         );
     }
     if differ {
         return Err(
-            Failure::mismatch("the nodes have different trails of one length")
-                .next("keep the data folders as they are, and call whoever is responsible"),
+            Failure::mismatch("the nodes' trails have the same length but different content")
+                .next("do not change the data folders; run `tidemark doctor` and report a possible tampering incident"),
         );
     }
     for row in &found {
@@ -215,16 +214,11 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     coverage.report(output)
 }
 
-async fn one(
-    node: &Operator,
-    line: &str,
-    keys: &[PublicKey],
-    output: Output,
-) -> Result<Verified, Failure> {
+async fn one(node: &Operator, line: &str, keys: &[PublicKey]) -> Result<Verified, Failure> {
     let mut chain = Chain::believing(keys);
-    let mut progress = Progress::new(&format!("node {}: checked", node.node()), output);
+    let progress = progress::bytes(&format!("verifying node {}", node.node()));
     let taken = read(node, line, |part| {
-        progress.took(part.len());
+        progress.inc(part.len() as u64);
         chain.take(part)
     })
     .await?;
@@ -283,13 +277,14 @@ async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
     let failed = |error: std::io::Error| file_failure("write", &flags.file, &error);
     let mut file = std::fs::File::create(&flags.file).map_err(failed)?;
     let wrong = |fault: Fault| Failure::mismatch(fault.to_string());
-    let mut progress = Progress::new("exported", output);
+    let progress = progress::bytes("exporting");
     let coverage = read(&node, &flags.line, |part| {
-        progress.took(part.len());
+        progress.inc(part.len() as u64);
         file.write_all(part).map_err(failed)?;
         chain.take(part).map_err(wrong)
     })
     .await??;
+    progress.finish_and_clear();
     let whole = chain.end().map_err(wrong)?;
     file.sync_all().map_err(failed)?;
     let (rows, head) = (whole.rows, head(&whole));
@@ -300,6 +295,11 @@ async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
     });
     coverage.add_to(&mut document);
     let epochs = epochs(&whole);
-    output.data(&document, || format!("{rows} rows{epochs}, head {head}"))?;
+    output.data(&document, || {
+        format!(
+            "{rows} rows{epochs}, head {head} ({})",
+            bytesize::ByteSize(progress.position())
+        )
+    })?;
     coverage.report(output)
 }

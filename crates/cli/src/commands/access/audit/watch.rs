@@ -38,7 +38,7 @@ pub(super) async fn run(flags: &Watch, output: Output) -> Result<(), Failure> {
             Some(What::Event(event)) => {
                 left = left.saturating_sub(1);
                 if answer.unconfirmed && !unconfirmed {
-                    output.talk(SHOWN_AS_THERE);
+                    output.note(SHOWN_AS_THERE);
                 }
                 unconfirmed = answer.unconfirmed;
                 let mut document = list::document(&event);
@@ -49,18 +49,18 @@ pub(super) async fn run(flags: &Watch, output: Output) -> Result<(), Failure> {
                 let cells = list::cells(&event);
                 output.event(&document, || format!("{line}  {}", cells.join("  ")))?;
             }
-            Some(What::LineBegan(_)) => output.talk(&format!("{line} began")),
-            Some(What::LineEnded(_)) => output.talk(&format!("{line} has ended")),
+            Some(What::LineBegan(_)) => output.note(&format!("{line} began")),
+            Some(What::LineEnded(_)) => output.note(&format!("{line} has ended")),
             Some(What::Gap(gap)) => {
                 let found = Coverage::from(AuditCoverage { gaps: vec![gap] });
-                found.notes().for_each(|note| output.talk(&note));
+                found.notes().for_each(|note| output.note(&note));
                 coverage.merge(found);
             }
             None => {}
         }
     }
     if !position.is_empty() {
-        output.talk(&format!("go on with --position {position}"));
+        output.note(&format!("resume with --position {position}"));
     }
     coverage.verdict()
 }

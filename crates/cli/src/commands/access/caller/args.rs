@@ -6,29 +6,39 @@ use clap::{Args, Subcommand};
 
 use crate::args::{Change, Confirm, Connection};
 
-/// Acts on who may call.
+/// Commands for callers: the clients that may use the API.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Caller {
-    /// List operators, front ends, back ends and scripts, retired ones too.
+    /// List operators, front ends, back ends and scripts, including retired ones.
+    #[command(after_help = "Example:\n  tidemark caller list --role operator")]
     List(List),
-    /// Show one caller, also one who was retired or deleted.
+    /// Show one caller, even a retired or deleted one.
+    #[command(after_help = "Example:\n  tidemark caller show operator/alice")]
     Show(Show),
-    /// Approve that the holder of a certificate be registered; it takes two operators.
+    /// Register the holder of a certificate. Two operators must run this.
+    #[command(
+        after_help = "Examples:\n  tidemark caller register cluster/operators/carol.pem --reason \"new hire\" --as alice\n  tidemark caller register cluster/operators/carol.pem --reason \"new hire\" --as bob"
+    )]
     Register(Register),
-    /// Take a caller's access away, at once.
+    /// Revoke a caller's access immediately.
+    #[command(
+        after_help = "Example:\n  tidemark caller retire front-end/web-1 --reason \"server replaced\""
+    )]
     Retire(Retire),
-    /// Approve that a retired caller be deleted, whose id is then nobody's again; it takes two
-    /// operators.
+    /// Delete a retired caller. Its id cannot be reused. Two operators must run this.
+    #[command(
+        after_help = "Example:\n  tidemark caller delete front-end/web-1 --reason \"server replaced\""
+    )]
     Delete(Delete),
 }
 
 /// Flags of `caller list`.
 #[derive(Debug, Clone, Args)]
 pub struct List {
-    /// Of this role alone.
+    /// Only callers with this role.
     #[arg(long, value_enum)]
     pub role: Option<Role>,
-    /// Leave out who was retired.
+    /// Omit retired callers.
     #[arg(long)]
     pub omit_retired: bool,
     #[command(flatten)]
@@ -44,26 +54,26 @@ pub struct Show {
     pub connection: Connection,
 }
 
-/// What a caller is.
+/// A caller's role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Role {
     /// Staff of the clearing house.
     Operator,
     /// A web server that logs people in.
     FrontEnd,
-    /// A system that checks tokens.
+    /// A system that validates tokens.
     BackEnd,
-    /// A program that runs approved plans alone.
+    /// A program that runs approved operations unattended.
     Script,
 }
 
 /// Flags of `caller register`.
 #[derive(Debug, Clone, Args)]
 pub struct Register {
-    /// The certificate, PEM: it says role and id, and its key is what is pinned.
+    /// The caller's certificate in PEM. It contains the role, the id and the key to pin.
     #[arg(value_name = "CERTIFICATE")]
     pub certificate: PathBuf,
-    /// A portal that a front end serves; both if none is said.
+    /// A portal that the front end may serve. Default: both.
     #[arg(long, value_enum)]
     pub portal: Vec<Portal>,
     #[command(flatten)]

@@ -1,5 +1,5 @@
-//! `caller`: who may call, by which key. Registering takes two operators, each with a signed
-//! approval, and so does deleting; retiring takes one.
+//! `caller`: manages the clients that may use the API. Registering and deleting need two operators;
+//! retiring needs one.
 
 pub mod args;
 
@@ -8,24 +8,22 @@ use domain::access::approval::Act;
 use domain::access::registration::{Holder, NoHolder, Registering};
 use domain::auth::portal::Portal;
 use proto::account::v1 as account;
-use proto::operator::v1::registration_service_client::RegistrationServiceClient;
 use proto::operator::v1::{
     DeleteCallerRequest, GetRegistrationRequest, ListRegistrationsRequest, RegisterBackEndRequest,
     RegisterFrontEndRequest, RegisterOperatorRequest, RegisterScriptRequest, Registration,
     RetireCallerRequest,
 };
 use server::config::input_file::InputFile;
-use tonic::transport::Channel;
 
 use crate::commands::access::caller::args::{
     Caller, Delete, List, Portal as Named, Register, Retire, Role, Show,
 };
 use crate::commands::{already, confirmed};
-use crate::drill::words;
 use crate::exit::{Failure, file_failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::profile::Profile;
 use crate::render::{Output, Table};
+use crate::wire;
 
 /// Lists, shows, registers, retires or deletes.
 ///
@@ -75,18 +73,18 @@ async fn all(
 
 fn state(of: &Registration) -> String {
     if of.delete_time.is_some() {
-        let when = words::local(of.delete_time.as_ref());
+        let when = wire::local(of.delete_time.as_ref());
         let by = of.delete_approvers.join(", ");
         return format!("deleted {when} by {by}: {}", of.delete_reason);
     }
     match (&of.retire_time, &of.register_time) {
         (Some(_), _) => format!(
             "retired {} by {}: {}",
-            words::local(of.retire_time.as_ref()),
+            wire::local(of.retire_time.as_ref()),
             of.retired_by,
             of.retire_reason
         ),
-        (None, Some(_)) => format!("since {}", words::local(of.register_time.as_ref())),
+        (None, Some(_)) => format!("since {}", wire::local(of.register_time.as_ref())),
         (None, None) => "waits for another operator".to_owned(),
     }
 }
@@ -195,7 +193,7 @@ fn read(flags: &Register) -> Result<Registering, Failure> {
         certificate::Holder::Script(id) => Holder::Script(id),
         certificate::Holder::Node(_) => {
             return Err(Failure::pre_check(
-                "a node is not registered: its own authority vouches for it",
+                "this is a node certificate; add nodes with `tidemark node add`",
             ));
         }
     };
@@ -227,26 +225,19 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
     let act = Act::Register(registering.clone());
     let approval = node.sign_unless_dry(&flags.change, &act, &seen, output)?;
     let validate_only = flags.change.dry_run;
-    let id = node.request_id(&flags.change);
-    let request_id = id.to_string();
     let key = registering.key.to_string();
     let change = &flags.change;
-    let client = || node.registration();
     let (have, need) = match &registering.holder {
         Holder::Operator(operator) => {
             let message = RegisterOperatorRequest {
-                request_id,
                 operator: operator.to_string(),
                 key,
                 reason,
                 approval,
                 validate_only,
+                ..Default::default()
             };
-            let ask = |request| {
-                let mut client: RegistrationServiceClient<Channel> = client();
-                async move { client.register_operator(request).await }
-            };
-            let answer = node.change(id, change, message, ask).await?;
+            let answer = send!(node.registration().register_operator(message), change)?;
             (answer.approval_count, answer.needed_count)
         }
         Holder::FrontEnd(front_end) => {
@@ -255,51 +246,39 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
                 Portal::Dms => account::Portal::Dms.into(),
             });
             let message = RegisterFrontEndRequest {
-                request_id,
                 front_end: front_end.to_string(),
                 key,
                 portals: portals.collect(),
                 reason,
                 approval,
                 validate_only,
+                ..Default::default()
             };
-            let ask = |request| {
-                let mut client: RegistrationServiceClient<Channel> = client();
-                async move { client.register_front_end(request).await }
-            };
-            let answer = node.change(id, change, message, ask).await?;
+            let answer = send!(node.registration().register_front_end(message), change)?;
             (answer.approval_count, answer.needed_count)
         }
         Holder::BackEnd(back_end) => {
             let message = RegisterBackEndRequest {
-                request_id,
                 back_end: back_end.to_string(),
                 key,
                 reason,
                 approval,
                 validate_only,
+                ..Default::default()
             };
-            let ask = |request| {
-                let mut client: RegistrationServiceClient<Channel> = client();
-                async move { client.register_back_end(request).await }
-            };
-            let answer = node.change(id, change, message, ask).await?;
+            let answer = send!(node.registration().register_back_end(message), change)?;
             (answer.approval_count, answer.needed_count)
         }
         Holder::Script(script) => {
             let message = RegisterScriptRequest {
-                request_id,
                 script: script.to_string(),
                 key,
                 reason,
                 approval,
                 validate_only,
+                ..Default::default()
             };
-            let ask = |request| {
-                let mut client: RegistrationServiceClient<Channel> = client();
-                async move { client.register_script(request).await }
-            };
-            let answer = node.change(id, change, message, ask).await?;
+            let answer = send!(node.registration().register_script(message), change)?;
             (answer.approval_count, answer.needed_count)
         }
     };
@@ -314,33 +293,28 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
 
 /// Why, which the audit keeps.
 fn wanted(reason: Option<&str>) -> Result<String, Failure> {
-    reason
-        .map(str::to_owned)
-        .ok_or_else(|| Failure::usage("this act wants --reason, for the audit"))
+    reason.map(str::to_owned).ok_or_else(|| {
+        Failure::usage("this command needs a reason for the audit trail; add --reason TEXT")
+    })
 }
 
 async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
     let reason = wanted(flags.change.reason.as_deref())?;
     let node = Operator::connect(&flags.connection).await?;
     let found = get(&node, &flags.caller).await?;
-    output.talk(&format!(
+    output.note(&format!(
         "{}, key {}, {}",
         found.caller,
         found.key,
         state(&found)
     ));
-    let id = node.request_id(&flags.change);
     let message = RetireCallerRequest {
-        request_id: id.to_string(),
         caller: flags.caller.clone(),
         reason,
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.registration();
-        async move { client.retire_caller(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.registration().retire_caller(message), &flags.change)?;
     if flags.change.dry_run {
         return crate::commands::would(output, &format!("retire {}", flags.caller));
     }
@@ -361,28 +335,23 @@ async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.of.connection).await?;
     let seen = node.seen().await?;
     let found = get(&node, caller).await?;
-    output.talk(&format!("{caller}, key {}, {}", found.key, state(&found)));
+    output.note(&format!("{caller}, key {}, {}", found.key, state(&found)));
     if !change.dry_run {
-        let question = "A deleted caller's id is nobody's again.";
+        let question = "Deleting a caller is permanent, and its id cannot be reused.";
         confirmed(&flags.confirm, caller, question, output)?;
     }
     let holder: Holder = caller
         .parse()
         .map_err(|wrong: NoHolder| Failure::usage(wrong.to_string()))?;
     let act = Act::DeleteCaller(holder);
-    let id = node.request_id(change);
     let message = DeleteCallerRequest {
-        request_id: id.to_string(),
         caller: caller.clone(),
         reason,
         approval: node.sign_unless_dry(change, &act, &seen, output)?,
         validate_only: change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.registration();
-        async move { client.delete_caller(request).await }
-    };
-    let answer = node.change(id, change, message, ask).await?;
+    let answer = send!(node.registration().delete_caller(message), change)?;
     if change.dry_run {
         return crate::commands::would(output, &format!("approve: delete {caller}"));
     }

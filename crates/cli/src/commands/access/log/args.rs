@@ -6,22 +6,25 @@ use clap::{Args, Subcommand};
 
 use crate::args::Connection;
 
-/// Acts on a line's log.
+/// Raft log commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Log {
-    /// Write a line's log to a file.
+    /// Write the log of the main line or a branch to a file.
+    #[command(after_help = "Example:\n  tidemark log export main.log")]
     Export(Export),
-    /// List the entries of an exported log, or of `entries.log` beside what was dropped of an old
-    /// primary: when, what, by and about whom. Needs no node and no key.
+    /// List the entries of an exported log, or of an old primary's `entries.log`. Works offline,
+    /// without keys.
+    #[command(after_help = "Example:\n  tidemark log list main.log --from 100")]
     List(List),
-    /// Apply an exported log from nothing, and print the digests of the state that it gives.
+    /// Replay an exported log and print the digests of the resulting state.
+    #[command(after_help = "Example:\n  tidemark log replay main.log")]
     Replay(Replay),
 }
 
 /// Flags of `log export`.
 #[derive(Debug, Clone, Args)]
 pub struct Export {
-    /// `main`, or the session whose branch is meant.
+    /// `main`, or a session id for that session's branch.
     #[arg(long, default_value = "main")]
     pub line: String,
     /// The file to write.
@@ -35,10 +38,10 @@ pub struct Export {
 pub struct List {
     /// The exported log.
     pub file: PathBuf,
-    /// From the entry of this index on.
+    /// Start at this log index.
     #[arg(long, value_name = "INDEX", default_value_t = 0)]
     pub from: u64,
-    /// At most so many.
+    /// The maximum number of entries.
     #[arg(long, default_value_t = 1_000)]
     pub limit: usize,
 }
@@ -48,8 +51,7 @@ pub struct List {
 pub struct Replay {
     /// The exported log.
     pub file: PathBuf,
-    /// Of a cluster that was restored from a backup: `restored.image` of a node's folder, which the
-    /// line began with.
+    /// For a cluster restored from a backup: the `restored.image` file in a node's folder.
     #[arg(long, value_name = "FILE")]
     pub restored_from: Option<PathBuf>,
 }

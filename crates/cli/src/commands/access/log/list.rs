@@ -1,7 +1,4 @@
-//! `log list`: what an exported log says, read without a node and without a key: the file that
-//! `log export` writes, or `entries.log` of what an old primary alone answered.
-//!
-//! Deliberately absent: what the entries carry. Sealed values stay sealed, and a token is not shown.
+//! `log list`: prints the entries of an exported log, offline and without keys.
 
 use std::collections::BTreeMap;
 
@@ -55,8 +52,8 @@ pub(crate) fn run(flags: &List, output: Output) -> Result<(), Failure> {
             continue;
         }
         if entries.len() >= flags.limit {
-            output.talk(&format!(
-                "there are more: --from {}, or raise --limit",
+            output.note(&format!(
+                "more entries follow: use --from {}, or raise --limit",
                 id.index
             ));
             break;

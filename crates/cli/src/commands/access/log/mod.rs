@@ -1,12 +1,11 @@
-//! `log export`, `log list` and `log replay`. Replaying is the third party's part of I4: it is
-//! given an exported log and nothing else, and gets the digests of the state.
+//! `log`: exports, lists and replays a Raft log. A replay lets a third party recompute the state's
+//! digests from the log alone (I4).
 
 use consensus::export::{self, Start};
 use proto::operator::v1::ExportLogRequest;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::commands::access::log::args::{Export, Log, Replay};
-use crate::drill::Replayed;
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, told};
 use crate::render::Output;
@@ -46,7 +45,12 @@ async fn write(flags: &Export, output: Output) -> Result<(), Failure> {
         "node": node.node(), "line": flags.line, "file": flags.file, "bytes": bytes,
     });
     output.data(&document, || {
-        format!("{bytes} bytes of {} from node {}", flags.line, node.node())
+        format!(
+            "exported {} of {} from node {}",
+            bytesize::ByteSize(bytes),
+            flags.line,
+            node.node()
+        )
     })
 }
 
@@ -55,23 +59,19 @@ fn replay(flags: &Replay, output: Output) -> Result<(), Failure> {
     let replayed = export::replay(&flags.file, flags.restored_from.as_deref())
         .map_err(|error| damaged(&error))?;
     let digests = replayed.state.digests();
-    let document = Replayed {
-        term: replayed.last.term,
-        node: replayed.last.node,
-        index: replayed.last.index,
-        entries: replayed.entries,
-        from: match replayed.start {
-            Start::FirstEntry => "first entry".to_owned(),
-            Start::Restored => "backup that the cluster began with".to_owned(),
-            Start::Snapshot(last) => format!("snapshot at {last}"),
-        },
-        account: digests.account.to_string(),
-        full: digests.full.to_string(),
+    let from = match replayed.start {
+        Start::FirstEntry => "first entry".to_owned(),
+        Start::Restored => "backup that the cluster began with".to_owned(),
+        Start::Snapshot(last) => format!("snapshot at {last}"),
     };
+    let (last, entries) = (replayed.last, replayed.entries);
+    let (account, full) = (digests.account.to_string(), digests.full.to_string());
+    let document = serde_json::json!({
+        "term": last.term, "node": last.node, "index": last.index, "entries": entries,
+        "from": from, "account": account, "full": full,
+    });
     output.data(&document, || {
-        format!(
-            "{} entries from the {}, to entry {}\naccount  {}\nfull     {}",
-            document.entries, document.from, document.index, document.account, document.full
-        )
+        let index = last.index;
+        format!("{entries} entries from the {from}, to entry {index}\naccount  {account}\nfull     {full}")
     })
 }

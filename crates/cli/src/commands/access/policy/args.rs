@@ -6,12 +6,14 @@ use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
 
-/// Acts on the policy.
+/// Policy commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Policy {
-    /// Print the policy in force as the file that would set it.
+    /// Print the current policy as TOML, ready to edit.
+    #[command(after_help = "Example:\n  tidemark policy show > policy.toml")]
     Show(Show),
-    /// Set the policy from a file.
+    /// Replace the policy with a file. Two operators must run this.
+    #[command(after_help = "Example:\n  tidemark policy set policy.toml --as alice")]
     Set(Set),
 }
 
@@ -25,9 +27,9 @@ pub struct Show {
 /// Flags of `policy set`.
 #[derive(Debug, Clone, Args)]
 pub struct Set {
-    /// Every setting, as TOML.
+    /// The complete policy, as TOML.
     pub file: PathBuf,
-    /// Only if the policy in force is still this one, by its etag.
+    /// Apply only if the current policy still has this etag.
     #[arg(long, value_name = "ETAG")]
     pub etag: Option<String>,
     #[command(flatten)]

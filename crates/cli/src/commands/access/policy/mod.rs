@@ -1,4 +1,4 @@
-//! `policy`: the numbers and choices that operators set, as one file.
+//! `policy`: shows and sets the security policy as one TOML file.
 
 pub mod args;
 
@@ -10,7 +10,7 @@ use server::config::input_file::InputFile;
 use crate::commands::access::policy::args::{Policy, Set, Show};
 use crate::commands::already;
 use crate::exit::{Failure, file_failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::render::Output;
 
 /// Shows or sets.
@@ -59,33 +59,29 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let seen = node.seen().await?;
     let request = node.request(GetPolicyRequest {}, None);
     let before = told(node.policy().get_policy(request).await)?.policy_toml;
-    let id = node.request_id(&flags.change);
     let etag = flags.etag.as_deref().map(str::parse).transpose();
-    let etag: Option<Digest> = etag.map_err(|_| Failure::usage("the etag is no digest"))?;
+    let etag: Option<Digest> = etag
+        .map_err(|_| Failure::usage("--etag is not valid; copy it from `tidemark policy show`"))?;
     // What cannot be read is told by the node, all that is wrong with it at once.
     let approval = match toml::from_str::<domain::access::policy::Policy>(&text) {
         Ok(policy) if !flags.change.dry_run => {
-            output.talk(&differences(&before, &text).join("\n"));
+            output.note(&differences(&before, &text).join("\n"));
             let act = Act::Policy(Box::new(policy), etag);
             Some(node.sign(&act, &seen, output)?)
         }
         Ok(_) | Err(_) => None,
     };
     let message = SetPolicyRequest {
-        request_id: id.to_string(),
         policy_toml: text,
         etag: flags.etag.clone().unwrap_or_default(),
         dry_run: flags.change.dry_run,
         approval,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.policy();
-        async move { client.set_policy(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.policy().set_policy(message), &flags.change)?;
     let changed = differences(&before, &answer.policy_toml);
     if flags.change.dry_run {
-        output.talk("dry run: nothing was changed");
+        output.note("dry run: nothing was changed");
     }
     let document = serde_json::json!({
         "dry_run": flags.change.dry_run, "changes": changed, "policy": answer.policy_toml,
@@ -93,15 +89,14 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         "done": answer.approval_count >= answer.needed_count,
     });
     if answer.approval_count < answer.needed_count && !flags.change.dry_run {
-        output.talk(&format!(
-            "{} of {} operators have approved; nothing is changed until another approves the same \
-             file within 30 minutes, with --as",
+        output.note(&format!(
+            "{} of {} operators have approved; nothing is changed until another operator runs the same command within 30 minutes (--as OPERATOR)",
             answer.approval_count, answer.needed_count
         ));
     }
     output.data(&document, || {
         if changed.is_empty() {
-            "nothing is different".to_owned()
+            "no setting differs".to_owned()
         } else {
             changed.join("\n")
         }

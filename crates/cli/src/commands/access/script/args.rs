@@ -4,23 +4,31 @@ use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
 
-/// Acts on what scripts may do.
+/// Commands for grants, which let a script run operations unattended.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Script {
-    /// List the grants, and what waits for another operator.
+    /// List grants, including those that await approval.
+    #[command(after_help = "Example:\n  tidemark script list")]
     List(List),
-    /// Grant a session's plan to a script; another operator approves it.
+    /// Let a script run a session's plan. A second operator must approve the grant.
+    #[command(
+        after_help = "Example:\n  tidemark script grant saturday S2-2023-06-10 --act open --from \"2023-06-10 20:00\" --until \"2023-06-10 23:00\""
+    )]
     Grant(Grant),
-    /// Approve a grant that waits.
+    /// Approve a pending grant.
+    #[command(after_help = "Example:\n  tidemark script approve 9f3c51aa --as bob")]
     Approve(Named),
-    /// Take a grant back, at once.
+    /// Withdraw a grant immediately.
+    #[command(
+        after_help = "Example:\n  tidemark script withdraw 9f3c51aa --reason \"drill cancelled\""
+    )]
     Withdraw(Named),
 }
 
 /// Flags of `script list`.
 #[derive(Debug, Clone, Args)]
 pub struct List {
-    /// Of this script alone.
+    /// Only this script's grants.
     #[arg(long, value_name = "SCRIPT")]
     pub script: Option<String>,
     #[command(flatten)]
@@ -30,20 +38,20 @@ pub struct List {
 /// Flags of `script grant`.
 #[derive(Debug, Clone, Args)]
 pub struct Grant {
-    /// The script.
+    /// The script's id.
     pub script: String,
-    /// The session whose plan, as it is now, the script may run.
+    /// The session. The grant covers its current plan only.
     pub session: String,
-    /// What it may do; can be given more than once.
+    /// An operation that the script may run. Repeatable.
     #[arg(long = "act", value_enum, required = true)]
     pub acts: Vec<Act>,
-    /// From when on, as `2023-06-10 20:00`.
+    /// The start of the grant in Hong Kong time, such as `2023-06-10 20:00`.
     #[arg(long, value_name = "TIME")]
     pub from: String,
-    /// Until when, at most 31 days ahead.
+    /// The end of the grant, at most 31 days ahead.
     #[arg(long, value_name = "TIME")]
     pub until: String,
-    /// How many acts it may carry out in all; as many as acts are named if not said.
+    /// The total number of operations allowed. Default: the number of --act flags.
     #[arg(long, value_name = "NUMBER")]
     pub runs: Option<u32>,
     #[command(flatten)]
@@ -52,25 +60,25 @@ pub struct Grant {
     pub change: Change,
 }
 
-/// What a script can be granted.
+/// An operation that a script can be granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Act {
-    /// Opening the session.
+    /// Open the session.
     Open,
-    /// Closing it.
+    /// Close the session.
     Close,
-    /// Rolling it over, where nothing wants an answer.
+    /// Roll the session over, if no item needs an operator's decision.
     Rollover,
-    /// Opening it although the primary cannot be asked.
+    /// Open the session while the primary is unreachable.
     OpenUnplanned,
-    /// Moving the primary's role to the other centre, either way.
+    /// Switch the primary role to the other centre, in either direction.
     Switchover,
 }
 
 /// Flags of `script approve` and `script withdraw`.
 #[derive(Debug, Clone, Args)]
 pub struct Named {
-    /// The grant, as `script list` names it; its first digits are enough if no other begins so.
+    /// The grant's id from `script list`, or a unique prefix of it.
     pub grant: String,
     #[command(flatten)]
     pub connection: Connection,

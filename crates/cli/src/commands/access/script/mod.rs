@@ -1,5 +1,4 @@
-//! `script`: what scripts may do. A grant takes two operators, each with a signed approval, and one
-//! to take it back.
+//! `script`: manages grants to scripts. A grant needs two operators; withdrawing it needs one.
 
 pub mod args;
 
@@ -18,10 +17,10 @@ use crate::commands::access::script::args::{List, Named, Script};
 use crate::commands::already;
 use crate::commands::directory::method::moment;
 use crate::commands::sessions::session::entry;
-use crate::drill::words;
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::render::{Output, Table};
+use crate::wire;
 
 /// Lists, grants, approves or withdraws.
 ///
@@ -98,8 +97,8 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
             serde_json::json!({
                 "grant": grant.grant, "script": terms.script, "session": terms.session,
                 "plan_digest": terms.plan_digest, "acts": acts(terms),
-                "from": words::local(terms.start_time.as_ref()),
-                "until": words::local(terms.end_time.as_ref()),
+                "from": wire::local(terms.start_time.as_ref()),
+                "until": wire::local(terms.end_time.as_ref()),
                 "runs": terms.run_count, "used": grant.used_count, "state": state(grant),
                 "approved_by": grant.approvers, "withdrawn_by": grant.withdrawn_by,
             })
@@ -123,8 +122,8 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
                 terms.script.clone(),
                 terms.session.clone(),
                 acts(terms),
-                words::local(terms.start_time.as_ref()),
-                words::local(terms.end_time.as_ref()),
+                wire::local(terms.start_time.as_ref()),
+                wire::local(terms.end_time.as_ref()),
                 format!("{} of {}", grant.used_count, terms.run_count),
                 state(grant).to_owned(),
                 grant.approvers.join(", "),
@@ -156,8 +155,8 @@ fn signed(terms: &GrantTerms) -> Result<Terms, Failure> {
             .parse()
             .map_err(|_| wrong("the plan's digest"))?,
         deeds: deeds.collect::<Result<BTreeSet<Deed>, Failure>>()?,
-        from: words::unix_ms(terms.start_time.as_ref()),
-        until: words::unix_ms(terms.end_time.as_ref()),
+        from: wire::unix_ms(terms.start_time.as_ref()),
+        until: wire::unix_ms(terms.end_time.as_ref()),
         runs: terms.run_count,
     })
 }
@@ -172,19 +171,14 @@ async fn say(
     let seen = node.seen().await?;
     let act = Act::Grant(Box::new(signed(&terms)?));
     let reason = wanted(change)?;
-    let id = node.request_id(change);
     let message = ApproveGrantRequest {
-        request_id: id.to_string(),
         terms: Some(terms),
         reason,
         approval: node.sign_unless_dry(change, &act, &seen, output)?,
         validate_only: change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.script();
-        async move { client.approve_grant(request).await }
-    };
-    let answer = node.change(id, change, message, ask).await?;
+    let answer = send!(node.script().approve_grant(message), change)?;
     let what = format!("grant {}", answer.grant);
     if change.dry_run {
         return crate::commands::would(output, &format!("approve: {what}"));
@@ -194,7 +188,9 @@ async fn say(
 
 fn wanted(change: &Change) -> Result<String, Failure> {
     let reason = change.reason.clone();
-    reason.ok_or_else(|| Failure::usage("this act wants --reason, for the audit"))
+    reason.ok_or_else(|| {
+        Failure::usage("this command needs a reason for the audit trail; add --reason TEXT")
+    })
 }
 
 async fn grant(flags: &args::Grant, output: Output) -> Result<(), Failure> {
@@ -233,9 +229,11 @@ async fn found(node: &Operator, name: &str) -> Result<Grant, Failure> {
     all.retain(|grant| grant.grant.starts_with(name));
     match (all.pop(), all.is_empty()) {
         (Some(grant), true) => Ok(grant),
-        (Some(_), false) => Err(Failure::usage(format!("{name} names more than one grant"))),
+        (Some(_), false) => Err(Failure::usage(format!(
+            "{name} matches more than one grant; give more of the id from `tidemark script list`"
+        ))),
         (None, _) => Err(Failure::pre_check(format!("there is no grant {name}"))
-            .next("see them: tidemark script list")),
+            .next("list the grants: tidemark script list")),
     }
 }
 
@@ -251,27 +249,22 @@ async fn withdraw(flags: &Named, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let grant = found(&node, &flags.grant).await?;
     let terms = grant.terms.unwrap_or_default();
-    output.talk(&format!(
+    output.note(&format!(
         "{} may {} {} until {}",
         terms.script,
         acts(&terms),
         terms.session,
-        words::local(Some(&words::timestamp(UnixMs(
-            words::unix_ms(terms.end_time.as_ref()).0
+        wire::local(Some(&wire::timestamp(UnixMs(
+            wire::unix_ms(terms.end_time.as_ref()).0
         )))),
     ));
-    let id = node.request_id(&flags.change);
     let message = WithdrawGrantRequest {
-        request_id: id.to_string(),
         grant: grant.grant.clone(),
         reason: wanted(&flags.change)?,
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.script();
-        async move { client.withdraw_grant(request).await }
-    };
-    node.change(id, &flags.change, message, ask).await?;
+    send!(node.script().withdraw_grant(message), &flags.change)?;
     if flags.change.dry_run {
         return crate::commands::would(output, &format!("withdraw grant {}", grant.grant));
     }

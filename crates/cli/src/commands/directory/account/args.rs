@@ -6,22 +6,31 @@ use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
 
-/// Acts on accounts.
+/// Account commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Account {
-    /// Import participants and accounts from CSV or Excel files, with two operators' approval.
+    /// Import participants and accounts from CSV or Excel files. Two operators must run this.
+    #[command(
+        after_help = "Example:\n  tidemark account import accounts.csv --participants participants.csv --dry-run"
+    )]
     Import(Import),
-    /// Show who is ready for 2FA, and which accounts cannot initiate.
+    /// Show who has set up 2FA, and which accounts cannot.
+    #[command(
+        after_help = "Example:\n  tidemark account readiness --participant C00001 --accounts"
+    )]
     Readiness(Readiness),
-    /// Remind those by mail who could set up 2FA and have not, each once a day at most.
+    /// E-mail a reminder to people who have not set up 2FA, at most once a day each.
+    #[command(after_help = "Example:\n  tidemark account remind --dry-run")]
     Remind(Remind),
-    /// List what one person took away at once and nobody else has looked at.
+    /// List removals of access that one person made and nobody has reviewed.
+    #[command(after_help = "Example:\n  tidemark account reviews")]
     Reviews(Reviews),
-    /// Say that a second person has looked at such an act. It undoes nothing.
+    /// Record that you have reviewed a removal of access. This does not undo it.
+    #[command(after_help = "Example:\n  tidemark account review 42 --as bob")]
     Review(Review),
-    /// What is done to one account.
+    /// Commands for one account.
     #[command(flatten)]
-    Person(super::person_args::Act),
+    Person(super::person_args::AccountCommand),
 }
 
 /// Flags of `account import`.
@@ -37,14 +46,13 @@ pub struct Import {
     /// others.
     #[arg(long, value_name = "NAME", value_parser = crate::import::spreadsheet::parse_encoding)]
     pub encoding: Option<&'static encoding_rs::Encoding>,
-    /// The sheet with the accounts, if several sheets of the workbook could be meant.
+    /// The sheet with the accounts, if the workbook has several candidates.
     #[arg(long, value_name = "NAME")]
     pub sheet: Option<String>,
-    /// The sheet with the participants, if several sheets of the workbook could be meant.
+    /// The sheet with the participants, if the workbook has several candidates.
     #[arg(long, value_name = "NAME", requires = "participants")]
     pub participants_sheet: Option<String>,
-    /// Leaves out the rows whose accounts are there already, just as the row says: the rest of an
-    /// import that was cut off.
+    /// Skip rows that match an existing account. Use this to finish an interrupted import.
     #[arg(long)]
     pub skip_imported: bool,
     #[command(flatten)]
@@ -56,7 +64,7 @@ pub struct Import {
 /// Flags of `account remind`.
 #[derive(Debug, Clone, Args)]
 pub struct Remind {
-    /// People of this participant alone.
+    /// Only this participant's people.
     #[arg(long, value_name = "ID")]
     pub participant: Option<String>,
     #[command(flatten)]
@@ -68,10 +76,10 @@ pub struct Remind {
 /// Flags of `account reviews`.
 #[derive(Debug, Clone, Args)]
 pub struct Reviews {
-    /// About this participant and its accounts alone.
+    /// Only this participant and its accounts.
     #[arg(long, value_name = "ID")]
     pub participant: Option<String>,
-    /// Those that were reviewed in the last 30 days too.
+    /// Include items reviewed in the last 30 days.
     #[arg(long)]
     pub all: bool,
     #[command(flatten)]
@@ -81,7 +89,7 @@ pub struct Reviews {
 /// Flags of `account review`.
 #[derive(Debug, Clone, Args)]
 pub struct Review {
-    /// The act, by its number in the list.
+    /// The item's number, from `account reviews`.
     #[arg(value_parser = act)]
     pub act: u64,
     #[command(flatten)]
@@ -100,10 +108,10 @@ fn act(text: &str) -> Result<u64, String> {
 /// Flags of `account readiness`.
 #[derive(Debug, Clone, Args)]
 pub struct Readiness {
-    /// This participant alone.
+    /// Only this participant.
     #[arg(long, value_name = "ID")]
     pub participant: Option<String>,
-    /// Each account with its stage, in place of counts.
+    /// List each account and its stage instead of totals.
     #[arg(long)]
     pub accounts: bool,
     #[command(flatten)]

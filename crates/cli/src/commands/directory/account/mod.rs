@@ -1,4 +1,4 @@
-//! `account`: imports, readiness, reminders, reviews, and what is done to one account.
+//! `account`: dispatches the account commands.
 
 use crate::commands::directory::account::args::Account;
 use crate::exit::Failure;

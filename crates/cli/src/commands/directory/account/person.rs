@@ -1,5 +1,5 @@
-//! `account`: what is done to one account, and lists of them. What takes access away is done at
-//! once; what gives access makes a change request, whose name is printed for the checker (S34).
+//! The `account` commands that change one account. Removing access is immediate. Granting access
+//! creates a change request for a second person to approve (S34).
 
 use proto::account::v1::{Account, ChangeReason, Method as Way};
 use proto::admin::v1::change_act::Act as Asked;
@@ -13,12 +13,13 @@ use server::config::input_file::InputFile;
 use super::shown::{find, row, show_to};
 use crate::args::{Change, Connection};
 use crate::commands::directory::account::person_args::{
-    Act, CardSecret, Create, Delete, Method, On, RegisterCard, Rename, Replace, Seen, SetEmail,
-    Suspend, Unlock,
+    AccountChange, AccountCommand, CardSecret, ConditionalChange, Create, Delete, Method,
+    RegisterCard, Rename, Replace, SetEmail, Suspend, Unlock,
 };
+use crate::commands::directory::with_next_step;
 use crate::commands::{already, confirmed};
 use crate::exit::{Failure, file_failure};
-use crate::operator::Operator;
+use crate::operator::{Operator, send};
 use crate::render::Output;
 
 const PLAIN: Plain = Plain {};
@@ -29,37 +30,41 @@ const NO_REASON: ChangeReason = ChangeReason::Unspecified;
 ///
 /// # Errors
 /// What went wrong, with its exit code.
-pub(super) async fn run(act: &Act, output: Output) -> Result<(), Failure> {
+pub(super) async fn run(act: &AccountCommand, output: Output) -> Result<(), Failure> {
     let plain = |flags, asked| Box::pin(ask(flags, (asked, NO_REASON), output));
     let (change, done) = match act {
-        Act::Show(flags) => return super::shown::show(flags, output).await,
-        Act::List(flags) => return super::shown::list(flags, output).await,
-        Act::Suspend(flags) => (&flags.on.change, suspend(flags, output).await),
-        Act::RevokeCard(flags) => (&flags.change, revoke_card(flags, output).await),
-        Act::RevokeOtp(flags) => (&flags.change, revoke_otp(flags, output).await),
-        Act::EndTokens(flags) => (&flags.change, end_tokens(flags, output).await),
-        Act::IssueCode(flags) => (&flags.change, issue_code(flags, output).await),
-        Act::Rename(flags) => (&flags.on.of.change, rename(flags, output).await),
-        Act::Create(flags) => (&flags.change, create(flags, output).await),
-        Act::RegisterCard(flags) => (&flags.on.of.change, register_card(flags, output).await),
-        Act::Resume(flags) => (&flags.of.change, plain(flags, Asked::Resume(PLAIN)).await),
-        Act::Unlock(flags) => (&flags.on.of.change, unlock(flags, output).await),
-        Act::SetEmail(flags) => (&flags.of.on.of.change, set_email(flags, output).await),
-        Act::ResetPassword(flags) => (
+        AccountCommand::Show(flags) => return super::shown::show(flags, output).await,
+        AccountCommand::List(flags) => return super::shown::list(flags, output).await,
+        AccountCommand::Suspend(flags) => (&flags.on.change, suspend(flags, output).await),
+        AccountCommand::RevokeCard(flags) => (&flags.change, revoke_card(flags, output).await),
+        AccountCommand::RevokeOtp(flags) => (&flags.change, revoke_otp(flags, output).await),
+        AccountCommand::EndTokens(flags) => (&flags.change, end_tokens(flags, output).await),
+        AccountCommand::IssueCode(flags) => (&flags.change, issue_code(flags, output).await),
+        AccountCommand::Rename(flags) => (&flags.on.of.change, rename(flags, output).await),
+        AccountCommand::Create(flags) => (&flags.change, create(flags, output).await),
+        AccountCommand::RegisterCard(flags) => {
+            (&flags.on.of.change, register_card(flags, output).await)
+        }
+        AccountCommand::Resume(flags) => {
+            (&flags.of.change, plain(flags, Asked::Resume(PLAIN)).await)
+        }
+        AccountCommand::Unlock(flags) => (&flags.on.of.change, unlock(flags, output).await),
+        AccountCommand::SetEmail(flags) => (&flags.of.on.of.change, set_email(flags, output).await),
+        AccountCommand::ResetPassword(flags) => (
             &flags.on.of.change,
             Box::pin(replace(flags, Asked::ResetPassword(PLAIN), output)).await,
         ),
-        Act::ResetChannel(flags) => (
+        AccountCommand::ResetChannel(flags) => (
             &flags.on.of.change,
             Box::pin(replace(flags, Asked::ResetChannel(PLAIN), output)).await,
         ),
-        Act::Reset(flags) => (
+        AccountCommand::Reset(flags) => (
             &flags.of.change,
             plain(flags, Asked::ResetBoth(PLAIN)).await,
         ),
-        Act::Delete(flags) => (&flags.on.of.change, delete(flags, output).await),
+        AccountCommand::Delete(flags) => (&flags.on.of.change, delete(flags, output).await),
     };
-    already(change, done, output)
+    already(change, done.map_err(with_next_step), output)
 }
 
 /// What was done at once, or would be: a node has judged it by the line's own rules.
@@ -71,7 +76,7 @@ fn done(
     output: Output,
 ) -> Result<(), Failure> {
     if change.dry_run {
-        output.talk("dry run: nothing was changed");
+        output.note("dry run: nothing was changed");
         let document = serde_json::json!({
             "dry_run": true, "act": what, "account": row(account),
         });
@@ -84,7 +89,11 @@ fn done(
 }
 
 /// The account, shown on stderr before anything is done to it.
-async fn before(node: &Operator, flags: &On, output: Output) -> Result<Account, Failure> {
+async fn before(
+    node: &Operator,
+    flags: &AccountChange,
+    output: Output,
+) -> Result<Account, Failure> {
     let account = find(node, &flags.account).await?;
     show_to(&account, output);
     Ok(account)
@@ -97,19 +106,12 @@ async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failure> {
     }
     let node = Operator::serving(&flags.on.connection).await?;
     let account = before(&node, &flags.on, output).await?;
-    let id = node.request_id(change);
     let message = SuspendAccountRequest {
-        request_id: id.to_string(),
         name: account.name.clone(),
-        reason: String::new(),
-        client_address: String::new(),
         validate_only: change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.account();
-        async move { client.suspend_account(request).await }
-    };
-    let answer = node.change(id, change, message, ask).await?;
+    let answer = send!(node.account().suspend_account(message), change)?;
     done(
         change,
         ("suspend", "suspended"),
@@ -121,10 +123,10 @@ async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failure> {
 
 /// The account of an act on the main line, without a look at it first: what serves may be cut off,
 /// and the main line not.
-fn of_main_line(flags: &On) -> Result<Account, Failure> {
+fn of_main_line(flags: &AccountChange) -> Result<Account, Failure> {
     if !flags.account.starts_with("participants/") {
         return Err(Failure::usage(
-            "an act on the main line wants the account's resource name, participants/{p}/users/{u}",
+            "a change to the main line needs the account's full resource name: participants/{p}/users/{u}",
         ));
     }
     Ok(Account {
@@ -137,18 +139,12 @@ async fn suspend_main(flags: &Suspend, output: Output) -> Result<(), Failure> {
     let change = &flags.on.change;
     let account = of_main_line(&flags.on)?;
     let node = Operator::connect(&flags.on.connection).await?;
-    let id = node.request_id(change);
     let message = SuspendOnMainLineRequest {
-        request_id: id.to_string(),
         name: account.name.clone(),
-        reason: String::new(),
         validate_only: change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.emergency();
-        async move { client.suspend_on_main_line(request).await }
-    };
-    let answer = node.change(id, change, message, ask).await?;
+    let answer = send!(node.emergency().suspend_on_main_line(message), change)?;
     done(
         change,
         ("suspend on the main line", "suspended on the main line"),
@@ -158,22 +154,15 @@ async fn suspend_main(flags: &Suspend, output: Output) -> Result<(), Failure> {
     )
 }
 
-async fn revoke_card(flags: &On, output: Output) -> Result<(), Failure> {
+async fn revoke_card(flags: &AccountChange, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let account = before(&node, flags, output).await?;
-    let id = node.request_id(&flags.change);
     let message = RevokeCardRequest {
-        request_id: id.to_string(),
         name: account.name.clone(),
-        reason: String::new(),
-        client_address: String::new(),
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.account();
-        async move { client.revoke_card(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.account().revoke_card(message), &flags.change)?;
     done(
         &flags.change,
         ("revoke the card of", "revoked the card of"),
@@ -183,62 +172,45 @@ async fn revoke_card(flags: &On, output: Output) -> Result<(), Failure> {
     )
 }
 
-async fn revoke_otp(flags: &On, output: Output) -> Result<(), Failure> {
+async fn revoke_otp(flags: &AccountChange, output: Output) -> Result<(), Failure> {
     let account = of_main_line(flags)?;
     let node = Operator::connect(&flags.connection).await?;
-    let id = node.request_id(&flags.change);
     let message = RevokeFactorOnMainLineRequest {
-        request_id: id.to_string(),
         name: account.name.clone(),
-        reason: String::new(),
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.emergency();
-        async move { client.revoke_factor_on_main_line(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(
+        node.emergency().revoke_factor_on_main_line(message),
+        &flags.change
+    )?;
     let what = ("revoke the OTP of", "revoked the OTP of");
     done(&flags.change, what, &account, &answer.notice, output)
 }
 
-async fn end_tokens(flags: &On, output: Output) -> Result<(), Failure> {
+async fn end_tokens(flags: &AccountChange, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let account = before(&node, flags, output).await?;
-    let id = node.request_id(&flags.change);
     let message = EndAccountTokensRequest {
-        request_id: id.to_string(),
         name: account.name.clone(),
-        reason: String::new(),
-        client_address: String::new(),
         validate_only: flags.change.dry_run,
         ..EndAccountTokensRequest::default()
     };
-    let ask = |request| {
-        let mut client = node.account();
-        async move { client.end_account_tokens(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
-    let notice = format!("{} were ended", answer.ended_count);
+    let answer = send!(node.account().end_account_tokens(message), &flags.change)?;
+    let notice = format!("{} tokens were ended", answer.ended_count);
     let what = ("end the tokens of", "ended the tokens of");
     done(&flags.change, what, &account, &notice, output)
 }
 
-async fn issue_code(flags: &On, output: Output) -> Result<(), Failure> {
+async fn issue_code(flags: &AccountChange, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let account = before(&node, flags, output).await?;
-    let id = node.request_id(&flags.change);
     let message = IssueActivationCodeRequest {
-        request_id: id.to_string(),
         name: account.name.clone(),
-        client_address: String::new(),
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.account();
-        async move { client.issue_activation_code(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.account().issue_activation_code(message), &flags.change)?;
     if flags.change.dry_run {
         let what = ("issue half a code for", "issued half a code for");
         return done(&flags.change, what, &account, &answer.notice, output);
@@ -259,9 +231,7 @@ async fn rename(flags: &Rename, output: Output) -> Result<(), Failure> {
     let change = &on.change;
     let node = Operator::serving(&on.connection).await?;
     let account = before(&node, on, output).await?;
-    let id = node.request_id(change);
     let message = UpdateAccountRequest {
-        request_id: id.to_string(),
         account: Some(Account {
             name: account.name.clone(),
             title: flags.title.clone(),
@@ -272,14 +242,10 @@ async fn rename(flags: &Rename, output: Output) -> Result<(), Failure> {
         update_mask: Some(prost_types::FieldMask {
             paths: vec!["title".to_owned()],
         }),
-        client_address: String::new(),
         validate_only: change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.account();
-        async move { client.update_account(request).await }
-    };
-    let answer = node.change(id, change, message, ask).await?;
+    let answer = send!(node.account().update_account(message), change)?;
     done(
         change,
         ("rename", "renamed"),
@@ -290,7 +256,11 @@ async fn rename(flags: &Rename, output: Output) -> Result<(), Failure> {
 }
 
 /// Makes a change request about an account that is there.
-async fn ask(flags: &Seen, asked: (Asked, ChangeReason), output: Output) -> Result<(), Failure> {
+async fn ask(
+    flags: &ConditionalChange,
+    asked: (Asked, ChangeReason),
+    output: Output,
+) -> Result<(), Failure> {
     let on = &flags.of;
     let node = Operator::serving(&on.connection).await?;
     let account = before(&node, on, output).await?;
@@ -318,30 +288,24 @@ async fn request(
 ) -> Result<(), Failure> {
     let Some(reason) = change.reason.clone() else {
         return Err(Failure::usage(
-            "what gives access wants --reason, for the checker",
+            "a change request needs a reason for its approver; add --reason TEXT",
         ));
     };
-    let id = node.request_id(change);
     let message = CreateChangeRequestRequest {
-        request_id: id.to_string(),
         account: account.to_owned(),
         act: Some(ChangeAct { act: Some(asked) }),
         reason,
         etag: etag.unwrap_or_default().to_owned(),
-        client_address: String::new(),
         validate_only: change.dry_run,
         change_reason: change_reason.into(),
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.change_request();
-        async move { client.create_change_request(request).await }
-    };
-    let answer = node.change(id, change, message, ask).await?;
+    let answer = send!(node.change_request().create_change_request(message), change)?;
     if change.dry_run {
-        output.talk("dry run: nothing was asked for");
+        output.note("dry run: no request was created");
         let document = serde_json::json!({ "dry_run": true, "account": account });
         return output.data(&document, || {
-            format!("would make a request about {account}")
+            format!("would create a change request for {account}")
         });
     }
     let document = serde_json::json!({
@@ -349,7 +313,7 @@ async fn request(
     });
     output.data(&document, || {
         format!(
-            "{}\nNothing is changed until another person approves it: tidemark request approve {}\n{}",
+            "{}\nNothing is changed until another person approves it: tidemark request approve {} --as OPERATOR\n{}",
             answer.name, answer.name, answer.notice
         )
     })
@@ -375,8 +339,8 @@ async fn create(flags: &Create, output: Output) -> Result<(), Failure> {
 fn card(number: &str, secret: &CardSecret) -> Result<NewCard, Failure> {
     let Some(file) = &secret.card_verifier_file else {
         return Err(
-            Failure::usage("a card comes with the verifier of its first password")
-                .next("give the file that its issuer made: --card-verifier-file FILE"),
+            Failure::usage("a card needs the hash of its initial password")
+                .next("pass the file from the card's issuer: --card-verifier-file FILE"),
         );
     };
     let text = InputFile::Secret
@@ -429,7 +393,7 @@ async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
         confirmed(
             &flags.confirm,
             &account.user_id,
-            "A deleted account is gone for good, and its id is never used again.",
+            "Deleting an account is permanent, and its id cannot be reused.",
             output,
         )?;
     }

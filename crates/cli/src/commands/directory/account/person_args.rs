@@ -1,4 +1,4 @@
-//! Flags of `account`, of its verbs about one account.
+//! Flags of the `account` commands that act on one account.
 
 use std::path::PathBuf;
 
@@ -6,51 +6,96 @@ use clap::{Args, Subcommand};
 
 use crate::args::{Change, Confirm, Connection};
 
-/// Acts on one account, or a list of them. What takes access away is done at once; what gives
-/// access makes a change request, which another operator approves.
+/// Commands for one account. Removing access is immediate. Granting access creates a change
+/// request, which a second person approves.
 #[derive(Debug, Clone, Subcommand)]
-pub enum Act {
+pub enum AccountCommand {
     /// Show one account.
+    #[command(after_help = "Example:\n  tidemark account show C00001U1")]
     Show(Show),
     /// List accounts.
+    #[command(
+        after_help = "Example:\n  tidemark account list --participant C00001 --status locked"
+    )]
     List(List),
-    /// Shut an account and end its tokens, at once.
+    /// Block an account and end its tokens immediately.
+    #[command(
+        after_help = "Example:\n  tidemark account suspend C00001U1 --reason \"left the firm\""
+    )]
     Suspend(Suspend),
-    /// Take an account's card away and end its tokens, at once.
-    RevokeCard(On),
-    /// Take an account's OTP password and channel away on the main line, at once, even while a
-    /// session is on a branch: it is to be initiated again. By its resource name.
-    RevokeOtp(On),
-    /// End every token of an account, at once.
-    EndTokens(On),
-    /// Show the second half of an activation code, once, to pass on by voice.
-    IssueCode(On),
-    /// Give the person of an account another name.
+    /// Revoke an account's smartcard and end its tokens immediately.
+    #[command(
+        after_help = "Example:\n  tidemark account revoke-card C00001U1 --reason \"card lost\""
+    )]
+    RevokeCard(AccountChange),
+    /// Revoke an account's 2FA on the main line immediately, even while a branch is serving. Takes
+    /// the resource name.
+    #[command(
+        after_help = "Example:\n  tidemark account revoke-otp participants/C00001/users/C00001U1 --reason \"phone stolen\""
+    )]
+    RevokeOtp(AccountChange),
+    /// End all of an account's tokens immediately.
+    #[command(
+        after_help = "Example:\n  tidemark account end-tokens C00001U1 --reason \"terminal left open\""
+    )]
+    EndTokens(AccountChange),
+    /// Issue the second half of an activation code, which a person without a smartcard needs to set
+    /// up 2FA. Whoever entered or approved their e-mail address cannot issue it.
+    #[command(after_help = "Example:\n  tidemark account issue-code C00001A1 --as carol")]
+    IssueCode(AccountChange),
+    /// Change the account holder's name.
+    #[command(after_help = "Example:\n  tidemark account rename C00001A1 \"Chan Tai Man\"")]
     Rename(Rename),
-    /// Ask for a new account.
+    /// Request a new account. Operators create delegated administrators, who create their firm's
+    /// users.
+    #[command(
+        after_help = "Example:\n  tidemark account create participants/C00001/delegatedAdmins/C00001A1 --title \"Ada Chan\" --email ada@example.com --reason \"new firm\""
+    )]
     Create(Create),
-    /// Ask that a card be registered, in the place of the one that is there.
+    /// Request a new or replacement smartcard.
+    #[command(
+        after_help = "Example:\n  tidemark account register-card C00001U1 --card K100000077 --card-verifier-file card.phc --reason \"card expired\""
+    )]
     RegisterCard(RegisterCard),
-    /// Ask that a suspended account may log in again.
-    Resume(Seen),
-    /// Ask that failures be forgotten, so that a locked account may log in again.
+    /// Request that a suspension be lifted.
+    #[command(
+        after_help = "Example:\n  tidemark account resume C00001A1 --reason \"back from leave\""
+    )]
+    Resume(ConditionalChange),
+    /// Request that an account locked by failed logins be unlocked.
+    #[command(
+        after_help = "Example:\n  tidemark account unlock C00001A1 --method otp --reason \"verified by phone\""
+    )]
     Unlock(Unlock),
-    /// Ask for another registered e-mail address, or the first one.
+    /// Request a new registered e-mail address.
+    #[command(
+        after_help = "Example:\n  tidemark account set-email C00001A1 ada@example.com --reason \"new domain\""
+    )]
     SetEmail(SetEmail),
-    /// Ask that the OTP password be set anew; the channel stays.
+    /// Request a reset of the 2FA password. The code channel (app or e-mail) stays.
+    #[command(
+        after_help = "Example:\n  tidemark account reset-password C00001A1 --reason forgotten"
+    )]
     ResetPassword(Replace),
-    /// Ask that the channel be set up anew; the OTP password stays.
+    /// Request a reset of the code channel (app or e-mail). The password stays.
+    #[command(
+        after_help = "Example:\n  tidemark account reset-channel C00001A1 --lost --reason \"phone lost\""
+    )]
     ResetChannel(Replace),
-    /// Ask for both: the account is to be initiated again.
-    Reset(Seen),
-    /// Ask that an account go for good; its id is never used again.
+    /// Request a reset of both password and channel. The person sets up 2FA again.
+    #[command(after_help = "Example:\n  tidemark account reset C00001A1 --reason \"both lost\"")]
+    Reset(ConditionalChange),
+    /// Request permanent deletion of an account. Its id cannot be reused.
+    #[command(
+        after_help = "Example:\n  tidemark account delete C00001A1 --reason \"left the firm\""
+    )]
     Delete(Delete),
 }
 
 /// Flags of `account show`.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
-    /// Its user id, or its resource name.
+    /// The user id, or the resource name.
     pub account: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -59,26 +104,26 @@ pub struct Show {
 /// Flags of `account list`.
 #[derive(Debug, Clone, Args)]
 pub struct List {
-    /// Of this participant alone.
+    /// Only this participant's accounts.
     #[arg(long, value_name = "ID")]
     pub participant: Option<String>,
-    /// Of this class alone.
+    /// Only accounts of this class.
     #[arg(long, value_enum)]
     pub class: Option<Class>,
-    /// In this status alone.
+    /// Only accounts with this status.
     #[arg(long, value_enum)]
     pub status: Option<Status>,
-    /// At this stage of the migration alone.
+    /// Only accounts at this stage of the migration to 2FA.
     #[arg(long, value_enum)]
     pub stage: Option<Stage>,
     #[command(flatten)]
     pub connection: Connection,
 }
 
-/// Whose accounts.
+/// The class of an account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Class {
-    /// Those who work in CCMS.
+    /// Users of the CCMS portal.
     User,
     /// Delegated administrators.
     Da,
@@ -87,42 +132,42 @@ pub enum Class {
 /// Whether an account may be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Status {
-    /// In use.
+    /// Can log in.
     Active,
-    /// Shut by a person.
+    /// Suspended by an administrator or operator.
     Suspended,
-    /// Shut by failures.
+    /// Locked after failed logins.
     Locked,
-    /// Gone for good; the id is never used again.
+    /// Permanently deleted.
     Deleted,
 }
 
-/// How far an account has come on the way to 2FA.
+/// An account's stage in the migration to 2FA.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Stage {
-    /// A card and no registered e-mail: it cannot initiate.
+    /// Has a card but no e-mail address, so cannot set up 2FA.
     SmartcardOnly,
-    /// A registered e-mail, and not initiated.
+    /// Has an e-mail address, but has not set up 2FA.
     EmailRegistered,
-    /// Initiated, and a card still.
+    /// Has set up 2FA, and still has a card.
     Initiated,
-    /// Initiated, and no card.
+    /// Has set up 2FA, and has no card.
     TwoFactorOnly,
 }
 
-/// How somebody logs in.
+/// A login method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Method {
-    /// With the card.
+    /// Smartcard and card password.
     Smartcard,
-    /// With the one-time password.
+    /// Password and one-time code.
     Otp,
 }
 
-/// One account, and nothing more to say.
+/// A change to one account.
 #[derive(Debug, Clone, Args)]
-pub struct On {
-    /// Its user id, or its resource name.
+pub struct AccountChange {
+    /// The user id, or the resource name.
     pub account: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -130,23 +175,23 @@ pub struct On {
     pub change: Change,
 }
 
-/// One account, as it was seen.
+/// A change that can be made conditional on the account's version.
 #[derive(Debug, Clone, Args)]
-pub struct Seen {
+pub struct ConditionalChange {
     #[command(flatten)]
-    pub of: On,
-    /// Only if the account is still the one that `account show --output json` printed, by its etag.
+    pub of: AccountChange,
+    /// Apply only if the account still has this etag, from `account show --output json`.
     #[arg(long)]
     pub etag: Option<String>,
 }
 
-/// One account, and whether what is replaced may be in other hands.
+/// A change that replaces a credential or an address.
 #[derive(Debug, Clone, Args)]
 pub struct Replace {
     #[command(flatten)]
-    pub on: Seen,
-    /// The former one is lost, or another may have it: asked for in a session at the secondary, it
-    /// must be repeated after the rollover. Without this flag it is routine, and forgotten.
+    pub on: ConditionalChange,
+    /// The old one is lost or compromised. If this change is made on a branch, it must then be
+    /// repeated at rollover. Without this flag, rollover discards it.
     #[arg(long)]
     pub lost: bool,
 }
@@ -154,19 +199,19 @@ pub struct Replace {
 /// Flags of `account suspend`.
 #[derive(Debug, Clone, Args)]
 pub struct Suspend {
-    /// On the main line, where it stays, even while a session is on a branch; the other one is
-    /// where people are logging in.
+    /// Apply to the main line, so that the change survives rollover. Default: the line that is
+    /// serving, which may be a branch.
     #[arg(long)]
     pub main_line: bool,
     #[command(flatten)]
-    pub on: On,
+    pub on: AccountChange,
 }
 
 /// Flags of `account rename`.
 #[derive(Debug, Clone, Args)]
 pub struct Rename {
     #[command(flatten)]
-    pub on: Seen,
+    pub on: ConditionalChange,
     /// The person's name.
     pub title: String,
 }
@@ -182,7 +227,7 @@ pub struct Create {
     /// The registered e-mail address.
     #[arg(long)]
     pub email: Option<String>,
-    /// The number of the card, if there is one; it comes with --card-verifier-file.
+    /// The smartcard's number, if any. Requires --card-verifier-file.
     #[arg(long, requires = "card_verifier_file")]
     pub card: Option<String>,
     #[command(flatten)]
@@ -193,10 +238,10 @@ pub struct Create {
     pub change: Change,
 }
 
-/// What goes with a card's number.
+/// The initial password hash of a card.
 #[derive(Debug, Clone, Args)]
 pub struct CardSecret {
-    /// The file with the verifier of the card's first password (`$argon2id$…`), from its issuer.
+    /// A file with the hash of the card's initial password (`$argon2id$…`), from the issuer.
     #[arg(long, value_name = "FILE", requires = "card")]
     pub card_verifier_file: Option<PathBuf>,
 }
@@ -205,7 +250,7 @@ pub struct CardSecret {
 #[derive(Debug, Clone, Args)]
 pub struct RegisterCard {
     #[command(flatten)]
-    pub on: Seen,
+    pub on: ConditionalChange,
     /// The number of the card.
     #[arg(long)]
     pub card: String,
@@ -216,11 +261,11 @@ pub struct RegisterCard {
 /// Flags of `account unlock`.
 #[derive(Debug, Clone, Args)]
 pub struct Unlock {
-    /// Which password's failures are forgotten.
+    /// The login method to unlock.
     #[arg(long, value_enum)]
     pub method: Method,
     #[command(flatten)]
-    pub on: Seen,
+    pub on: ConditionalChange,
 }
 
 /// Flags of `account set-email`.
@@ -228,7 +273,7 @@ pub struct Unlock {
 pub struct SetEmail {
     #[command(flatten)]
     pub of: Replace,
-    /// The address.
+    /// The new address.
     pub email: String,
 }
 
@@ -236,7 +281,7 @@ pub struct SetEmail {
 #[derive(Debug, Clone, Args)]
 pub struct Delete {
     #[command(flatten)]
-    pub on: Seen,
+    pub on: ConditionalChange,
     #[command(flatten)]
     pub confirm: Confirm,
 }

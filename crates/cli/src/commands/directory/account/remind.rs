@@ -41,7 +41,7 @@ pub(super) async fn run(flags: &Remind, output: Output) -> Result<(), Failure> {
         if page_token.is_empty() {
             break;
         }
-        output.talk(&format!("{} so far", pages.done));
+        output.note(&format!("{} so far", pages.done));
     }
     let (count, dry) = (pages.done, flags.change.dry_run);
     let document = if dry {
@@ -110,7 +110,7 @@ impl Pages<'_> {
                     if failure.reason.as_deref() == Some("TOO_MANY")
                         && Instant::now() + ROOM_WAIT < deadline =>
                 {
-                    self.output.talk("the mail before it goes out first");
+                    self.output.note("waiting for earlier mail to be sent");
                     tokio::time::sleep(ROOM_WAIT).await;
                 }
                 Err(failure) => return Err(self.cut_off(failure)),
@@ -125,10 +125,10 @@ impl Pages<'_> {
         }
         Failure {
             what: format!(
-                "{} are reminded, the others are not: {}",
+                "{} people were reminded before this error: {}",
                 self.done, failure.what
             ),
-            next: Some("give the command again: nobody is reminded twice on one day".to_owned()),
+            next: Some("run the command again; nobody is reminded twice in one day".to_owned()),
             ..failure
         }
     }

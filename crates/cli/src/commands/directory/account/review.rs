@@ -1,14 +1,13 @@
-//! `account reviews` and `account review`: what one person took away at once, for another one to
-//! look at.
+//! `account reviews` and `account review`: a second person's review of removals of access.
 
 use proto::admin::v1::{ActReview, ActReviewState, ListActReviewsRequest, ReviewActRequest};
 
 use crate::commands::already;
 use crate::commands::directory::account::args::{Review, Reviews};
-use crate::drill::words;
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::render::{Output, Table};
+use crate::wire;
 
 /// Acts on one page.
 const PAGE: i32 = 500;
@@ -34,8 +33,8 @@ fn document(of: &ActReview) -> serde_json::Value {
     serde_json::json!({
         "act": of.name, "kind": of.kind, "account": of.account, "participant": of.participant,
         "state": state(of), "reason": of.reason, "maker": of.maker,
-        "made": words::local(of.create_time.as_ref()),
-        "reviewer": of.reviewer, "reviewed": words::local(of.review_time.as_ref()),
+        "made": wire::local(of.create_time.as_ref()),
+        "reviewer": of.reviewer, "reviewed": wire::local(of.review_time.as_ref()),
     })
 }
 
@@ -43,12 +42,12 @@ fn table(acts: &[ActReview]) -> Table {
     let mut table = Table::new(&["ACT", "WHAT", "WHOSE", "STATE", "DONE BY", "AT", "REASON"]);
     for act in acts {
         table.row([
-            words::last(&act.name).to_owned(),
+            wire::last(&act.name).to_owned(),
             act.kind.clone(),
             whose(act).to_owned(),
             state(act).to_owned(),
             act.maker.clone(),
-            words::local(act.create_time.as_ref()),
+            wire::local(act.create_time.as_ref()),
             act.reason.clone(),
         ]);
     }
@@ -109,22 +108,16 @@ async fn review(flags: &Review, output: Output) -> Result<(), Failure> {
     // What is reviewed is shown before it is, on stderr.
     let seen = acts(&node, None, ActReviewState::Unspecified).await?;
     if let Some(act) = seen.iter().find(|act| act.name == name) {
-        output.talk(&table(std::slice::from_ref(act)).text());
+        output.note(&table(std::slice::from_ref(act)).text());
     }
-    let id = node.request_id(&flags.change);
     let message = ReviewActRequest {
-        request_id: id.to_string(),
         name: name.clone(),
-        client_address: String::new(),
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.change_request();
-        async move { client.review_act(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.change_request().review_act(message), &flags.change)?;
     if flags.change.dry_run {
-        output.talk("dry run: nothing was reviewed");
+        output.note("dry run: nothing was reviewed");
         let document = serde_json::json!({ "dry_run": true, "act": name, "state": "reviewed" });
         return output.data(&document, || format!("{name} would be reviewed"));
     }

@@ -1,4 +1,4 @@
-//! Accounts as people see them: `account show` and `account list`.
+//! `account show` and `account list`.
 
 use proto::account::v1::{Account, AccountClass, AccountStatus, Channel, Reset, Stage};
 use proto::admin::v1::{
@@ -7,10 +7,10 @@ use proto::admin::v1::{
 use serde::Serialize;
 
 use crate::commands::directory::account::person_args::{self, List, Show};
-use crate::drill::words;
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
 use crate::render::{Output, Table};
+use crate::wire;
 
 /// An account for people and scripts.
 #[derive(Serialize)]
@@ -59,7 +59,7 @@ pub(super) fn row(of: &Account) -> Row {
         codes_from: of
             .email_codes_from_time
             .as_ref()
-            .map(|at| words::local(Some(at))),
+            .map(|at| wire::local(Some(at))),
         channel: match of.channel() {
             Channel::Authenticator => "authenticator",
             Channel::Email => "e-mail",
@@ -71,7 +71,7 @@ pub(super) fn row(of: &Account) -> Row {
             Reset::Channel => Some("channel"),
             Reset::Unspecified => None,
         },
-        last_login: words::local(of.last_login_time.as_ref()),
+        last_login: wire::local(of.last_login_time.as_ref()),
         etag: of.etag.clone(),
     }
 }
@@ -111,7 +111,7 @@ fn table(rows: &[Row]) -> Table {
 
 /// Shows an account on stderr, before something is done to it.
 pub(super) fn show_to(account: &Account, output: Output) {
-    output.talk(&table(&[row(account)]).text());
+    output.note(&table(&[row(account)]).text());
 }
 
 /// The account of this resource name, or of this user id.
@@ -134,7 +134,7 @@ pub(in crate::commands) async fn find(node: &Operator, named: &str) -> Result<Ac
     let found = page(node, "participants/-", filter, String::new()).await?;
     found.accounts.into_iter().next().ok_or_else(|| {
         Failure::pre_check(format!("there is no account {named}"))
-            .next("see them all: tidemark account list")
+            .next("list the accounts: tidemark account list")
     })
 }
 

@@ -4,15 +4,20 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use crate::args::{Change, Connection};
 
-/// Acts on login methods and go-live. Two operators say the same change before it is carried out.
+/// Commands for login methods and go-live, the day from which smartcards are refused.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Method {
-    /// Show go-live, the methods of the service, and what waits for another operator.
+    /// Show the login methods, the go-live date, and changes that await approval.
+    #[command(after_help = "Example:\n  tidemark method show")]
     Show(Show),
-    /// Switch a method of the service, of a participant's people or of one account. One account's
-    /// goes off at once by one person, and on by a change request.
+    /// Turn a login method on or off. Two operators must run this. For one account, off is
+    /// immediate and on creates a change request.
+    #[command(
+        after_help = "Example:\n  tidemark method set smartcard off --participant C00001 --from \"2023-06-12 00:00\""
+    )]
     Set(Set),
-    /// Plan, approve, postpone or withdraw the day from which smartcards are refused.
+    /// Manage go-live, the day from which smartcards are refused. Two operators must run each
+    /// command.
     #[command(subcommand)]
     GoLive(GoLive),
 }
@@ -36,23 +41,23 @@ pub enum Which {
 /// On or off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum State {
-    /// At once, or from the time on and off before.
+    /// On, immediately or at --from. With --from, it is off until then.
     On,
-    /// At once, or from the time on.
+    /// Off, immediately or at --from.
     Off,
 }
 
-/// Whose method it is.
+/// The scope of the change.
 #[derive(Debug, Clone, Args)]
 #[group(required = true, multiple = false)]
 pub struct Whose {
-    /// Everybody's; the smartcard goes off for everybody by go-live alone.
+    /// For everyone. Only go-live turns smartcards off for everyone.
     #[arg(long)]
     pub service: bool,
-    /// This participant's people's.
+    /// For this participant's accounts.
     #[arg(long, value_name = "ID")]
     pub participant: Option<String>,
-    /// This account's: participants/P/users/U or participants/P/delegatedAdmins/D.
+    /// For one account: participants/P/users/U or participants/P/delegatedAdmins/D.
     #[arg(long, value_name = "NAME")]
     pub account: Option<String>,
 }
@@ -60,17 +65,16 @@ pub struct Whose {
 /// Flags of `method set`.
 #[derive(Debug, Clone, Args)]
 pub struct Set {
-    /// Which method.
+    /// The login method.
     pub method: Which,
-    /// How.
+    /// Its new state.
     pub state: State,
     #[command(flatten)]
     pub whose: Whose,
-    /// From when on, in Hong Kong: "2023-06-12 00:00"; at once if not said.
+    /// When the change takes effect, in Hong Kong time: "2023-06-12 00:00". Default: now.
     #[arg(long, value_name = "TIME")]
     pub from: Option<String>,
-    /// On only if the account is still the one that `account show --output json` printed, by its
-    /// etag.
+    /// Apply only if the account still has this etag, from `account show --output json`.
     #[arg(long, requires = "account")]
     pub etag: Option<String>,
     #[command(flatten)]
@@ -79,23 +83,29 @@ pub struct Set {
     pub change: Change,
 }
 
-/// Acts on go-live.
+/// Go-live commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum GoLive {
-    /// Plan the day; nothing is switched on it without the regulator's approval.
+    /// Schedule go-live. It takes effect only with the regulator's approval.
+    #[command(after_help = "Example:\n  tidemark method go-live schedule 2023-06-12")]
     Schedule(OnDay),
-    /// Note that the regulator has approved the planned day, before it begins.
+    /// Record the regulator's approval, before the scheduled day.
+    #[command(
+        after_help = "Example:\n  tidemark method go-live approve 2023-06-12 --reference REG-2023-041"
+    )]
     Approve(Approve),
-    /// Plan another day, which wants an approval of its own.
+    /// Move go-live to another day, which needs a new approval.
+    #[command(after_help = "Example:\n  tidemark method go-live postpone 2023-06-19")]
     Postpone(OnDay),
-    /// Plan no day any more; smartcards are on.
+    /// Cancel go-live. Smartcards are accepted.
+    #[command(after_help = "Example:\n  tidemark method go-live withdraw")]
     Withdraw(Withdraw),
 }
 
 /// Flags of `method go-live schedule` and `postpone`.
 #[derive(Debug, Clone, Args)]
 pub struct OnDay {
-    /// The day in Hong Kong, as 2023-06-12.
+    /// The date in Hong Kong, such as 2023-06-12.
     pub day: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -106,7 +116,7 @@ pub struct OnDay {
 /// Flags of `method go-live approve`.
 #[derive(Debug, Clone, Args)]
 pub struct Approve {
-    /// The planned day, as 2023-06-12.
+    /// The scheduled date, such as 2023-06-12.
     pub day: String,
     /// The reference of the regulator's approval.
     #[arg(long, value_name = "TEXT")]

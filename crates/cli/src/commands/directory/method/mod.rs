@@ -1,5 +1,5 @@
-//! `method show`, `method set`, `method go-live`: what operators say about the migration. Each
-//! says the change as itself; the service carries it out with the last one that it takes.
+//! `method`: manages login methods and go-live. A change applies once enough operators have
+//! submitted it.
 
 pub mod args;
 
@@ -19,10 +19,10 @@ use crate::args::Change;
 use crate::commands::directory::method::args::{
     Approve, GoLive, Method, OnDay, Set, Show, State, Which, Withdraw,
 };
-use crate::drill::words;
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::render::{Output, Table};
+use crate::wire;
 
 /// Shows or changes methods and go-live.
 ///
@@ -53,7 +53,7 @@ pub(crate) fn switch(of: &account::MethodSwitch) -> String {
         account::MethodState::Unspecified => "-",
     };
     match &of.effective_time {
-        Some(at) => format!("{method} {state} from {}", words::local(Some(at))),
+        Some(at) => format!("{method} {state} from {}", wire::local(Some(at))),
         None => format!("{method} {state}"),
     }
 }
@@ -70,7 +70,7 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
             (
                 proposal.change.clone(),
                 proposal.operators.join(", "),
-                words::local(proposal.expire_time.as_ref()),
+                wire::local(proposal.expire_time.as_ref()),
             )
         })
         .collect();
@@ -123,19 +123,18 @@ fn said(
     (have, need): (u32, u32),
 ) -> Result<(), Failure> {
     if change.dry_run {
-        output.talk("dry run: nothing was changed");
+        output.note("dry run: nothing was changed");
         let document = serde_json::json!({ "dry_run": true, "change": what, "needed": need });
-        return output.data(&document, || format!("would say: {what}"));
+        return output.data(&document, || format!("would approve: {what}"));
     }
     let done = have >= need;
     let document = serde_json::json!({ "operators": have, "needed": need, "done": done });
     output.data(&document, || {
         if done {
-            format!("done: {have} of {need} operators have said so")
+            format!("done: {have} of {need} operators have approved")
         } else {
             format!(
-                "{have} of {need} operators have said so; nothing is changed until another says \
-                 the same within 30 minutes, with --as"
+                "{have} of {need} operators have approved; nothing is changed until another operator runs the same command within 30 minutes (--as OPERATOR)"
             )
         }
     })
@@ -151,7 +150,7 @@ fn day(text: &str) -> Result<Day, Failure> {
 pub(crate) fn moment(text: &str) -> Result<prost_types::Timestamp, Failure> {
     let wrong = || {
         Failure::usage(format!(
-            "\"{text}\" is no time: write it as 2023-06-12 00:00"
+            "\"{text}\" is not a valid time; write it as 2023-06-12 00:00"
         ))
     };
     let (date, time) = text.split_once([' ', 'T']).ok_or_else(wrong)?;
@@ -189,7 +188,7 @@ fn switched(
         Which::Smartcard => domain::auth::factor::Method::Smartcard,
         Which::Otp => domain::auth::factor::Method::Otp,
     };
-    let from = from.map(|at| words::unix_ms(Some(at)));
+    let from = from.map(|at| wire::unix_ms(Some(at)));
     let switch = match (flags.state, from) {
         (State::On, None) => migration::Switch::On,
         (State::On, Some(from)) => migration::Switch::OnFrom(from),
@@ -226,9 +225,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let change = switched(flags, effective_time.as_ref())?;
     let approval = signed(&node, &flags.change, change, output).await?;
-    let id = node.request_id(&flags.change);
     let message = SetLoginMethodsRequest {
-        request_id: id.to_string(),
         name,
         method: method.into(),
         state: state.into(),
@@ -236,12 +233,9 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         reason: flags.change.reason.clone().unwrap_or_default(),
         approval,
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.readiness();
-        async move { client.set_login_methods(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.readiness().set_login_methods(message), &flags.change)?;
     let count = (answer.approval_count, answer.needed_count);
     said(output, &flags.change, &what, count)
 }
@@ -259,25 +253,19 @@ async fn of_account(flags: &Set, account: &str, output: Output) -> Result<(), Fa
             allow_method(&flags.connection, &flags.change, seen, method, output).await
         }
         (State::On, Some(_)) => Err(Failure::usage(
-            "an account's method goes on when another person approves it, and at no other time",
+            "--from cannot be used here: an account's method is turned on when the request is approved",
         )),
         (State::Off, effective_time) => {
             let node = Operator::serving(&flags.connection).await?;
-            let id = node.request_id(&flags.change);
             let message = DisableMethodRequest {
-                request_id: id.to_string(),
                 name: account.to_owned(),
                 method: method.into(),
                 effective_time,
                 reason: flags.change.reason.clone().unwrap_or_default(),
-                client_address: String::new(),
                 validate_only: flags.change.dry_run,
+                ..Default::default()
             };
-            let ask = |request| {
-                let mut client = node.account();
-                async move { client.disable_method(request).await }
-            };
-            let answer = node.change(id, &flags.change, message, ask).await?;
+            let answer = send!(node.account().disable_method(message), &flags.change)?;
             let dry = flags.change.dry_run;
             let document = serde_json::json!({
                 "dry_run": dry, "account": account, "notice": answer.notice,
@@ -296,19 +284,14 @@ async fn schedule(flags: &OnDay, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let change = migration::Change::Schedule { date };
     let approval = signed(&node, &flags.change, change, output).await?;
-    let id = node.request_id(&flags.change);
     let message = ScheduleGoLiveRequest {
-        request_id: id.to_string(),
         date: date.to_string(),
         reason: flags.change.reason.clone().unwrap_or_default(),
         approval,
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.readiness();
-        async move { client.schedule_go_live(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.readiness().schedule_go_live(message), &flags.change)?;
     let count = (answer.approval_count, answer.needed_count);
     said(output, &flags.change, &what, count)
 }
@@ -322,20 +305,15 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
         reference: flags.reference.clone(),
     };
     let approval = signed(&node, &flags.change, change, output).await?;
-    let id = node.request_id(&flags.change);
     let message = ApproveGoLiveRequest {
-        request_id: id.to_string(),
         date: date.to_string(),
         reference: flags.reference.clone(),
         reason: flags.change.reason.clone().unwrap_or_default(),
         approval,
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.readiness();
-        async move { client.approve_go_live(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.readiness().approve_go_live(message), &flags.change)?;
     let count = (answer.approval_count, answer.needed_count);
     said(output, &flags.change, &what, count)
 }
@@ -346,19 +324,14 @@ async fn postpone(flags: &OnDay, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let change = migration::Change::Postpone { date };
     let approval = signed(&node, &flags.change, change, output).await?;
-    let id = node.request_id(&flags.change);
     let message = PostponeGoLiveRequest {
-        request_id: id.to_string(),
         date: date.to_string(),
         reason: flags.change.reason.clone().unwrap_or_default(),
         approval,
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.readiness();
-        async move { client.postpone_go_live(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.readiness().postpone_go_live(message), &flags.change)?;
     let count = (answer.approval_count, answer.needed_count);
     said(output, &flags.change, &what, count)
 }
@@ -367,18 +340,13 @@ async fn withdraw(flags: &Withdraw, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let change = migration::Change::Withdraw;
     let approval = signed(&node, &flags.change, change, output).await?;
-    let id = node.request_id(&flags.change);
     let message = WithdrawGoLiveRequest {
-        request_id: id.to_string(),
         reason: flags.change.reason.clone().unwrap_or_default(),
         approval,
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.readiness();
-        async move { client.withdraw_go_live(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.readiness().withdraw_go_live(message), &flags.change)?;
     let count = (answer.approval_count, answer.needed_count);
     said(output, &flags.change, "go-live withdrawn", count)
 }

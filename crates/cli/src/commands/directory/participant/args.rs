@@ -4,14 +4,16 @@ use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
 
-/// Acts on participants.
+/// Commands for participants: the member firms.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Participant {
-    /// List participants, with what they are enrolled for.
+    /// List participants and the sessions that they are enrolled for.
+    #[command(after_help = "Example:\n  tidemark participant list --state active")]
     List(List),
-    /// Enrol a participant for a session, or take that back.
+    /// Enrol a participant for a session, or withdraw the enrolment.
+    #[command(after_help = "Example:\n  tidemark participant enrol C00001 S2-2023-06-10")]
     Enrol(Enrol),
-    /// What is done to one participant.
+    /// Commands for one participant.
     #[command(flatten)]
     Firm(super::firm_args::Firm),
 }
@@ -19,21 +21,21 @@ pub enum Participant {
 /// Flags of `participant list`.
 #[derive(Debug, Clone, Args)]
 pub struct List {
-    /// In this state alone.
+    /// Only participants in this state.
     #[arg(long, value_enum)]
     pub state: Option<State>,
     #[command(flatten)]
     pub connection: Connection,
 }
 
-/// Whether a participant's people may log in.
+/// A participant's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum State {
-    /// They may.
+    /// Its people can log in.
     Active,
-    /// Shut by an operator.
+    /// Suspended by an operator.
     Suspended,
-    /// Gone for good.
+    /// Permanently deleted.
     Deleted,
 }
 
@@ -44,7 +46,7 @@ pub struct Enrol {
     pub participant: String,
     /// The session's id.
     pub session: String,
-    /// Take the enrolment back.
+    /// Withdraw the enrolment.
     #[arg(long)]
     pub withdraw: bool,
     #[command(flatten)]

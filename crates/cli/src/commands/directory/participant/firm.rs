@@ -8,7 +8,7 @@ use super::{Row, shut, table};
 use crate::commands::already;
 use crate::commands::directory::participant::firm_args::{Firm, Named, Show};
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::render::Output;
 
 /// Does what is asked.
@@ -44,7 +44,7 @@ fn shown(firm: Option<Participant>, output: Output) -> Result<(), Failure> {
 }
 
 fn dry(flags: &Named, act: &str, output: Output) -> Result<(), Failure> {
-    output.talk("dry run: nothing was changed");
+    output.note("dry run: nothing was changed");
     let document = serde_json::json!({
         "dry_run": true, "act": act, "participant": name(&flags.participant),
     });
@@ -78,17 +78,15 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
 
 async fn create(flags: &Named, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let id = node.request_id(&flags.change);
     let message = CreateParticipantRequest {
-        request_id: id.to_string(),
         participant: Some(wanted(flags)),
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.participant();
-        async move { client.create_participant(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(
+        node.participant().create_participant(message),
+        &flags.change
+    )?;
     if flags.change.dry_run {
         return dry(flags, "create", output);
     }
@@ -97,20 +95,18 @@ async fn create(flags: &Named, output: Output) -> Result<(), Failure> {
 
 async fn rename(flags: &Named, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let id = node.request_id(&flags.change);
     let message = UpdateParticipantRequest {
-        request_id: id.to_string(),
         participant: Some(wanted(flags)),
         update_mask: Some(prost_types::FieldMask {
             paths: vec!["title".to_owned()],
         }),
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.participant();
-        async move { client.update_participant(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(
+        node.participant().update_participant(message),
+        &flags.change
+    )?;
     if flags.change.dry_run {
         return dry(flags, "rename", output);
     }

@@ -1,30 +1,42 @@
-//! Flags of `participant`, of its verbs about one participant.
+//! Flags of the `participant` commands that act on one participant.
 
 use clap::{Args, Subcommand};
 
 use crate::args::{Change, Confirm, Connection};
 
-/// Acts on one participant.
+/// Commands for one participant.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Firm {
     /// Show one participant.
+    #[command(after_help = "Example:\n  tidemark participant show C00001")]
     Show(Show),
-    /// Enter a participant.
+    /// Create a participant.
+    #[command(after_help = "Example:\n  tidemark participant create C00001 \"Harbour Securities\"")]
     Create(Named),
-    /// Give a participant another name.
+    /// Change a participant's name.
+    #[command(after_help = "Example:\n  tidemark participant rename C00001 \"Harbour Clearing\"")]
     Rename(Named),
-    /// Shut a participant's people out and end their tokens, at once.
+    /// Block all of a participant's accounts and end their tokens immediately.
+    #[command(
+        after_help = "Example:\n  tidemark participant suspend C00001 --reason \"membership suspended\""
+    )]
     Suspend(Suspend),
-    /// Say that a suspended participant's people may log in again; it takes two operators.
-    Resume(Seen),
-    /// Say that a participant goes for good, with all its accounts; it takes two operators.
+    /// Lift a suspension. Two operators must run this.
+    #[command(
+        after_help = "Example:\n  tidemark participant resume C00001 --reason \"membership restored\""
+    )]
+    Resume(ParticipantChange),
+    /// Permanently delete a participant and its accounts. Two operators must run this.
+    #[command(
+        after_help = "Example:\n  tidemark participant delete C00001 --reason \"membership ended\""
+    )]
     Delete(Delete),
 }
 
 /// Flags of `participant show`.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
-    /// Its id.
+    /// The participant's id.
     pub participant: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -33,18 +45,18 @@ pub struct Show {
 /// Flags of `participant suspend`.
 #[derive(Debug, Clone, Args)]
 pub struct Suspend {
-    /// On the main line, where it stays, even while a session is on a branch; the other one is
-    /// where people are logging in.
+    /// Apply to the main line, so that the change survives rollover. Default: the line that is
+    /// serving, which may be a branch.
     #[arg(long)]
     pub main_line: bool,
     #[command(flatten)]
-    pub of: Seen,
+    pub of: ParticipantChange,
 }
 
-/// One participant, and nothing more to say.
+/// A change to one participant.
 #[derive(Debug, Clone, Args)]
-pub struct Seen {
-    /// Its id.
+pub struct ParticipantChange {
+    /// The participant's id.
     pub participant: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -56,7 +68,7 @@ pub struct Seen {
 #[derive(Debug, Clone, Args)]
 pub struct Delete {
     #[command(flatten)]
-    pub of: Seen,
+    pub of: ParticipantChange,
     #[command(flatten)]
     pub confirm: Confirm,
 }
@@ -64,7 +76,7 @@ pub struct Delete {
 /// Flags of `participant create` and `participant rename`.
 #[derive(Debug, Clone, Args)]
 pub struct Named {
-    /// Its id.
+    /// The participant's id.
     pub participant: String,
     /// The firm's name.
     pub title: String,

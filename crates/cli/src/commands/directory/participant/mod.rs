@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::method::switch;
 use crate::commands::directory::participant::args::{Enrol, List, Participant, State};
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::render::{Output, Table};
 
 /// Lists or enrols participants.
@@ -117,37 +117,30 @@ async fn enrol(flags: &Enrol, output: Output) -> Result<(), Failure> {
     let session = flags.session.clone();
     let act = if flags.withdraw { "withdraw" } else { "enrol" };
     let node = Operator::connect(&flags.connection).await?;
-    let id = node.request_id(&flags.change);
-    let request_id = id.to_string();
     let (firm, last_day) = if flags.withdraw {
         let message = WithdrawEnrolmentRequest {
-            request_id,
             name,
             session,
             validate_only: flags.change.dry_run,
+            ..Default::default()
         };
-        let ask = |request| {
-            let mut client = node.participant();
-            async move { client.withdraw_enrolment(request).await }
-        };
-        let answer = node.change(id, &flags.change, message, ask).await?;
+        let answer = send!(
+            node.participant().withdraw_enrolment(message),
+            &flags.change
+        )?;
         (answer.participant, String::new())
     } else {
         let message = EnrolParticipantRequest {
-            request_id,
             name,
             session,
             validate_only: flags.change.dry_run,
+            ..Default::default()
         };
-        let ask = |request| {
-            let mut client = node.participant();
-            async move { client.enrol_participant(request).await }
-        };
-        let answer = node.change(id, &flags.change, message, ask).await?;
+        let answer = send!(node.participant().enrol_participant(message), &flags.change)?;
         (answer.participant, answer.last_day)
     };
     if flags.change.dry_run {
-        output.talk("dry run: nothing was changed");
+        output.note("dry run: nothing was changed");
         let document = serde_json::json!({
             "dry_run": true, "participant": flags.participant, "session": flags.session, "act": act,
         });

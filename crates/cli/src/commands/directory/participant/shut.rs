@@ -1,5 +1,5 @@
-//! `participant suspend`, `resume` and `delete`: a firm as a whole. Suspending takes one operator,
-//! the others two (S34).
+//! `participant suspend`, `resume` and `delete`. Suspending needs one operator; the others need two
+//! (S34).
 
 use domain::access::approval::Act;
 use domain::directory::participant::{self, Wanted};
@@ -11,20 +11,26 @@ use proto::operator::v1::SuspendParticipantOnMainLineRequest;
 
 use super::firm::name;
 use super::state;
-use crate::commands::directory::participant::firm_args::{Delete, Seen, Suspend};
+use crate::commands::directory::participant::firm_args::{Delete, ParticipantChange, Suspend};
 use crate::commands::{approved, confirmed};
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::render::Output;
 
 /// Why, which the audit keeps.
-fn wanted(flags: &Seen) -> Result<String, Failure> {
+fn wanted(flags: &ParticipantChange) -> Result<String, Failure> {
     let reason = flags.change.reason.clone();
-    reason.ok_or_else(|| Failure::usage("this act wants --reason, for the audit"))
+    reason.ok_or_else(|| {
+        Failure::usage("this command needs a reason for the audit trail; add --reason TEXT")
+    })
 }
 
 /// The participant, shown on stderr before anything is done to it.
-async fn before(node: &Operator, flags: &Seen, output: Output) -> Result<Participant, Failure> {
+async fn before(
+    node: &Operator,
+    flags: &ParticipantChange,
+    output: Output,
+) -> Result<Participant, Failure> {
     let message = GetParticipantRequest {
         name: name(&flags.participant),
     };
@@ -32,12 +38,12 @@ async fn before(node: &Operator, flags: &Seen, output: Output) -> Result<Partici
     let found = told(node.participant().get_participant(request).await)?;
     let found = found.participant.unwrap_or_default();
     let now = state(found.state());
-    output.talk(&format!("{}, {}, {now}", found.name, found.title));
+    output.note(&format!("{}, {}, {now}", found.name, found.title));
     Ok(found)
 }
 
-fn dry(flags: &Seen, act: &str, output: Output) -> Result<(), Failure> {
-    output.talk("dry run: nothing was changed");
+fn dry(flags: &ParticipantChange, act: &str, output: Output) -> Result<(), Failure> {
+    output.note("dry run: nothing was changed");
     let name = name(&flags.participant);
     let document = serde_json::json!({ "dry_run": true, "act": act, "participant": name });
     output.data(&document, || format!("would {act} {name}"))
@@ -50,32 +56,26 @@ pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failu
     let dry_run = of.change.dry_run;
     let notice = if flags.main_line {
         let node = Operator::connect(&of.connection).await?;
-        let id = node.request_id(&of.change);
         let message = SuspendParticipantOnMainLineRequest {
-            request_id: id.to_string(),
             name: name.clone(),
             reason,
             validate_only: dry_run,
+            ..Default::default()
         };
-        let ask = |request| {
-            let mut client = node.emergency();
-            async move { client.suspend_participant_on_main_line(request).await }
-        };
-        node.change(id, &of.change, message, ask).await?.notice
+        send!(
+            node.emergency().suspend_participant_on_main_line(message),
+            &of.change
+        )?
+        .notice
     } else {
         let node = Operator::serving(&of.connection).await?;
-        let id = node.request_id(&of.change);
         let message = SuspendParticipantRequest {
-            request_id: id.to_string(),
             name: name.clone(),
             reason,
             validate_only: dry_run,
+            ..Default::default()
         };
-        let ask = |request| {
-            let mut client = node.participant();
-            async move { client.suspend_participant(request).await }
-        };
-        node.change(id, &of.change, message, ask).await?.notice
+        send!(node.participant().suspend_participant(message), &of.change)?.notice
     };
     if dry_run {
         return dry(of, "suspend", output);
@@ -87,7 +87,11 @@ pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failu
 }
 
 /// What an operator says: the act that is signed, of the participant as it was shown.
-fn act(flags: &Seen, found: &Participant, wanted: Wanted) -> Result<participant::Act, Failure> {
+fn act(
+    flags: &ParticipantChange,
+    found: &Participant,
+    wanted: Wanted,
+) -> Result<participant::Act, Failure> {
     let usage = |wrong: domain::primitives::id::Malformed| Failure::usage(wrong.to_string());
     Ok(participant::Act {
         participant: flags.participant.parse().map_err(usage)?,
@@ -96,7 +100,7 @@ fn act(flags: &Seen, found: &Participant, wanted: Wanted) -> Result<participant:
     })
 }
 
-pub(super) async fn resume(flags: &Seen, output: Output) -> Result<(), Failure> {
+pub(super) async fn resume(flags: &ParticipantChange, output: Output) -> Result<(), Failure> {
     let reason = wanted(flags)?;
     let node = Operator::connect(&flags.connection).await?;
     let found = before(&node, flags, output).await?;
@@ -104,20 +108,18 @@ pub(super) async fn resume(flags: &Seen, output: Output) -> Result<(), Failure> 
     let seen = node.seen().await?;
     let dry_run = flags.change.dry_run;
     let approval = node.sign_unless_dry(&flags.change, &act, &seen, output)?;
-    let id = node.request_id(&flags.change);
     let message = ResumeParticipantRequest {
-        request_id: id.to_string(),
         name: found.name.clone(),
         etag: found.etag,
         reason,
         approval,
         validate_only: dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.participant();
-        async move { client.resume_participant(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(
+        node.participant().resume_participant(message),
+        &flags.change
+    )?;
     if dry_run {
         return dry(flags, "say: resume", output);
     }
@@ -140,26 +142,20 @@ pub(super) async fn delete(flags: &Delete, output: Output) -> Result<(), Failure
         confirmed(
             &flags.confirm,
             &of.participant,
-            "A deleted participant is gone for good with all its accounts, and no id of them is \
-             ever used again.",
+            "Deleting a participant and its accounts is permanent, and their ids cannot be reused.",
             output,
         )?;
         Some(node.sign(&act, &seen, output)?)
     };
-    let id = node.request_id(&of.change);
     let message = DeleteParticipantRequest {
-        request_id: id.to_string(),
         name: found.name.clone(),
         etag: found.etag,
         reason,
         approval,
         validate_only: dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.participant();
-        async move { client.delete_participant(request).await }
-    };
-    let answer = node.change(id, &of.change, message, ask).await?;
+    let answer = send!(node.participant().delete_participant(message), &of.change)?;
     if dry_run {
         return dry(of, "say: delete", output);
     }

@@ -6,28 +6,35 @@ use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
 
-/// Acts on change requests: what gives access takes two people.
+/// Commands for change requests. A change that grants access needs a maker and a checker.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Request {
-    /// List requests, those that wait for a checker unless all are asked for.
+    /// List pending change requests.
+    #[command(after_help = "Example:\n  tidemark request list")]
     List(List),
-    /// Show one request.
+    /// Show one change request.
+    #[command(after_help = "Example:\n  tidemark request show REQUEST")]
     Show(Show),
-    /// Approve a request, which carries it out.
+    /// Approve and apply another person's request.
+    #[command(after_help = "Example:\n  tidemark request approve REQUEST --as bob")]
     Approve(Approve),
-    /// Refuse a request; wants --reason.
+    /// Reject a request. Requires --reason.
+    #[command(
+        after_help = "Example:\n  tidemark request reject REQUEST --as bob --reason \"wrong address\""
+    )]
     Reject(Decide),
-    /// Take one's own request back.
+    /// Withdraw your own request.
+    #[command(after_help = "Example:\n  tidemark request withdraw REQUEST")]
     Withdraw(Decide),
 }
 
 /// Flags of `request list`.
 #[derive(Debug, Clone, Args)]
 pub struct List {
-    /// About this participant's accounts alone.
+    /// Only requests about this participant's accounts.
     #[arg(long, value_name = "ID")]
     pub participant: Option<String>,
-    /// Those that were decided or have expired too.
+    /// Include decided and expired requests.
     #[arg(long)]
     pub all: bool,
     #[command(flatten)]
@@ -37,7 +44,7 @@ pub struct List {
 /// Flags of `request show`.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
-    /// The request, as it was printed when it was made.
+    /// The request id, as `request list` shows it.
     pub request: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -46,8 +53,8 @@ pub struct Show {
 /// Flags of `request approve`.
 #[derive(Debug, Clone, Args)]
 pub struct Approve {
-    /// The file with the verifier of the card's first password, as its issuer gave it to the
-    /// checker: the request is approved only if it brings that one.
+    /// Approve only if the request has the card password hash in this file, which you got from the
+    /// card's issuer.
     #[arg(long, value_name = "FILE")]
     pub card_verifier_file: Option<PathBuf>,
     #[command(flatten)]
@@ -57,7 +64,7 @@ pub struct Approve {
 /// Flags of the decisions.
 #[derive(Debug, Clone, Args)]
 pub struct Decide {
-    /// The request, as it was printed when it was made.
+    /// The request id, as `request list` shows it.
     pub request: String,
     #[command(flatten)]
     pub connection: Connection,

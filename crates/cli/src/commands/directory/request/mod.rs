@@ -16,10 +16,10 @@ use server::config::input_file::InputFile;
 
 use crate::commands::already;
 use crate::commands::directory::request::args::{Approve, Decide, List, Request, Show};
-use crate::drill::words;
 use crate::exit::{Failure, file_failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::render::{Output, Table};
+use crate::wire;
 
 /// Lists, shows or decides.
 ///
@@ -30,7 +30,8 @@ pub async fn run(flags: &Request, output: Output) -> Result<(), Failure> {
         Request::List(flags) => list(flags, output).await,
         Request::Show(flags) => show(flags, output).await,
         Request::Approve(flags) => {
-            already(&flags.decide.change, approve(flags, output).await, output)
+            let result = approve(flags, output).await.map_err(super::with_next_step);
+            already(&flags.decide.change, result, output)
         }
         Request::Reject(flags) => already(&flags.change, reject(flags, output).await, output),
         Request::Withdraw(flags) => already(&flags.change, withdraw(flags, output).await, output),
@@ -137,9 +138,9 @@ fn document(of: &ChangeRequest) -> serde_json::Value {
     serde_json::json!({
         "request": of.name, "account": of.account, "act": act(of), "values": values(of), "state": state(of),
         "reason": of.reason, "maker": of.maker,
-        "made": words::local(of.create_time.as_ref()),
-        "expires": words::local(of.expire_time.as_ref()),
-        "decider": of.decider, "decided": words::local(of.decide_time.as_ref()),
+        "made": wire::local(of.create_time.as_ref()),
+        "expires": wire::local(of.expire_time.as_ref()),
+        "decider": of.decider, "decided": wire::local(of.decide_time.as_ref()),
         "rejection_reason": of.rejection_reason,
         "card_verifier_digest": of.card_verifier_digest,
     })
@@ -151,12 +152,12 @@ fn table(requests: &[ChangeRequest]) -> Table {
     ]);
     for request in requests {
         table.row([
-            words::last(&request.name).to_owned(),
+            wire::last(&request.name).to_owned(),
             request.account.clone(),
             act(request),
             state(request).to_owned(),
             request.maker.clone(),
-            words::local(request.expire_time.as_ref()),
+            wire::local(request.expire_time.as_ref()),
             request.reason.clone(),
         ]);
     }
@@ -216,7 +217,7 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
 /// Shows what is decided on, on stderr.
 async fn look(node: &Operator, flags: &Decide, output: Output) -> Result<ChangeRequest, Failure> {
     let request = get(node, &flags.request).await?;
-    output.talk(&table(std::slice::from_ref(&request)).text());
+    output.note(&table(std::slice::from_ref(&request)).text());
     Ok(request)
 }
 
@@ -224,7 +225,7 @@ async fn look(node: &Operator, flags: &Decide, output: Output) -> Result<ChangeR
 fn decided(flags: &Decide, state: &str, notice: &str, output: Output) -> Result<(), Failure> {
     let name = name(&flags.request);
     if flags.change.dry_run {
-        output.talk("dry run: nothing was decided");
+        output.note("dry run: nothing was decided");
         let document = serde_json::json!({ "dry_run": true, "request": name, "state": state });
         return output.data(&document, || format!("{name} would be {state}"));
     }
@@ -250,7 +251,7 @@ fn verifier(of: &ChangeRequest, file: Option<&Path>) -> Result<Option<Digest>, F
         return Ok(brought);
     }
     let wrong = format!(
-        "the request does not bring the verifier of {}: nothing was approved",
+        "the request's card password hash differs from {}: nothing was approved",
         file.display()
     );
     Err(Failure::pre_check(wrong).next(
@@ -259,7 +260,7 @@ fn verifier(of: &ChangeRequest, file: Option<&Path>) -> Result<Option<Digest>, F
 }
 
 fn unread() -> Failure {
-    Failure::internal("the node shows no digest of the request")
+    Failure::internal("the node's response lacks the request's id or digest")
 }
 
 async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
@@ -274,58 +275,51 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
         request.content_digest.parse().map_err(|_| unread())?,
         verifier(&request, file)?,
     );
-    let id = node.request_id(&flags.change);
     let message = ApproveChangeRequestRequest {
-        request_id: id.to_string(),
         name: name(&flags.request),
-        client_address: String::new(),
         approval: node.sign_unless_dry(&flags.change, &act, &seen, output)?,
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.change_request();
-        async move { client.approve_change_request(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(
+        node.change_request().approve_change_request(message),
+        &flags.change
+    )?;
     decided(flags, "approved", &answer.notice, output)
 }
 
 async fn reject(flags: &Decide, output: Output) -> Result<(), Failure> {
     let Some(reason) = flags.change.reason.clone() else {
-        return Err(Failure::usage("a refusal wants --reason, for its maker"));
+        return Err(Failure::usage(
+            "a rejection needs a reason for the requester; add --reason TEXT",
+        ));
     };
     let node = Operator::serving(&flags.connection).await?;
     look(&node, flags, output).await?;
-    let id = node.request_id(&flags.change);
     let message = RejectChangeRequestRequest {
-        request_id: id.to_string(),
         name: name(&flags.request),
         reason,
-        client_address: String::new(),
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.change_request();
-        async move { client.reject_change_request(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(
+        node.change_request().reject_change_request(message),
+        &flags.change
+    )?;
     decided(flags, "rejected", &answer.notice, output)
 }
 
 async fn withdraw(flags: &Decide, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     look(&node, flags, output).await?;
-    let id = node.request_id(&flags.change);
     let message = WithdrawChangeRequestRequest {
-        request_id: id.to_string(),
         name: name(&flags.request),
-        client_address: String::new(),
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| {
-        let mut client = node.change_request();
-        async move { client.withdraw_change_request(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(
+        node.change_request().withdraw_change_request(message),
+        &flags.change
+    )?;
     decided(flags, "withdrawn", &answer.notice, output)
 }

@@ -6,13 +6,14 @@ use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
 
-/// Acts on the revocation lists of smartcards.
+/// Commands for certificate revocation lists (CRLs) of smartcards.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Revocation {
-    /// Show the list of each authority: its number, its times, and until when it is relied on.
+    /// Show each card authority's revocation list and when it expires.
+    #[command(after_help = "Example:\n  tidemark revocation show")]
     Show(Show),
-    /// Replace the list of the same authority and distribution point with a newer one; on the branch
-    /// too, while a session is on one.
+    /// Load a newer revocation list, on the main line and on any running branch.
+    #[command(after_help = "Example:\n  tidemark revocation set cards.crl")]
     #[command(visible_alias = "load")]
     Set(Set),
 }
@@ -27,8 +28,8 @@ pub struct Show {
 /// Flags of `revocation set`.
 #[derive(Debug, Clone, Args)]
 pub struct Set {
-    /// The list as the card authority publishes it, DER or PEM; with the certificates between the
-    /// authority and a card anchor, in the same PEM, if it is none itself.
+    /// The list, in DER or PEM. If its issuer is not a trust anchor, use PEM and include the
+    /// intermediate certificates.
     pub list: PathBuf,
     #[command(flatten)]
     pub connection: Connection,

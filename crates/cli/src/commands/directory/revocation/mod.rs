@@ -11,10 +11,10 @@ use server::config::input_file::InputFile;
 
 use crate::commands::already;
 use crate::commands::directory::revocation::args::{Revocation, Set, Show};
-use crate::drill::words;
 use crate::exit::{Exit, Failure, file_failure};
 use crate::operator::{Operator, told};
 use crate::render::{Output, Table};
+use crate::wire;
 
 /// Shows the lists, or sets one.
 ///
@@ -51,16 +51,16 @@ fn document(list: &RevocationList) -> serde_json::Value {
         "number_text": number(list),
         "partition": list.partition,
         "superseded": list.superseded,
-        "this_update": words::local(list.this_update_time.as_ref()),
-        "next_update": words::local(list.next_update_time.as_ref()),
-        "usable_until": words::local(list.usable_until_time.as_ref()),
+        "this_update": wire::local(list.this_update_time.as_ref()),
+        "next_update": wire::local(list.next_update_time.as_ref()),
+        "usable_until": wire::local(list.usable_until_time.as_ref()),
         "revoked": list.revoked_count,
     })
 }
 
 fn text(list: &RevocationList) -> String {
     let note = if !list.anchored {
-        "\nof no card anchor of this node, which believes none of its cards"
+        "\nits issuer is not a trust anchor of this node, so its cards are rejected"
     } else if list.superseded {
         "\nsuperseded by a list with another scope; its entries stay revoked"
     } else {
@@ -71,9 +71,9 @@ fn text(list: &RevocationList) -> String {
         title(list),
         number(list),
         list.revoked_count,
-        words::local(list.this_update_time.as_ref()),
-        words::local(list.next_update_time.as_ref()),
-        words::local(list.usable_until_time.as_ref()),
+        wire::local(list.this_update_time.as_ref()),
+        wire::local(list.next_update_time.as_ref()),
+        wire::local(list.usable_until_time.as_ref()),
     )
 }
 
@@ -93,9 +93,9 @@ fn table(lists: &[RevocationList], issuers_without: &[String]) -> Table {
             if list.anchored { "yes" } else { "no" }.to_owned(),
             list.number.to_string(),
             list.revoked_count.to_string(),
-            words::local(list.this_update_time.as_ref()),
-            words::local(list.next_update_time.as_ref()),
-            words::local(list.usable_until_time.as_ref()),
+            wire::local(list.this_update_time.as_ref()),
+            wire::local(list.next_update_time.as_ref()),
+            wire::local(list.usable_until_time.as_ref()),
         ]);
     }
     for issuer in issuers_without {
@@ -159,7 +159,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     };
     let on_branch = serving.change(id, &flags.change, message, ask).await;
     if flags.change.dry_run {
-        output.talk("dry run: nothing was changed");
+        output.note("dry run: nothing was changed");
     }
     let on_branch = match on_branch {
         Err(failure) if failure.reason.as_deref() == Some("BRANCH_ONLY") => None,
@@ -172,8 +172,8 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         };
         let main = on_main.as_ref().map(|_| ());
         let branch = told.as_ref().map(|_| ());
-        output.talk(&format!("main line: {}", said(&main)));
-        output.talk(&format!("branch: {}", said(&branch)));
+        output.note(&format!("main line: {}", said(&main)));
+        output.note(&format!("branch: {}", said(&branch)));
     }
     let list = match (on_main, on_branch) {
         (Err(failure), Some(Ok(answer))) if failure.exit == Exit::Already => answer.revocation_list,

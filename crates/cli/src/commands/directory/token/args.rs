@@ -4,17 +4,20 @@ use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
 
-/// Acts on people's live tokens, which are named by their digests. No verb prints a token.
+/// Commands for access tokens. Tokens are identified by digest and never printed.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Token {
-    /// List an account's live tokens.
+    /// List an account's active tokens.
+    #[command(after_help = "Example:\n  tidemark token list C00001U1")]
     List(List),
-    /// Show what a token is that somebody sent in: it is typed without being shown, or read from
-    /// stdin, and only its digest leaves this machine.
+    /// Look up a token, read from a hidden prompt or stdin. Only its digest is sent.
+    #[command(after_help = "Example:\n  tidemark token introspect < token.txt")]
     Introspect(Introspect),
-    /// End one or all of an account's tokens, at once.
+    /// End one or all of an account's tokens immediately.
+    #[command(after_help = "Example:\n  tidemark token end C00001U1 --all")]
     End(End),
-    /// Tell each token that ends, until interrupted.
+    /// Print each token that ends, until interrupted.
+    #[command(after_help = "Example:\n  tidemark token watch")]
     Watch(Watch),
 }
 
@@ -30,7 +33,7 @@ pub struct List {
 /// Flags of `token introspect`.
 #[derive(Debug, Clone, Args)]
 pub struct Introspect {
-    /// The token's digest, where it is known, in place of the token.
+    /// Look up this digest instead of reading a token.
     #[arg(long, value_name = "HEX")]
     pub digest: Option<String>,
     #[command(flatten)]
@@ -42,10 +45,10 @@ pub struct Introspect {
 pub struct End {
     /// The account's user id, or its resource name.
     pub account: String,
-    /// The digest of the one to end.
+    /// The digest of the token to end.
     #[arg(long, value_name = "HEX", required_unless_present = "all")]
     pub token: Option<String>,
-    /// All of them.
+    /// End all of the account's tokens.
     #[arg(long, conflicts_with = "token")]
     pub all: bool,
     #[command(flatten)]
@@ -57,7 +60,7 @@ pub struct End {
 /// Flags of `token watch`.
 #[derive(Debug, Clone, Args)]
 pub struct Watch {
-    /// Where to go on after a break: the last position that was told.
+    /// Resume at a position that an earlier watch printed.
     #[arg(long, value_name = "POSITION")]
     pub position: Option<String>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `token`: live tokens as operators see them, by their digests.
+//! `token`: lists, inspects, ends and watches access tokens, by digest.
 
 pub mod args;
 
@@ -14,10 +14,10 @@ use zeroize::Zeroizing;
 
 use super::account::shown::find;
 use crate::commands::directory::token::args::{End, Introspect, List, Token, Watch};
-use crate::drill::words;
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::render::{Output, Table};
+use crate::wire;
 
 /// Most bytes that are read of a token on stdin.
 const TYPED_BYTES_MAX: u64 = 1_024;
@@ -56,9 +56,9 @@ fn document(of: &AccountToken) -> serde_json::Value {
     serde_json::json!({
         "digest": of.token_id, "account": of.account, "portal": portal(of), "method": method(of),
         "scopes": of.scopes, "front_end": of.front_end, "client_address": of.client_address,
-        "created": words::local(of.create_time.as_ref()),
-        "ends": words::local(of.expire_time.as_ref()),
-        "ends_without_activity": words::local(of.idle_expire_time.as_ref()),
+        "created": wire::local(of.create_time.as_ref()),
+        "ends": wire::local(of.expire_time.as_ref()),
+        "ends_without_activity": wire::local(of.idle_expire_time.as_ref()),
     })
 }
 
@@ -82,9 +82,9 @@ fn table(tokens: &[AccountToken]) -> Table {
             method(token).to_owned(),
             token.front_end.clone(),
             token.client_address.clone(),
-            words::local(token.create_time.as_ref()),
-            words::local(token.expire_time.as_ref()),
-            words::local(token.idle_expire_time.as_ref()),
+            wire::local(token.create_time.as_ref()),
+            wire::local(token.expire_time.as_ref()),
+            wire::local(token.idle_expire_time.as_ref()),
         ]);
     }
     table
@@ -118,7 +118,7 @@ async fn typed_digest(output: Output) -> Result<String, Failure> {
         text
     });
     let token = credential::secret::Token::parse(text.trim())
-        .map_err(|wrong| Failure::usage(format!("what was typed is no token: it {wrong}")))?;
+        .map_err(|wrong| Failure::usage(format!("the input is not a token: it {wrong}")))?;
     Ok(token.digest().to_string())
 }
 
@@ -143,19 +143,13 @@ async fn introspect(flags: &Introspect, output: Output) -> Result<(), Failure> {
 async fn end(flags: &End, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let account = find(&node, &flags.account).await?;
-    let id = node.request_id(&flags.change);
     let message = EndAccountTokensRequest {
-        request_id: id.to_string(),
         name: account.name.clone(),
         token_id: flags.token.clone().unwrap_or_default(),
         validate_only: flags.change.dry_run,
         ..EndAccountTokensRequest::default()
     };
-    let ask = |request| {
-        let mut client = node.account();
-        async move { client.end_account_tokens(request).await }
-    };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.account().end_account_tokens(message), &flags.change)?;
     let (dry, count) = (flags.change.dry_run, answer.ended_count);
     let document = serde_json::json!({ "dry_run": dry, "account": account.name, "ended": count });
     output.data(&document, || match dry {

@@ -4,12 +4,14 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-/// Acts on certificates; no node is asked.
+/// Certificate commands. They work offline.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Certificate {
-    /// Issue a caller's certificate, with the authorities of the founding folder.
+    /// Issue a client certificate, and a profile for an operator or script.
+    #[command(after_help = "Example:\n  tidemark certificate issue operator/carol --dir cluster")]
     Issue(Issue),
-    /// Print a smartcard's card number for each value of `card_identity`.
+    /// Print a smartcard's card number for each value of the `card_identity` setting.
+    #[command(after_help = "Example:\n  tidemark certificate card-identity card.pem")]
     CardIdentity {
         /// The card's certificate, PEM or DER, of at most 1 MiB. It is not validated.
         file: PathBuf,
@@ -21,13 +23,13 @@ pub enum Certificate {
 pub struct Issue {
     /// Role and id: `operator/carol`, `front-end/web-3`, `back-end/core-2` or `script/saturday`.
     pub caller: String,
-    /// The folder that `tidemark init` wrote, with `ca/` in it.
+    /// The folder that `tidemark init` created. It must contain `ca/`.
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
-    /// For how many days it is valid.
+    /// How many days the certificate is valid.
     #[arg(long, value_name = "NUMBER", default_value_t = 365)]
     pub days: u16,
-    /// Check everything and write nothing.
+    /// Validate the request, but write no files.
     #[arg(long)]
     pub dry_run: bool,
 }

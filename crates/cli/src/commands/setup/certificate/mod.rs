@@ -1,6 +1,5 @@
-//! `certificate issue`: a caller's certificate from the authorities that `tidemark init` left in the
-//! founding folder. It works where that folder is, and asks no node; registering the key is another
-//! step, `caller register`.
+//! `certificate issue`: issues a client certificate offline, from the authorities that `init`
+//! created. `caller register` then grants it access.
 
 pub mod args;
 pub(crate) mod card_identity;
@@ -41,14 +40,16 @@ fn place(holder: &Holder) -> Result<(&'static str, &'static str), Failure> {
         Holder::BackEnd(_) => Ok(("back", "back-ends")),
         // Scripts call at the operators' listener.
         Holder::Script(_) => Ok(("operator", "scripts")),
-        Holder::Node(_) => Err(Failure::usage("a node's certificate is made by init alone")),
+        Holder::Node(_) => Err(Failure::usage(
+            "this command does not issue node certificates; use `tidemark node prepare`",
+        )),
     }
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
     InputFile::Pem.read_text(path).map_err(|error| {
         file_failure("read", path, &error)
-            .next("bring ca/ back from the safe, or have your own authority issue it")
+            .next("restore ca/ from offline storage, or use your own certificate authority")
     })
 }
 
@@ -61,7 +62,7 @@ pub(crate) fn authority(dir: &Path, name: &str) -> Result<Authority, Failure> {
 }
 
 pub(crate) fn not_made(error: credential::pki::authority::Error) -> Failure {
-    Failure::pre_check(format!("the certificate was not made: {error}"))
+    Failure::pre_check(format!("cannot create the certificate: {error}"))
 }
 
 /// A profile with this one identity, beside its certificate; none for those that no verb acts as.
@@ -98,8 +99,8 @@ fn issue(flags: &Issue, output: Output) -> Result<(), Failure> {
     let identity: Identity = format!("tidemark://{cluster}/{}", flags.caller)
         .parse()
         .map_err(|_| {
-            Failure::usage(format!("\"{}\" is no caller", flags.caller))
-                .next("name role and id: operator/carol, front-end/web-3, script/saturday")
+            Failure::usage(format!("\"{}\" is not a valid caller", flags.caller))
+                .next("write ROLE/ID, such as operator/carol, front-end/web-3, script/saturday")
         })?;
     let (authority, kind) = place(&identity.holder)?;
     let authority = self::authority(&flags.dir, authority)?;
@@ -120,10 +121,10 @@ fn issue(flags: &Issue, output: Output) -> Result<(), Failure> {
         .as_ref()
         .map(|_| folder.join(format!("{id}.profile.toml")));
     if flags.dry_run {
-        output.talk("dry run: nothing was written");
+        output.note("dry run: nothing was written");
         if path.exists() {
             return Err(Failure::pre_check(format!(
-                "{} is there already",
+                "{} already exists",
                 path.display()
             )));
         }
@@ -139,12 +140,20 @@ fn issue(flags: &Issue, output: Output) -> Result<(), Failure> {
         "profile": profile_path, "dry_run": flags.dry_run,
     });
     output.data(&document, || {
-        format!(
-            "{}: {}\nkey         {}\nregister it with two operators: tidemark caller register {}",
+        let verb = if flags.dry_run { "would write" } else { "wrote" };
+        let (path, key) = (path.display(), folder.join(format!("{id}.key")));
+        let mut text = format!(
+            "{}: public key {}\n{verb} certificate  {path}\n{verb} private key  {}",
             flags.caller,
-            path.display(),
             issued.key,
-            path.display(),
-        )
+            key.display(),
+        );
+        if let Some(profile) = &profile_path {
+            let profile = profile.display();
+            text.push_str(&format!(
+                "\n{verb} profile      {profile}\nOnce registered, {id} passes it with --profile."
+            ));
+        }
+        format!("{text}\nNext, two operators each run: tidemark caller register {path} --reason TEXT --as OPERATOR")
     })
 }

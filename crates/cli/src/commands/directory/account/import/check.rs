@@ -1,4 +1,4 @@
-//! What a node finds wrong with the rows of all parts, before anything is signed.
+//! Validates an import against the cluster's state, before anything is signed.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -41,7 +41,7 @@ impl Importer<'_> {
             checked.problems.extend(found);
         }
         let all: usize = parts.iter().map(|part| part.accounts.len()).sum();
-        let mut looked_at = 0;
+        let (bar, mut looked_at) = (crate::render::progress::items("checking", all), 0);
         let mut answers = stream::iter(parts)
             .map(|part| async move { (part, self.send(part, 0, self.id, true).await) })
             .buffered(IN_FLIGHT)
@@ -58,7 +58,13 @@ impl Importer<'_> {
                 }
             }
             looked_at += part.accounts.len();
-            self.progress(index, parts.len(), &format!("checked {looked_at} of {all}"));
+            bar.inc(part.accounts.len() as u64);
+            self.log_progress(
+                &bar,
+                index,
+                parts.len(),
+                &format!("checked {looked_at} of {all}"),
+            );
         }
         let skipped = u32::try_from(checked.imported.len()).unwrap_or(u32::MAX);
         checked.accounts = checked.accounts.saturating_sub(skipped);

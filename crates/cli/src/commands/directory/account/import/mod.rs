@@ -1,17 +1,15 @@
-//! `account import`: a file of any length, in as many entries as it takes.
+//! `account import`: imports files of any length, split into parts of one log entry each.
 //!
-//! Every row is checked before anything is signed, and all bad ones are told at once: those that
-//! are wrong by themselves, and those that a node finds wrong. Two operators approve the files as
-//! a whole, by the digest of their rows; the second one's command then imports them. Each part has
-//! a request id made from the command's, so that a command that was cut off is repeated with the
-//! same id and goes on where it was. Where that id is too old, the rows that are not there yet are
-//! another import.
+//! All rows are validated, locally and by a node, before anything is signed. Two operators approve
+//! the digest of the rows, and the second command imports them. Each part's request id derives from
+//! the command's, so an interrupted import resumes when it is repeated with the same id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use domain::directory::account::import::{PARTS_MAX, Terms};
 use futures::{StreamExt as _, stream};
+use indicatif::ProgressBar;
 use proto::admin::v1::{
     AccountRow, ApproveImportRequest, ApproveImportResponse, ImportAccountsRequest,
     ImportAccountsResponse, ParticipantRow,
@@ -28,12 +26,12 @@ use crate::exit::{Exit, Failure};
 use crate::import::spreadsheet::Source;
 use crate::import::{self, ImportFiles, ROWS_MAX, Rows};
 use crate::operator::Operator;
-use crate::render::Output;
+use crate::render::{Output, progress};
 
 /// Parts that are under way at once: while one waits for the disks, the next is read.
 const IN_FLIGHT: usize = 8;
-/// How often progress is told: after each so many parts.
-const TOLD_EVERY: usize = 10;
+/// Parts between two progress lines.
+const PARTS_PER_LINE: usize = 10;
 
 pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
     already(&flags.change, whole(flags, output).await, output)
@@ -53,7 +51,7 @@ fn read_files(flags: &Import, output: Output) -> Result<ImportFiles, Failure> {
     });
     let mut files = ImportFiles::read(accounts, participants)?;
     for note in &files.notes {
-        output.talk(note);
+        output.note(note);
     }
     fit_into_one_import(&mut files.rows, PARTS_MAX)?;
     Ok(files)
@@ -91,7 +89,9 @@ async fn whole(flags: &Import, output: Output) -> Result<(), Failure> {
         if problems.is_empty() {
             return failure;
         }
-        output.talk(&format!("no node looked at the other rows: {failure}"));
+        output.note(&format!(
+            "the other rows were not checked against the cluster: {failure}"
+        ));
         import::refused(&problems)
     };
     let node = Operator::connect(&flags.connection);
@@ -117,7 +117,7 @@ async fn whole(flags: &Import, output: Output) -> Result<(), Failure> {
                 .retain(|row| !checked.imported.contains(&row.line));
             importer.skips(checked.imported.len(), rows.accounts.len());
             if rows.accounts.is_empty() && checked.participants == 0 {
-                return Err(Failure::new(Exit::Already, "all of it is there already"));
+                return Err(Failure::new(Exit::Already, "all rows are already imported"));
             }
         }
     }
@@ -231,9 +231,8 @@ impl Importer<'_> {
     /// Another operator is to approve first.
     fn waits(&self, approved: &ApproveImportResponse) -> Result<(), Failure> {
         let (have, need) = (approved.approval_count, approved.needed_count);
-        self.output.talk(&format!(
-            "{have} of {need} operators have approved; nothing is imported until another approves \
-             the same files within 30 minutes, with --as"
+        self.output.note(&format!(
+            "{have} of {need} operators have approved; nothing is imported until another operator imports the same files within 30 minutes (--as OPERATOR)"
         ));
         let document = serde_json::json!({
             "dry_run": false, "approvals": have, "needed": need, "done": false,
@@ -268,9 +267,8 @@ impl Importer<'_> {
     }
 
     fn skips(&self, skipped: usize, left: usize) {
-        self.output.talk(&format!(
-            "{skipped} accounts are there already, just as the file says; the other {left} are an \
-             import of their own"
+        self.output.note(&format!(
+            "{skipped} accounts already exist and are skipped; the other {left} need a new approval"
         ));
     }
 
@@ -303,14 +301,14 @@ impl Importer<'_> {
         let all: usize = parts.iter().map(|part| part.accounts.len()).sum();
         if parts.len() > 1 {
             // Told first: whoever is cut off has nothing else to go on with.
-            self.output.talk(&format!(
+            self.output.note(&format!(
                 "{all} accounts in {} entries under the request id {}",
                 parts.len(),
                 self.id
             ));
         }
         let (mut participants, mut accounts, mut done) = (0_u32, 0_u32, 0);
-        let mut answered = 0;
+        let (bar, mut answered) = (progress::items("importing", all), 0);
         let stop = AtomicBool::new(false);
         let mut failed = None;
         let mut answers = stream::iter(parts.iter().enumerate())
@@ -337,12 +335,19 @@ impl Importer<'_> {
                     participants = participants.saturating_add(answer.participant_count);
                     accounts = accounts.saturating_add(answer.account_count);
                     done += count;
-                    self.progress(answered, parts.len(), &format!("{done} of {all} accounts"));
+                    bar.inc(count as u64);
+                    self.log_progress(
+                        &bar,
+                        answered,
+                        parts.len(),
+                        &format!("{done} of {all} accounts"),
+                    );
                     answered += 1;
                 }
                 Some((_, Err(failure))) => failed = worse(failed, failure),
             }
         }
+        bar.finish_and_clear();
         if let Some(failure) = failed {
             return Err(self.cut_off(failure, done));
         }
@@ -360,11 +365,11 @@ impl Importer<'_> {
         })
     }
 
-    /// How far it is with one part more than `before`, for people; the last one is always told.
-    fn progress(&self, before: usize, parts: usize, text: &str) {
+    /// Without a terminal there is no bar, so print a line now and then, and after the last part.
+    fn log_progress(&self, bar: &ProgressBar, before: usize, parts: usize, text: &str) {
         let last = before + 1 == parts;
-        if parts > 1 && (last || (before + 1).is_multiple_of(TOLD_EVERY)) {
-            self.output.talk(text);
+        if bar.is_hidden() && parts > 1 && (last || (before + 1).is_multiple_of(PARTS_PER_LINE)) {
+            self.output.note(text);
         }
     }
 
@@ -387,12 +392,11 @@ impl Importer<'_> {
         Failure {
             exit,
             what: format!(
-                "{done} accounts are imported, of the others no answer says so: {}",
+                "{done} accounts were imported; the rest are not confirmed: {}",
                 failure.what
             ),
             next: Some(format!(
-                "repeat the command with --request-id {} within 10 minutes: it goes on from there; \
-                 later, with --skip-imported",
+                "repeat the command with --request-id {} within 10 minutes to resume; after that, use --skip-imported",
                 self.id
             )),
             reason: failure.reason,

@@ -1,0 +1,66 @@
+//! Flags of `login`.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+
+/// Flags of `login`. There is none for a secret: other users of the machine can read flags.
+#[derive(Debug, Clone, Args)]
+pub struct Login {
+    /// The person's user id. Passwords and codes are read from a hidden prompt, or one per line
+    /// from stdin.
+    pub user: String,
+    /// The portal to log in to.
+    #[arg(long, value_enum, default_value_t)]
+    pub portal: Portal,
+    /// Set up a password and one-time codes first.
+    #[arg(long)]
+    pub set_up: bool,
+    /// With --set-up: how the person will get one-time codes.
+    #[arg(long, value_enum, default_value_t, requires = "set_up")]
+    pub channel: Channel,
+    /// With --set-up: what the person presents besides the e-mailed activation code.
+    #[arg(long, value_enum, default_value_t, requires = "set_up")]
+    pub proof: Proof,
+    /// Read e-mailed codes from the nodes' outbox folders. For a local cluster without SMTP.
+    #[arg(long)]
+    pub outbox: bool,
+    /// Print the access token.
+    #[arg(long)]
+    pub show_token: bool,
+    /// A profile with a front end. The command acts as the first one.
+    #[arg(long, env = "TIDEMARK_PROFILE", value_name = "FILE")]
+    pub profile: PathBuf,
+}
+
+/// A portal.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Portal {
+    /// For users.
+    #[default]
+    Ccms,
+    /// For delegated administrators.
+    Dms,
+}
+
+/// The source of one-time codes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Channel {
+    /// An authenticator app.
+    #[default]
+    App,
+    /// The registered e-mail address.
+    Email,
+}
+
+/// The proof of identity for 2FA set-up.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Proof {
+    /// The code from `tidemark account issue-code`.
+    #[default]
+    SecondHalf,
+    /// The smartcard's password.
+    CardPassword,
+    /// The current password, if only the channel was reset.
+    Password,
+}

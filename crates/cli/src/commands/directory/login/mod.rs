@@ -1,0 +1,200 @@
+//! `login`: logs a person in with a password and a one-time code, acting as a front end.
+
+mod args;
+mod set_up;
+
+use std::io::IsTerminal as _;
+use std::time::Duration;
+
+use client::{Endpoint, Pool, RequestIds};
+use proto::auth::v1::auth_service_client::AuthServiceClient;
+use proto::auth::v1::verify_factor_request::Factor;
+use proto::auth::v1::{BeginLoginRequest, VerifyFactorRequest, VerifyFactorResponse};
+use zeroize::Zeroizing;
+
+pub use self::args::Login;
+use self::args::{Channel, Portal};
+use crate::args::Connection;
+use crate::drill::Mailbox;
+use crate::exit::Failure;
+use crate::operator::{self, Operator};
+use crate::profile::Profile;
+use crate::render::refusal::{self, Asked};
+use crate::render::{self, Output};
+use crate::{interrupt, wire};
+
+/// The person's address, for rate limits. They are at this machine.
+const CLIENT_ADDRESS: &str = "127.0.0.1";
+/// How often, and how many times, `--outbox` looks for a mail.
+const MAIL_INTERVAL: Duration = Duration::from_millis(50);
+const MAIL_POLLS: u32 = 100;
+
+/// Logs in, after setting up 2FA if the flags ask for that.
+///
+/// # Errors
+/// If input is missing, or the cluster rejects it.
+pub async fn run(flags: &Login, output: Output) -> Result<(), Failure> {
+    let mut front_end = FrontEnd::connect(flags, output).await?;
+    let new_password = if flags.set_up {
+        Box::pin(set_up::run(&mut front_end)).await?
+    } else {
+        None
+    };
+    let password = match new_password {
+        Some(password) => password,
+        None => front_end.prompt("Password:").await?,
+    };
+    let response = front_end.log_in(&password).await?;
+    let expires = wire::local(response.expire_time.as_ref());
+    let token = flags.show_token.then_some(&response.access_token);
+    let document = serde_json::json!({
+        "account": response.account, "scopes": response.scopes, "expires": expires,
+        "function_status": response.function_status, "notice": response.notice,
+        "access_token": token,
+    });
+    output.data(&document, || {
+        let mut lines = vec![
+            format!("logged in as {}", response.account),
+            format!("scopes   {}", response.scopes.join(", ")),
+            format!("expires  {expires}"),
+        ];
+        lines.extend(token.map(|token| format!("token    {token}")));
+        lines.extend([response.function_status.clone(), response.notice.clone()]);
+        lines.retain(|line| !line.is_empty());
+        lines.join("\n")
+    })
+}
+
+/// The profile's front end, with one person at it.
+struct FrontEnd<'a> {
+    flags: &'a Login,
+    output: Output,
+    pool: Pool,
+    ids: RequestIds,
+    outbox: Option<Mailbox>,
+}
+
+impl<'a> FrontEnd<'a> {
+    async fn connect(flags: &'a Login, output: Output) -> Result<Self, Failure> {
+        let profile = Profile::read(&flags.profile)?;
+        let identity = profile.file().front_ends.values().next().ok_or_else(|| {
+            Failure::usage("the profile has no front end to log in through")
+                .next("use the profile.toml that `tidemark init` wrote")
+        })?;
+        let mut endpoints = Vec::new();
+        for node in profile.nodes() {
+            endpoints.push(Endpoint {
+                node: node.id,
+                centre: node.centre.to_string(),
+                channel: operator::dial(&profile, identity, &node.front)?,
+            });
+        }
+        let ids = RequestIds::default();
+        // Only a cluster on a simulated clock has software cards. Request ids must carry its time.
+        if profile.file().cards.is_some() {
+            let connection = Connection {
+                profile: flags.profile.clone(),
+                operator: None,
+                node: None,
+                timeout: client::ATTEMPT_TIMEOUT,
+            };
+            ids.set_cluster_time(Operator::connect(&connection).await?.now().0);
+        }
+        Ok(Self {
+            flags,
+            output,
+            pool: Pool::new(endpoints),
+            ids,
+            outbox: flags.outbox.then(|| Mailbox::open(&profile)),
+        })
+    }
+
+    async fn log_in(&mut self, password: &str) -> Result<VerifyFactorResponse, Failure> {
+        let next = format!(
+            "check the password, and use a code that has not been used before. A delegated \
+             administrator needs --portal dms, and a new account needs --set-up. To see whether the \
+             account is locked: tidemark account show {}",
+            self.flags.user
+        );
+        let message = BeginLoginRequest {
+            request_id: self.ids.mint().to_string(),
+            user_id: self.flags.user.clone(),
+            option: match self.flags.portal {
+                Portal::Ccms => "ccms-otp-online".to_owned(),
+                Portal::Dms => "dms-otp-security".to_owned(),
+            },
+            password: password.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
+        };
+        let call = |channel, request| async move {
+            AuthServiceClient::new(channel).begin_login(request).await
+        };
+        let begun = self.pool.send(message, call).await;
+        let begun = begun.map_err(|error| failure(&error, &next))?;
+        let code = if self.flags.set_up && self.flags.channel == Channel::App {
+            self.prompt("Next one-time code:").await?
+        } else {
+            self.mailed_code("login-code", "One-time code:").await?
+        };
+        let message = VerifyFactorRequest {
+            request_id: self.ids.mint().to_string(),
+            login_id: begun.login_id,
+            factor: Some(Factor::Code(code.trim().to_owned())),
+            client_address: CLIENT_ADDRESS.to_owned(),
+        };
+        let call = |channel, request| async move {
+            AuthServiceClient::new(channel).verify_factor(request).await
+        };
+        let verified = self.pool.at_most_once().send(message, call).await;
+        verified.map_err(|error| failure(&error, &next))
+    }
+
+    /// Reads a secret from the terminal without echo, or a line from stdin.
+    async fn prompt(&self, question: &'static str) -> Result<Zeroizing<String>, Failure> {
+        if std::io::stdin().is_terminal() {
+            let typed = interrupt::ask_hidden(self.output, question).await;
+            return typed.map(Zeroizing::new);
+        }
+        self.output.note(question);
+        render::read_line().map(Zeroizing::new).ok_or_else(|| {
+            Failure::usage(format!("stdin has no usable line for \"{question}\""))
+                .next("run the command at a terminal, or pipe in one line for each prompt")
+        })
+    }
+
+    /// Takes a code from the next mail of this kind with `--outbox`. Otherwise, or if no such mail
+    /// arrives, prompts for it.
+    async fn mailed_code(
+        &mut self,
+        kind: &str,
+        question: &'static str,
+    ) -> Result<Zeroizing<String>, Failure> {
+        if let Some(outbox) = &mut self.outbox {
+            for _ in 0..MAIL_POLLS {
+                let mut codes = outbox.codes().into_iter();
+                if let Some(((to, _), code)) = codes.rfind(|((_, found), _)| found == kind) {
+                    self.output
+                        .note(&format!("Read the {kind} mail to {to} from the outbox."));
+                    return Ok(Zeroizing::new(code));
+                }
+                tokio::time::sleep(MAIL_INTERVAL).await;
+            }
+            self.output
+                .note(&format!("No {kind} mail arrived in the outbox."));
+        }
+        self.prompt(question).await
+    }
+}
+
+/// Converts an error. The cluster never reveals which credential was wrong, so `if_rejected` lists
+/// what to check.
+fn failure(error: &client::Error, if_rejected: &str) -> Failure {
+    let failure = refusal::failure(error.status(), Asked::Read);
+    if error.is("CREDENTIALS_REJECTED") || error.is("PROCEDURE_ENDED") {
+        failure.next(if_rejected)
+    } else if error.is_transient() {
+        failure.next("check the cluster with `tidemark status`, then try again")
+    } else {
+        failure
+    }
+}

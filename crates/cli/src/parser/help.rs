@@ -1,0 +1,59 @@
+//! The top-level `--help` page, which lists the commands by task.
+
+use clap::Subcommand as _;
+
+use super::Command;
+
+/// Each heading of `tidemark --help`, with its commands.
+pub const GROUPS: [(&str, &[&str]); 6] = [
+    (
+        "Get started",
+        &["demo", "init", "serve", "login", "completions"],
+    ),
+    (
+        "Monitor and audit",
+        &["status", "doctor", "audit", "log", "bench"],
+    ),
+    (
+        "Manage accounts",
+        &[
+            "participant",
+            "account",
+            "request",
+            "token",
+            "method",
+            "revocation",
+        ],
+    ),
+    ("Run sessions and drills", &["calendar", "session", "drill"]),
+    (
+        "Maintain and recover the cluster",
+        &["centre", "node", "backup", "key", "clock"],
+    ),
+    (
+        "Control access",
+        &["caller", "certificate", "script", "policy"],
+    ),
+];
+
+/// A clap help template. clap cannot group subcommands, so the list is rendered here.
+pub(super) fn template() -> String {
+    let commands = Command::augment_subcommands(clap::Command::new("tidemark"));
+    let mut list = String::new();
+    for (heading, names) in GROUPS {
+        list.push_str(&format!("  {heading}:\n"));
+        for command in names
+            .iter()
+            .filter_map(|name| commands.find_subcommand(name))
+        {
+            let about = command.get_about().unwrap_or_default();
+            list.push_str(&format!("    {:<13}{about}\n", command.get_name()));
+        }
+        list.push('\n');
+    }
+    format!(
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n\nCommands:\n{list}Options:\n{{options}}\n\n\
+         Run `tidemark COMMAND --help` for a command's flags and examples.\n\
+         Most commands need a profile: pass --profile FILE, or set TIDEMARK_PROFILE."
+    )
+}

@@ -1,0 +1,210 @@
+//! The top-level command line: its commands, and the dispatch to their modules.
+
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
+
+use crate::commands::access::{audit, caller, log, policy, script};
+use crate::commands::cluster::{backup, bench, centre, clock, doctor, key, node, status};
+use crate::commands::directory::{account, login, method, participant, request, revocation, token};
+use crate::commands::sessions::{calendar, drill, session};
+use crate::commands::setup::{certificate, demo, init, serve};
+use crate::exit::Failure;
+use crate::render::{Format, Output};
+
+pub mod help;
+
+/// Identity service for two data centres: login with a password and one-time code, or a smartcard.
+#[derive(Debug, Parser)]
+#[command(name = "tidemark", version, propagate_version = true, help_template = help::template())]
+pub struct Tidemark {
+    /// The format of the data on stdout. Progress and errors go to stderr.
+    #[arg(long, value_enum, default_value_t, global = true)]
+    pub output: Format,
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+/// The top-level commands. `help::GROUPS` orders them in `--help`.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Create a cluster: certificates, keys and configuration for each node.
+    #[command(
+        after_help = "Examples:\n  tidemark init --dir cluster --timetable timetable.toml\n  tidemark init --dir trial --nodes 1 --always-open --operators alice,bob,carol"
+    )]
+    Init(init::Init),
+    /// Run one node.
+    #[command(after_help = "Example:\n  tidemark serve --config cluster/nodes/1/node.toml")]
+    Serve(serve::Serve),
+    /// Run a complete drill on a temporary six-node cluster.
+    #[command(after_help = "Example:\n  tidemark demo --report evidence")]
+    Demo(demo::Demo),
+    /// Log in as a person, or set up their two-factor authentication (2FA).
+    #[command(
+        after_help = "Examples:\n  tidemark login C00001U1\n  tidemark login C00001A1 --portal dms --set-up"
+    )]
+    Login(login::Login),
+    /// Show the health of the cluster.
+    #[command(after_help = "Example:\n  tidemark status --nodes")]
+    Status(status::args::Status),
+    /// Check the cluster for problems and suggest fixes.
+    #[command(after_help = "Example:\n  tidemark doctor")]
+    Doctor(doctor::args::Doctor),
+    /// Run a drill from a file, or verify its report.
+    #[command(subcommand)]
+    Drill(drill::args::Drill),
+    /// Open, close, roll over or abandon an online session.
+    #[command(subcommand)]
+    Session(session::args::Session),
+    /// Switch over, fail over, or reinstate a data centre.
+    #[command(subcommand)]
+    Centre(centre::args::Centre),
+    /// List, add, remove or replace nodes.
+    #[command(subcommand)]
+    Node(node::args::Node),
+    /// Check, show or set the timetable and holidays.
+    #[command(subcommand)]
+    Calendar(calendar::args::Calendar),
+    /// Repair the cluster's clock after the machines' clocks were wrong.
+    #[command(subcommand)]
+    Clock(clock::args::Clock),
+    /// Create, change, import and list accounts, and track 2FA readiness.
+    #[command(subcommand)]
+    Account(account::args::Account),
+    /// Turn login methods on or off, and schedule the end of smartcards.
+    #[command(subcommand)]
+    Method(method::args::Method),
+    /// Manage participant firms, and enrol them for sessions.
+    #[command(subcommand)]
+    Participant(participant::args::Participant),
+    /// Show or load the revocation lists for smartcards.
+    #[command(subcommand)]
+    Revocation(revocation::args::Revocation),
+    /// Approve or reject pending change requests.
+    #[command(subcommand)]
+    Request(request::args::Request),
+    /// List, inspect, end or watch access tokens.
+    #[command(subcommand)]
+    Token(token::args::Token),
+    /// Show or set the security policy.
+    #[command(subcommand)]
+    Policy(policy::args::Policy),
+    /// List and rotate encryption and signing keys.
+    #[command(subcommand)]
+    Key(key::args::Key),
+    /// Take, verify or restore backups.
+    #[command(subcommand)]
+    Backup(backup::args::Backup),
+    /// Measure throughput and latency, or password hashing speed.
+    #[command(subcommand)]
+    Bench(bench::args::Bench),
+    /// Print a shell completion script.
+    #[command(after_help = "Example:\n  tidemark completions bash")]
+    Completions(Completions),
+    /// Verify, export, list or watch the audit trail.
+    #[command(subcommand)]
+    Audit(audit::args::Audit),
+    /// Register or retire operators, front ends, back ends and scripts.
+    #[command(subcommand)]
+    Caller(caller::args::Caller),
+    /// Grant scripts permission to run session operations.
+    #[command(subcommand)]
+    Script(script::args::Script),
+    /// Issue a client certificate, or read a smartcard's card number.
+    #[command(subcommand)]
+    Certificate(certificate::args::Certificate),
+    /// Export the Raft log, or list or replay an exported log.
+    #[command(subcommand)]
+    Log(log::args::Log),
+}
+
+/// Flags of `completions`.
+#[derive(Debug, Clone, Args)]
+pub struct Completions {
+    /// The shell to generate the script for.
+    pub shell: clap_complete::Shell,
+}
+
+impl Command {
+    pub(crate) async fn run(self, output: Output) -> Result<(), Failure> {
+        // Checked first, so that no change is made whose result cannot be printed.
+        if output.csv() && !self.prints_list() {
+            let what = "this command has no CSV output";
+            return Err(Failure::usage(what).next("use --output table or json"));
+        }
+        match self {
+            Self::Init(flags) => init::run(&flags, output),
+            Self::Serve(flags) => Box::pin(serve::run(&flags, output)).await,
+            Self::Demo(flags) => Box::pin(demo::run(&flags, output)).await,
+            Self::Login(flags) => Box::pin(login::run(&flags, output)).await,
+            Self::Status(flags) => status::run(&flags, output).await,
+            Self::Doctor(flags) => Box::pin(doctor::run(&flags, output)).await,
+            Self::Drill(flags) => Box::pin(drill::run(&flags, output)).await,
+            Self::Session(flags) => Box::pin(session::run(&flags, output)).await,
+            Self::Calendar(flags) => calendar::run(&flags, output).await,
+            Self::Clock(flags) => clock::run(&flags, output).await,
+            Self::Account(flags) => account::run(&flags, output).await,
+            Self::Request(flags) => request::run(&flags, output).await,
+            Self::Policy(flags) => policy::run(&flags, output).await,
+            Self::Centre(flags) => centre::run(&flags, output).await,
+            Self::Node(flags) => node::run(&flags, output).await,
+            Self::Key(flags) => key::run(&flags, output).await,
+            Self::Backup(flags) => backup::run(&flags, output).await,
+            Self::Bench(flags) => Box::pin(bench::run(&flags, output)).await,
+            Self::Completions(flags) => {
+                output.completions(flags.shell, Tidemark::command());
+                Ok(())
+            }
+            Self::Audit(flags) => audit::run(&flags, output).await,
+            Self::Caller(flags) => Box::pin(caller::run(&flags, output)).await,
+            Self::Script(flags) => Box::pin(script::run(&flags, output)).await,
+            Self::Certificate(flags) => certificate::run(&flags, output),
+            Self::Log(flags) => log::run(&flags, output).await,
+            Self::Method(flags) => method::run(&flags, output).await,
+            Self::Participant(flags) => participant::run(&flags, output).await,
+            Self::Revocation(flags) => revocation::run(&flags, output).await,
+            Self::Token(flags) => token::run(&flags, output).await,
+        }
+    }
+
+    /// Whether the command prints a list, and so supports `--output csv`.
+    fn prints_list(&self) -> bool {
+        matches!(
+            self,
+            Self::Account(
+                account::args::Account::Readiness(_)
+                    | account::args::Account::Reviews(_)
+                    | account::args::Account::Person(account::person_args::AccountCommand::List(_))
+            ) | Self::Audit(audit::args::Audit::List(_))
+                | Self::Calendar(calendar::args::Calendar::Lint(_))
+                | Self::Caller(caller::args::Caller::List(_))
+                | Self::Doctor(_)
+                | Self::Key(key::args::Key::List(_))
+                | Self::Log(log::args::Log::List(_))
+                | Self::Node(node::args::Node::List(_))
+                | Self::Participant(participant::args::Participant::List(_))
+                | Self::Request(request::args::Request::List(_))
+                | Self::Revocation(revocation::args::Revocation::Show(_))
+                | Self::Script(script::args::Script::List(_))
+                | Self::Session(session::args::Session::List(_))
+                | Self::Token(token::args::Token::List(_))
+        ) || matches!(self, Self::Account(account::args::Account::Remind(flags)) if flags.change.dry_run)
+            || matches!(self, Self::Calendar(calendar::args::Calendar::Show(flags)) if !flags.timetable)
+    }
+
+    /// Whether the command only prints, until it is stopped.
+    pub(crate) fn is_watch(&self) -> bool {
+        matches!(
+            self,
+            Self::Audit(audit::args::Audit::Watch(_)) | Self::Token(token::args::Token::Watch(_))
+        ) || matches!(self, Self::Status(flags) if flags.watch)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_flags_are_consistent() {
+        Tidemark::command().debug_assert();
+    }
+}
