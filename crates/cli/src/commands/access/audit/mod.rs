@@ -20,7 +20,7 @@ use crate::render::{Output, Table, progress};
 
 pub mod args;
 mod coverage;
-pub(super) mod list;
+pub(crate) mod list;
 mod watch;
 
 /// Bytes of a file that are read at once.
