@@ -54,7 +54,8 @@ fn report(result: Result<(), Failure>, output: Output) -> Exit {
     match result {
         Ok(()) if operator::was_degraded() => {
             output.note(
-                "committed, not protected: the secondary centre has not confirmed the change, so it is lost if the primary fails now\n  next: tidemark status",
+                "committed, not protected: the secondary centre has not confirmed the change, so \
+                 it is lost if the primary fails now\n  next: tidemark status",
             );
             Exit::Loss
         }

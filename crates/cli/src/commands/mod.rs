@@ -21,7 +21,8 @@ pub(crate) fn approved(output: Output, what: &str, have: u32, need: u32) -> Resu
             format!("{what}: done, {have} of {need} operators have approved")
         } else {
             format!(
-                "{what}: {have} of {need} operators have approved; nothing is changed until another operator runs the same command within 30 minutes (--as OPERATOR)"
+                "{what}: {have} of {need} operators have approved; nothing is changed until \
+                 another operator runs the same command within 30 minutes (--as OPERATOR)"
             )
         }
     })

@@ -302,7 +302,8 @@ impl AccountValidator {
 fn parse_id<T: FromStr<Err: fmt::Display>>(text: &str) -> Result<T, String> {
     if is_scientific_notation(text) {
         return Err(format!(
-            "\"{text}\" is a number that a spreadsheet has rounded; format the column as Text and enter it again"
+            "\"{text}\" is a number that a spreadsheet has rounded; format the column as Text \
+             and enter it again"
         ));
     }
     let parsed = text.parse().or_else(|_| typed::identifier(text).parse());

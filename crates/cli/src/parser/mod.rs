@@ -27,9 +27,9 @@ pub struct Tidemark {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Create a cluster: certificates, keys and configuration for each node.
-    #[command(
-        after_help = "Examples:\n  tidemark init --dir cluster --timetable timetable.toml\n  tidemark init --dir trial --nodes 1 --always-open --operators alice,bob,carol"
-    )]
+    #[command(after_help = "Examples:\n  tidemark init --dir cluster --timetable \
+         timetable.toml\n  tidemark init --dir trial --nodes 1 --always-open --operators \
+         alice,bob,carol")]
     Init(init::Init),
     /// Run one node.
     #[command(after_help = "Example:\n  tidemark serve --config cluster/nodes/1/node.toml")]
@@ -39,7 +39,8 @@ pub enum Command {
     Demo(demo::Demo),
     /// Log in as a person, or set up their two-factor authentication (2FA).
     #[command(
-        after_help = "Examples:\n  tidemark login C00001U1\n  tidemark login C00001A1 --portal dms --set-up"
+        after_help = "Examples:\n  tidemark login C00001U1\n  tidemark login C00001A1 --portal \
+         dms --set-up"
     )]
     Login(login::Login),
     /// Show the health of the cluster.

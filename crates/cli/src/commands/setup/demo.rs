@@ -159,7 +159,8 @@ fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
 fn how_to_go_on(plan: &Plan, drill: &Drill, folder: &Path) -> String {
     let profile = folder.join("profile.toml");
     let mut text = format!(
-        "\nthe cluster keeps running until you press Ctrl-C\n  profile       {}\n  certificates  {}",
+        "\nthe cluster keeps running until you press \
+         Ctrl-C\n  profile       {}\n  certificates  {}",
         profile.display(),
         folder.display()
     );

@@ -103,7 +103,8 @@ async fn reload_on_hangup(node: &Node, hangups: &mut Signal, output: Output) {
 fn failure(fault: &Fault) -> Failure {
     let next = match fault {
         Fault::Line { .. } => {
-            "restart the node. If the error names a newer tidemark version, use that version. If it recurs, rebuild the node: tidemark node replace"
+            "restart the node. If the error names a newer tidemark version, use that version. If \
+             it recurs, rebuild the node: tidemark node replace"
         }
         Fault::AnotherLife(_) | Fault::Task(_) => "start the node again",
         Fault::RolledBack(_) => "follow docs/runbooks/nodes.md, \"A node runs on an older copy\"",

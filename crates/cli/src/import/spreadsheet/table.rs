@@ -160,7 +160,8 @@ impl Header {
         for (position, name) in names.iter().enumerate() {
             if let [one, other, ..] = self.named(position).collect::<Vec<_>>().as_slice() {
                 let what = format!(
-                    "ambiguous header: column {name} is there twice, as column {} (\"{}\") and column {} (\"{}\")",
+                    "ambiguous header: column {name} is there twice, as column {} (\"{}\") and \
+                     column {} (\"{}\")",
                     one.index + 1,
                     one.text,
                     other.index + 1,

@@ -236,7 +236,8 @@ fn cell_text(value: &DataRef<'_>, style: Option<&Style>) -> Result<String, &'sta
         DataRef::Bool(value) => Ok(value.to_string().to_uppercase()),
         DataRef::Int(number) => formatted(number.to_string(), style),
         DataRef::Float(number) if number.abs() >= EXACT_NUMBER_LIMIT => Err(
-            "the cell is a number of more than 15 digits, which Excel rounds; format it as Text and enter it again",
+            "the cell is a number of more than 15 digits, which Excel rounds; format it as Text \
+             and enter it again",
         ),
         DataRef::Float(number) if number.fract().abs() > 0.0 => {
             Err("the cell is a number with decimals; format it as Text and enter it again")
@@ -263,6 +264,7 @@ fn formatted(digits: String, style: Option<&Style>) -> Result<String, &'static s
         return Ok(format!("{digits:0>width$}", width = code.len()));
     }
     Err(
-        "the cell is a number in a format that changes how it looks; format it as Text and enter it again",
+        "the cell is a number in a format that changes how it looks; format it as Text and enter \
+         it again",
     )
 }

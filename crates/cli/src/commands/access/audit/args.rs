@@ -18,7 +18,8 @@ pub enum Audit {
     Export(Export),
     /// List events of all epochs, oldest first. Exits with 6 if the node lacks some.
     #[command(
-        after_help = "Example:\n  tidemark audit list --account C00001U1 --from \"2023-06-10 18:00\""
+        after_help = "Example:\n  tidemark audit list --account C00001U1 --from \"2023-06-10 \
+         18:00\""
     )]
     List(List),
     /// Print events as they happen, until interrupted.

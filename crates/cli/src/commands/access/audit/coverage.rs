@@ -142,7 +142,8 @@ impl Coverage {
     /// Fails if another node could return more. No node has the records from before a restore.
     pub(super) fn verdict(&self) -> Result<(), Failure> {
         let next = if self.has(AuditGapKind::Missing) {
-            "try again, or use another node with --node; tidemark doctor shows which nodes lack a trail"
+            "try again, or use another node with --node; tidemark doctor shows which nodes lack \
+             a trail"
         } else if self.is_fenced() {
             "use a node of the new primary with --node"
         } else {

@@ -143,12 +143,16 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
         let approved = format!("{} operators' approvals good", whole.approvals);
         let ended = whole.ended_at.map(|at| at.to_string()).unwrap_or_default();
         format!(
-            "{trail}: {} rows from {}{}, whole and in order, head {}\n{signed}; {approved}; exported {ended}{}",
+            "{trail}: {} rows from {}{}, whole and in order, head {}\n{signed}; {approved}; \
+             exported {ended}{}",
             whole.rows,
             whole.first,
             epochs(&whole),
             head(&whole),
-            coverage.notes().map(|note| format!("\n{note}")).collect::<String>()
+            coverage
+                .notes()
+                .map(|note| format!("\n{note}"))
+                .collect::<String>()
         )
     })
 }

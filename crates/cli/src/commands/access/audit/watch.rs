@@ -7,7 +7,7 @@ use super::coverage::Coverage;
 use super::list;
 use crate::commands::access::audit::args::Watch;
 use crate::exit::Failure;
-use crate::operator::{Operator, SHOWN_AS_THERE, told};
+use crate::operator::{Operator, UNCONFIRMED_WARNING, told};
 use crate::render::Output;
 use crate::render::refusal::{self, Asked};
 
@@ -38,7 +38,7 @@ pub(super) async fn run(flags: &Watch, output: Output) -> Result<(), Failure> {
             Some(What::Event(event)) => {
                 left = left.saturating_sub(1);
                 if answer.unconfirmed && !unconfirmed {
-                    output.note(SHOWN_AS_THERE);
+                    output.note(UNCONFIRMED_WARNING);
                 }
                 unconfirmed = answer.unconfirmed;
                 let mut document = list::document(&event);

@@ -17,17 +17,20 @@ pub enum Caller {
     Show(Show),
     /// Register the holder of a certificate. Two operators must run this.
     #[command(
-        after_help = "Examples:\n  tidemark caller register cluster/operators/carol.pem --reason \"new hire\" --as alice\n  tidemark caller register cluster/operators/carol.pem --reason \"new hire\" --as bob"
+        after_help = "Examples:\n  tidemark caller register cluster/operators/carol.pem --reason \
+         \"new hire\" --as alice\n  tidemark caller register cluster/operators/carol.pem --reason \"new hire\" --as bob"
     )]
     Register(Register),
     /// Revoke a caller's access immediately.
     #[command(
-        after_help = "Example:\n  tidemark caller retire front-end/web-1 --reason \"server replaced\""
+        after_help = "Example:\n  tidemark caller retire front-end/web-1 --reason \"server \
+         replaced\""
     )]
     Retire(Retire),
     /// Delete a retired caller. Its id cannot be reused. Two operators must run this.
     #[command(
-        after_help = "Example:\n  tidemark caller delete front-end/web-1 --reason \"server replaced\""
+        after_help = "Example:\n  tidemark caller delete front-end/web-1 --reason \"server \
+         replaced\""
     )]
     Delete(Delete),
 }

@@ -90,7 +90,8 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     });
     if answer.approval_count < answer.needed_count && !flags.change.dry_run {
         output.note(&format!(
-            "{} of {} operators have approved; nothing is changed until another operator runs the same command within 30 minutes (--as OPERATOR)",
+            "{} of {} operators have approved; nothing is changed until another operator runs \
+             the same command within 30 minutes (--as OPERATOR)",
             answer.approval_count, answer.needed_count
         ));
     }

@@ -12,7 +12,8 @@ pub enum Script {
     List(List),
     /// Let a script run a session's plan. A second operator must approve the grant.
     #[command(
-        after_help = "Example:\n  tidemark script grant saturday S2-2023-06-10 --act open --from \"2023-06-10 20:00\" --until \"2023-06-10 23:00\""
+        after_help = "Example:\n  tidemark script grant saturday S2-2023-06-10 --act open --from \
+         \"2023-06-10 20:00\" --until \"2023-06-10 23:00\""
     )]
     Grant(Grant),
     /// Approve a pending grant.

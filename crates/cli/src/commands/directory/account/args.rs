@@ -11,7 +11,8 @@ use crate::args::{Change, Connection};
 pub enum Account {
     /// Import participants and accounts from CSV or Excel files. Two operators must run this.
     #[command(
-        after_help = "Example:\n  tidemark account import accounts.csv --participants participants.csv --dry-run"
+        after_help = "Example:\n  tidemark account import accounts.csv --participants \
+         participants.csv --dry-run"
     )]
     Import(Import),
     /// Show who has set up 2FA, and which accounts cannot.

@@ -126,7 +126,8 @@ async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failure> {
 fn of_main_line(flags: &AccountChange) -> Result<Account, Failure> {
     if !flags.account.starts_with("participants/") {
         return Err(Failure::usage(
-            "a change to the main line needs the account's full resource name: participants/{p}/users/{u}",
+            "a change to the main line needs the account's full resource name: \
+             participants/{p}/users/{u}",
         ));
     }
     Ok(Account {
@@ -313,7 +314,8 @@ async fn request(
     });
     output.data(&document, || {
         format!(
-            "{}\nNothing is changed until another person approves it: tidemark request approve {} --as OPERATOR\n{}",
+            "{}\nNothing is changed until another person approves it: tidemark request approve \
+             {} --as OPERATOR\n{}",
             answer.name, answer.name, answer.notice
         )
     })

@@ -31,12 +31,14 @@ pub enum AccountCommand {
     /// Revoke an account's 2FA on the main line immediately, even while a branch is serving. Takes
     /// the resource name.
     #[command(
-        after_help = "Example:\n  tidemark account revoke-otp participants/C00001/users/C00001U1 --reason \"phone stolen\""
+        after_help = "Example:\n  tidemark account revoke-otp participants/C00001/users/C00001U1 \
+         --reason \"phone stolen\""
     )]
     RevokeOtp(AccountChange),
     /// End all of an account's tokens immediately.
     #[command(
-        after_help = "Example:\n  tidemark account end-tokens C00001U1 --reason \"terminal left open\""
+        after_help = "Example:\n  tidemark account end-tokens C00001U1 --reason \"terminal left \
+         open\""
     )]
     EndTokens(AccountChange),
     /// Issue the second half of an activation code, which a person without a smartcard needs to set
@@ -48,13 +50,14 @@ pub enum AccountCommand {
     Rename(Rename),
     /// Request a new account. Operators create delegated administrators, who create their firm's
     /// users.
-    #[command(
-        after_help = "Example:\n  tidemark account create participants/C00001/delegatedAdmins/C00001A1 --title \"Ada Chan\" --email ada@example.com --reason \"new firm\""
-    )]
+    #[command(after_help = "Example:\n  tidemark account create \
+         participants/C00001/delegatedAdmins/C00001A1 --title \"Ada Chan\" --email \
+         ada@example.com --reason \"new firm\"")]
     Create(Create),
     /// Request a new or replacement smartcard.
     #[command(
-        after_help = "Example:\n  tidemark account register-card C00001U1 --card K100000077 --card-verifier-file card.phc --reason \"card expired\""
+        after_help = "Example:\n  tidemark account register-card C00001U1 --card K100000077 \
+         --card-verifier-file card.phc --reason \"card expired\""
     )]
     RegisterCard(RegisterCard),
     /// Request that a suspension be lifted.
@@ -64,12 +67,14 @@ pub enum AccountCommand {
     Resume(ConditionalChange),
     /// Request that an account locked by failed logins be unlocked.
     #[command(
-        after_help = "Example:\n  tidemark account unlock C00001A1 --method otp --reason \"verified by phone\""
+        after_help = "Example:\n  tidemark account unlock C00001A1 --method otp --reason \
+         \"verified by phone\""
     )]
     Unlock(Unlock),
     /// Request a new registered e-mail address.
     #[command(
-        after_help = "Example:\n  tidemark account set-email C00001A1 ada@example.com --reason \"new domain\""
+        after_help = "Example:\n  tidemark account set-email C00001A1 ada@example.com --reason \
+         \"new domain\""
     )]
     SetEmail(SetEmail),
     /// Request a reset of the 2FA password. The code channel (app or e-mail) stays.
@@ -79,7 +84,8 @@ pub enum AccountCommand {
     ResetPassword(Replace),
     /// Request a reset of the code channel (app or e-mail). The password stays.
     #[command(
-        after_help = "Example:\n  tidemark account reset-channel C00001A1 --lost --reason \"phone lost\""
+        after_help = "Example:\n  tidemark account reset-channel C00001A1 --lost --reason \
+         \"phone lost\""
     )]
     ResetChannel(Replace),
     /// Request a reset of both password and channel. The person sets up 2FA again.

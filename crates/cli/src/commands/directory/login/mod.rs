@@ -1,6 +1,6 @@
 //! `login`: logs a person in with a password and a one-time code, acting as a front end.
 
-mod args;
+pub mod args;
 mod set_up;
 
 use std::io::IsTerminal as _;

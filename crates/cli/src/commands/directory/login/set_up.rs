@@ -28,7 +28,8 @@ pub(super) async fn run(front: &mut FrontEnd<'_>) -> Result<Option<Zeroizing<Str
     let mailed = match &begun.authenticator {
         Some(app) => {
             output.note(&format!(
-                "Add this key to an authenticator app. It is shown only once.\n  key  {}\n  URI  {}",
+                "Add this key to an authenticator app. It is shown only \
+                 once.\n  key  {}\n  URI  {}",
                 app.secret_base32, app.otpauth_uri
             ));
             None
@@ -70,7 +71,8 @@ pub(super) async fn run(front: &mut FrontEnd<'_>) -> Result<Option<Zeroizing<Str
     output.note("2FA is set up. From now on, log in without --set-up.");
     if mailed.is_none() {
         output.note(
-            "The code that confirmed set-up cannot be used to log in. Wait for the app's next code.",
+            "The code that confirmed set-up cannot be used to log in. Wait for the app's next \
+             code.",
         );
     }
     Ok(password)

@@ -13,7 +13,8 @@ pub enum Method {
     /// Turn a login method on or off. Two operators must run this. For one account, off is
     /// immediate and on creates a change request.
     #[command(
-        after_help = "Example:\n  tidemark method set smartcard off --participant C00001 --from \"2023-06-12 00:00\""
+        after_help = "Example:\n  tidemark method set smartcard off --participant C00001 --from \
+         \"2023-06-12 00:00\""
     )]
     Set(Set),
     /// Manage go-live, the day from which smartcards are refused. Two operators must run each
@@ -91,7 +92,8 @@ pub enum GoLive {
     Schedule(OnDay),
     /// Record the regulator's approval, before the scheduled day.
     #[command(
-        after_help = "Example:\n  tidemark method go-live approve 2023-06-12 --reference REG-2023-041"
+        after_help = "Example:\n  tidemark method go-live approve 2023-06-12 --reference \
+         REG-2023-041"
     )]
     Approve(Approve),
     /// Move go-live to another day, which needs a new approval.

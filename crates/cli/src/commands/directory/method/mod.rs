@@ -134,7 +134,8 @@ fn said(
             format!("done: {have} of {need} operators have approved")
         } else {
             format!(
-                "{have} of {need} operators have approved; nothing is changed until another operator runs the same command within 30 minutes (--as OPERATOR)"
+                "{have} of {need} operators have approved; nothing is changed until another \
+                 operator runs the same command within 30 minutes (--as OPERATOR)"
             )
         }
     })
@@ -253,7 +254,8 @@ async fn of_account(flags: &Set, account: &str, output: Output) -> Result<(), Fa
             allow_method(&flags.connection, &flags.change, seen, method, output).await
         }
         (State::On, Some(_)) => Err(Failure::usage(
-            "--from cannot be used here: an account's method is turned on when the request is approved",
+            "--from cannot be used here: an account's method is turned on when the request is \
+             approved",
         )),
         (State::Off, effective_time) => {
             let node = Operator::serving(&flags.connection).await?;

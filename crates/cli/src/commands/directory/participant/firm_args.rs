@@ -18,12 +18,14 @@ pub enum Firm {
     Rename(Named),
     /// Block all of a participant's accounts and end their tokens immediately.
     #[command(
-        after_help = "Example:\n  tidemark participant suspend C00001 --reason \"membership suspended\""
+        after_help = "Example:\n  tidemark participant suspend C00001 --reason \"membership \
+         suspended\""
     )]
     Suspend(Suspend),
     /// Lift a suspension. Two operators must run this.
     #[command(
-        after_help = "Example:\n  tidemark participant resume C00001 --reason \"membership restored\""
+        after_help = "Example:\n  tidemark participant resume C00001 --reason \"membership \
+         restored\""
     )]
     Resume(ParticipantChange),
     /// Permanently delete a participant and its accounts. Two operators must run this.

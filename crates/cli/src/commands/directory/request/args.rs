@@ -20,7 +20,8 @@ pub enum Request {
     Approve(Approve),
     /// Reject a request. Requires --reason.
     #[command(
-        after_help = "Example:\n  tidemark request reject REQUEST --as bob --reason \"wrong address\""
+        after_help = "Example:\n  tidemark request reject REQUEST --as bob --reason \"wrong \
+         address\""
     )]
     Reject(Decide),
     /// Withdraw your own request.

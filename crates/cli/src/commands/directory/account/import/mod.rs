@@ -232,7 +232,8 @@ impl Importer<'_> {
     fn waits(&self, approved: &ApproveImportResponse) -> Result<(), Failure> {
         let (have, need) = (approved.approval_count, approved.needed_count);
         self.output.note(&format!(
-            "{have} of {need} operators have approved; nothing is imported until another operator imports the same files within 30 minutes (--as OPERATOR)"
+            "{have} of {need} operators have approved; nothing is imported until another \
+             operator imports the same files within 30 minutes (--as OPERATOR)"
         ));
         let document = serde_json::json!({
             "dry_run": false, "approvals": have, "needed": need, "done": false,
@@ -396,7 +397,8 @@ impl Importer<'_> {
                 failure.what
             ),
             next: Some(format!(
-                "repeat the command with --request-id {} within 10 minutes to resume; after that, use --skip-imported",
+                "repeat the command with --request-id {} within 10 minutes to resume; after \
+                 that, use --skip-imported",
                 self.id
             )),
             reason: failure.reason,
