@@ -9,8 +9,8 @@ use tidemark::logging;
 use tidemark::parser::Tidemark;
 use tidemark::render::{Format, Output, stdout};
 
-/// A change allocates some hundred times, on several threads: the system's allocator takes a fifth of
-/// its time (docs/performance.md).
+/// A change makes hundreds of allocations on several threads. With the system allocator, they take
+/// a fifth of its time (docs/performance.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

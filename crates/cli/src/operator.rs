@@ -435,7 +435,7 @@ services! {
     session: operator::session_service_client::SessionServiceClient<Channel>,
 }
 
-/// Unwraps the response to an operation without a request id. If it is lost, the outcome is unknown.
+/// Unwraps the response to an operation without a request id. A lost one is an unknown outcome.
 ///
 /// # Errors
 /// The node's refusal.

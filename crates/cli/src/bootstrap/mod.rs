@@ -30,7 +30,7 @@ const LEEWAY_MS: u64 = 3_600_000;
 /// A year, for the authority of software cards, which a simulated clock judges.
 const YEAR_MS: u64 = 365 * 86_400_000;
 
-/// A node to be.
+/// A node of the new cluster.
 #[derive(Debug, Clone)]
 pub struct PlannedNode {
     /// Its number.
@@ -39,13 +39,13 @@ pub struct PlannedNode {
     pub centre: CentreName,
     /// Its listeners: front, back, operator, peer.
     pub listen: [SocketAddr; 4],
-    /// Where it answers load balancers in plain HTTP, if it does.
+    /// Its health check listener, if any.
     pub health: Option<SocketAddr>,
-    /// Where it gives its figures to a monitoring system in plain HTTP, if it does.
+    /// Its metrics listener, if any.
     pub metrics: Option<SocketAddr>,
 }
 
-/// A cluster to be.
+/// The settings of a new cluster.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// Its name, for people.
@@ -83,20 +83,20 @@ impl Plan {
     }
 }
 
-/// Somebody registered, with the certificate.
+/// A caller and its certificate.
 struct Registered<I> {
     id: I,
     issued: Issued,
 }
 
-/// What a cluster begins with that is restored.
+/// The backup that a restored cluster starts from.
 #[derive(Debug)]
 pub struct Base<'b> {
     /// The backup.
     pub backup: &'b Backup,
     /// The state in it.
     pub state: &'b State,
-    /// The text of the key file that its values are sealed under.
+    /// The text of the key file that encrypts its secrets.
     pub keys: &'b str,
     /// The anchors of people's cards (PEM), if they stay.
     pub cards: Option<&'b str>,
@@ -253,7 +253,7 @@ fn begin_with(founding: &mut Founding, base: &Base<'_>, now: UnixMs) -> Result<(
     possible(founding)
 }
 
-/// A node does not start on a record that no cluster can be founded from.
+/// Rejects a founding record that a node would refuse to start with.
 fn possible(founding: &Founding) -> Result<(), Failure> {
     let problems = founding.problems();
     if problems.is_empty() {
@@ -269,9 +269,9 @@ fn not_made(error: &dyn std::fmt::Display) -> Failure {
     Failure::internal(format!("cannot create a certificate: {error}"))
 }
 
-/// Makes the folder; one with something in it is left alone.
+/// Creates the folder, or checks that it is empty.
 fn empty(folder: &Path) -> Result<(), Failure> {
-    fs::create_dir_all(folder).map_err(|error| file_failure("make", folder, &error))?;
+    fs::create_dir_all(folder).map_err(|error| file_failure("create", folder, &error))?;
     let mut there = fs::read_dir(folder).map_err(|error| file_failure("read", folder, &error))?;
     if there.next().is_some() {
         return Err(
@@ -351,11 +351,11 @@ fn record(
     })
 }
 
-/// Writes a new file, in a folder that is made if it is not there; never over another one.
+/// Writes a new file, creating its folder if needed. Never overwrites.
 pub(crate) fn create(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
     use std::os::unix::fs::OpenOptionsExt as _;
     if let Some(parent) = path.parent() {
-        fs::create_dir_all(parent).map_err(|error| file_failure("make", parent, &error))?;
+        fs::create_dir_all(parent).map_err(|error| file_failure("create", parent, &error))?;
     }
     fs::OpenOptions::new()
         .write(true)
@@ -498,7 +498,7 @@ impl Writer<'_> {
                 .iter()
                 .map(|id| (id.clone(), identity("back-ends", id.as_str())))
                 .collect(),
-            // Software cards are for drills: a cluster that may serve in earnest gets none.
+            // Software cards are for drills: a production cluster gets none.
             cards: plan.simulated.map(|_| identity("ca", "card")),
             mailboxes: plan
                 .nodes

@@ -10,7 +10,7 @@ use crate::args::{Change, Confirm};
 use crate::exit::{Exit, Failure};
 use crate::render::Output;
 
-/// Tells how many operators have approved, and what comes next.
+/// Reports how many operators have approved, and the next step.
 pub(crate) fn approved(output: Output, what: &str, have: u32, need: u32) -> Result<(), Failure> {
     let done = have >= need;
     let document = serde_json::json!({
@@ -28,14 +28,14 @@ pub(crate) fn approved(output: Output, what: &str, have: u32, need: u32) -> Resu
     })
 }
 
-/// Tells what would be done: a node has judged it by the line's own rules, and changed nothing.
+/// Reports a dry run that a node has validated.
 pub(crate) fn would(output: Output, act: &str) -> Result<(), Failure> {
     output.note("dry run: nothing was changed");
     let document = serde_json::json!({ "dry_run": true, "act": act });
     output.data(&document, || format!("would {act}"))
 }
 
-/// What is so already is well for those who said so.
+/// Turns "nothing to change" into success with `--ok-if-done`.
 pub(crate) fn already(
     change: &Change,
     done: Result<(), Failure>,
@@ -44,7 +44,7 @@ pub(crate) fn already(
     well_if_done(change.ok_if_done, done, output)
 }
 
-/// As `already`, for an act with flags of its own.
+/// Like `already`, for a command without the shared change flags.
 pub(crate) fn well_if_done(
     ok_if_done: bool,
     done: Result<(), Failure>,
@@ -59,7 +59,7 @@ pub(crate) fn well_if_done(
     }
 }
 
-/// Has the id of what an act is about typed again, or takes it from the flag. A script is never asked.
+/// Requires the target's id as confirmation, from `--confirm` or from a prompt at a terminal.
 pub(crate) fn confirmed(
     confirm: &Confirm,
     id: &str,

@@ -13,11 +13,11 @@ use crate::exit::Failure;
 use crate::logging;
 use crate::render::Output;
 
-/// How long what is left of a node that has stopped may hold its folder.
+/// How long a stopped node's remaining tasks may hold its folder.
 const FREED_WITHIN: Duration = Duration::from_secs(30);
 /// How long a shutdown may take before the process exits anyway.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Flags of `serve`.
 #[derive(Debug, Clone, Args)]
@@ -70,7 +70,7 @@ async fn serve(node: Node, hangups: &mut Signal, output: Output) -> Result<Next,
                 output.note(&fault.to_string());
                 Ok(Next::Again)
             }
-            // A node that does nothing must not look as if it ran: whoever watches it starts it anew.
+            // Exit, so that the supervisor restarts the node.
             Fault::Line { .. } | Fault::Founding | Fault::Keys(_) | Fault::Task(_) | Fault::RolledBack(_) => {
                 Err(failure(&fault))
             }
@@ -126,7 +126,7 @@ async fn start_again(path: &Path) -> Result<Node, Failure> {
     loop {
         match Box::pin(Node::start(read(path)?)).await {
             Err(error) if error.is_in_use() && Instant::now() < deadline => {
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
             started => return started.map_err(not_started),
         }

@@ -23,6 +23,8 @@ mod coverage;
 pub(crate) mod list;
 mod watch;
 
+const ESCALATE: &str =
+    "do not change the data folders; run `tidemark doctor` and report a possible incident";
 /// Bytes of a file that are read at once.
 const PART_BYTES: usize = 256 * 1024;
 
@@ -87,7 +89,7 @@ fn check_head(found: Option<&Digest>, wanted: Option<&Digest>) -> Result<(), Fai
             "the trail ends with {}, not with {wanted}",
             found.map_or_else(|| "no row".to_owned(), ToString::to_string)
         ))
-        .next("the trail is truncated or has grown since; compare the nodes: tidemark audit verify --all-nodes")),
+        .next("the trail is truncated or has grown; run: tidemark audit verify --all-nodes")),
     }
 }
 
@@ -197,15 +199,14 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
         .any(|row| found.iter().any(|other| row.contradicts(other)));
     if broken > 0 {
         return Err(
-            Failure::mismatch(format!("the trail is broken at {broken} nodes"))
-                .next("do not change the data folders; run `tidemark doctor` and report a possible tampering incident"),
+            Failure::mismatch(format!("the trail is broken at {broken} nodes")).next(ESCALATE),
         );
     }
     if differ {
-        return Err(
-            Failure::mismatch("the nodes' trails have the same length but different content")
-                .next("do not change the data folders; run `tidemark doctor` and report a possible tampering incident"),
-        );
+        return Err(Failure::mismatch(
+            "the nodes' trails have the same length but different content",
+        )
+        .next(ESCALATE));
     }
     for row in &found {
         let head: Option<Digest> = row.head.parse().ok();

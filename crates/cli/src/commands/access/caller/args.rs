@@ -18,7 +18,8 @@ pub enum Caller {
     /// Register the holder of a certificate. Two operators must run this.
     #[command(
         after_help = "Examples:\n  tidemark caller register cluster/operators/carol.pem --reason \
-         \"new hire\" --as alice\n  tidemark caller register cluster/operators/carol.pem --reason \"new hire\" --as bob"
+         \"new hire\" --as alice\n  \
+         tidemark caller register cluster/operators/carol.pem --reason \"new hire\" --as bob"
     )]
     Register(Register),
     /// Revoke a caller's access immediately.

@@ -72,6 +72,9 @@ fn replay(flags: &Replay, output: Output) -> Result<(), Failure> {
     });
     output.data(&document, || {
         let index = last.index;
-        format!("{entries} entries from the {from}, to entry {index}\naccount  {account}\nfull     {full}")
+        format!(
+            "{entries} entries from the {from}, to entry {index}\n\
+             account  {account}\nfull     {full}"
+        )
     })
 }

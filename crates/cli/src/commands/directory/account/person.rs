@@ -23,10 +23,10 @@ use crate::operator::{Operator, send};
 use crate::render::Output;
 
 const PLAIN: Plain = Plain {};
-/// Of what replaces nothing that could be in other hands, or is repeated in any case.
+/// For changes where routine and lost credentials are treated alike.
 const NO_REASON: ChangeReason = ChangeReason::Unspecified;
 
-/// Does what is asked.
+/// Runs the command.
 ///
 /// # Errors
 /// What went wrong, with its exit code.
@@ -67,7 +67,7 @@ pub(super) async fn run(act: &AccountCommand, output: Output) -> Result<(), Fail
     already(change, done.map_err(with_next_step), output)
 }
 
-/// What was done at once, or would be: a node has judged it by the line's own rules.
+/// Reports an immediate change, or its dry run.
 fn done(
     change: &Change,
     (what, was): (&str, &str),
@@ -121,8 +121,8 @@ async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failure> {
     )
 }
 
-/// The account of an act on the main line, without a look at it first: what serves may be cut off,
-/// and the main line not.
+/// Names the account without reading it: the serving centre may be unreachable while the main
+/// line is not.
 fn of_main_line(flags: &AccountChange) -> Result<Account, Failure> {
     if !flags.account.starts_with("participants/") {
         return Err(Failure::usage(
@@ -236,7 +236,7 @@ async fn rename(flags: &Rename, output: Output) -> Result<(), Failure> {
         account: Some(Account {
             name: account.name.clone(),
             title: flags.title.clone(),
-            // What is there now would not do: a repeated request is the same to the byte.
+            // Not the current etag: a retry must send identical bytes.
             etag: flags.on.etag.clone().unwrap_or_default(),
             ..Account::default()
         }),
@@ -256,7 +256,7 @@ async fn rename(flags: &Rename, output: Output) -> Result<(), Failure> {
     )
 }
 
-/// Makes a change request about an account that is there.
+/// Creates a change request for an existing account.
 async fn ask(
     flags: &ConditionalChange,
     asked: (Asked, ChangeReason),
@@ -269,7 +269,7 @@ async fn ask(
     request(&node, &on.change, seen, asked, output).await
 }
 
-/// Makes one that replaces a factor or an address, and says whether another may have the former.
+/// Creates a request to replace a credential or address, marked as routine or lost.
 async fn replace(flags: &Replace, asked: Asked, output: Output) -> Result<(), Failure> {
     let why = if flags.lost {
         ChangeReason::LostOrCompromised
@@ -360,7 +360,7 @@ async fn register_card(flags: &RegisterCard, output: Output) -> Result<(), Failu
     ask(&flags.on, (asked, NO_REASON), output).await
 }
 
-/// Asks that a method that was switched off for an account be on again.
+/// Requests that a login method be turned on again for an account.
 pub(in crate::commands) async fn allow_method(
     connection: &Connection,
     change: &Change,

@@ -112,8 +112,8 @@ impl<'a> FrontEnd<'a> {
     async fn log_in(&mut self, password: &str) -> Result<VerifyFactorResponse, Failure> {
         let next = format!(
             "check the password, and use a code that has not been used before. A delegated \
-             administrator needs --portal dms, and a new account needs --set-up. To see whether the \
-             account is locked: tidemark account show {}",
+             administrator needs --portal dms, and a new account needs --set-up. To see whether \
+             the account is locked: tidemark account show {}",
             self.flags.user
         );
         let message = BeginLoginRequest {

@@ -19,8 +19,8 @@ const PASSWORD_ATTEMPTS: u32 = 3;
 pub(super) async fn run(front: &mut FrontEnd<'_>) -> Result<Option<Zeroizing<String>>, Failure> {
     let output = front.output;
     let next = format!(
-        "check --portal (dms for a delegated administrator) and --proof, and start again. Without a \
-         smartcard, first get a new second half: tidemark account issue-code {}",
+        "check --portal (dms for a delegated administrator) and --proof, and start again. Without \
+         a smartcard, first get a new second half: tidemark account issue-code {}",
         front.flags.user
     );
     let begun = begin(front, &next).await?;

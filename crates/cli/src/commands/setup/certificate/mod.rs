@@ -140,7 +140,11 @@ fn issue(flags: &Issue, output: Output) -> Result<(), Failure> {
         "profile": profile_path, "dry_run": flags.dry_run,
     });
     output.data(&document, || {
-        let verb = if flags.dry_run { "would write" } else { "wrote" };
+        let verb = if flags.dry_run {
+            "would write"
+        } else {
+            "wrote"
+        };
         let (path, key) = (path.display(), folder.join(format!("{id}.key")));
         let mut text = format!(
             "{}: public key {}\n{verb} certificate  {path}\n{verb} private key  {}",
@@ -154,6 +158,9 @@ fn issue(flags: &Issue, output: Output) -> Result<(), Failure> {
                 "\n{verb} profile      {profile}\nOnce registered, {id} passes it with --profile."
             ));
         }
-        format!("{text}\nNext, two operators each run: tidemark caller register {path} --reason TEXT --as OPERATOR")
+        format!(
+            "{text}\nNext, two operators each run: \
+             tidemark caller register {path} --reason TEXT --as OPERATOR"
+        )
     })
 }
