@@ -1,6 +1,5 @@
-//! Founding a cluster: authorities, certificates, keys, and a folder for each node that holds
-//! everything that this node needs and nothing of another's. There are no default accounts
-//! (S27): the first operators are named here, by their keys.
+//! Creates a cluster folder: certificate authorities, certificates, keys, and one self-contained
+//! folder per node. There are no default accounts (S27); the first operators are pinned by key.
 
 use std::fs;
 use std::io::Write as _;
@@ -31,7 +30,7 @@ const LEEWAY_MS: u64 = 3_600_000;
 /// A year, for the authority of software cards, which a simulated clock judges.
 const YEAR_MS: u64 = 365 * 86_400_000;
 
-/// A node to be.
+/// A node of the new cluster.
 #[derive(Debug, Clone)]
 pub struct PlannedNode {
     /// Its number.
@@ -40,13 +39,13 @@ pub struct PlannedNode {
     pub centre: CentreName,
     /// Its listeners: front, back, operator, peer.
     pub listen: [SocketAddr; 4],
-    /// Where it answers load balancers in plain HTTP, if it does.
+    /// Its health check listener, if any.
     pub health: Option<SocketAddr>,
-    /// Where it gives its figures to a monitoring system in plain HTTP, if it does.
+    /// Its metrics listener, if any.
     pub metrics: Option<SocketAddr>,
 }
 
-/// A cluster to be.
+/// The settings of a new cluster.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// Its name, for people.
@@ -84,20 +83,20 @@ impl Plan {
     }
 }
 
-/// Somebody registered, with the certificate.
+/// A caller and its certificate.
 struct Registered<I> {
     id: I,
     issued: Issued,
 }
 
-/// What a cluster begins with that is restored.
+/// The backup that a restored cluster starts from.
 #[derive(Debug)]
 pub struct Base<'b> {
     /// The backup.
     pub backup: &'b Backup,
     /// The state in it.
     pub state: &'b State,
-    /// The text of the key file that its values are sealed under.
+    /// The text of the key file that encrypts its secrets.
     pub keys: &'b str,
     /// The anchors of people's cards (PEM), if they stay.
     pub cards: Option<&'b str>,
@@ -124,7 +123,7 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
     if !problems.is_empty() {
         let listed: Vec<String> = problems.iter().map(ToString::to_string).collect();
         return Err(Failure::pre_check(format!(
-            "the calendar cannot be:\n  {}",
+            "the calendar is invalid:\n  {}",
             listed.join("\n  ")
         )));
     }
@@ -181,7 +180,7 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
         None => key_file::found(plan.now, &SystemEntropy::new()),
     };
     let keyring = Keyring::parse(&keys)
-        .map_err(|error| Failure::internal(format!("the keys were not made: {error}")))?;
+        .map_err(|error| Failure::internal(format!("cannot load the keys: {error}")))?;
     let mut founding = Founding {
         keys: keyring.proofs(cluster),
         ..record(plan, cluster, &operators, &front_ends, &back_ends)?
@@ -254,7 +253,7 @@ fn begin_with(founding: &mut Founding, base: &Base<'_>, now: UnixMs) -> Result<(
     possible(founding)
 }
 
-/// A node does not start on a record that no cluster can be founded from.
+/// Rejects a founding record that a node would refuse to start with.
 fn possible(founding: &Founding) -> Result<(), Failure> {
     let problems = founding.problems();
     if problems.is_empty() {
@@ -262,22 +261,22 @@ fn possible(founding: &Founding) -> Result<(), Failure> {
     }
     let listed = problems.join("\n  ");
     Err(Failure::pre_check(format!(
-        "the cluster cannot be:\n  {listed}"
+        "the cluster's configuration is invalid:\n  {listed}"
     )))
 }
 
 fn not_made(error: &dyn std::fmt::Display) -> Failure {
-    Failure::internal(format!("a certificate was not made: {error}"))
+    Failure::internal(format!("cannot create a certificate: {error}"))
 }
 
-/// Makes the folder; one with something in it is left alone.
+/// Creates the folder, or checks that it is empty.
 fn empty(folder: &Path) -> Result<(), Failure> {
-    fs::create_dir_all(folder).map_err(|error| file_failure("make", folder, &error))?;
+    fs::create_dir_all(folder).map_err(|error| file_failure("create", folder, &error))?;
     let mut there = fs::read_dir(folder).map_err(|error| file_failure("read", folder, &error))?;
     if there.next().is_some() {
         return Err(
             Failure::pre_check(format!("{} is not empty", folder.display()))
-                .next("name a new folder: the keys of a cluster are never written over"),
+                .next("choose a new or empty folder; a cluster's keys are never overwritten"),
         );
     }
     Ok(())
@@ -352,11 +351,11 @@ fn record(
     })
 }
 
-/// Writes a new file, in a folder that is made if it is not there; never over another one.
+/// Writes a new file, creating its folder if needed. Never overwrites.
 pub(crate) fn create(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
     use std::os::unix::fs::OpenOptionsExt as _;
     if let Some(parent) = path.parent() {
-        fs::create_dir_all(parent).map_err(|error| file_failure("make", parent, &error))?;
+        fs::create_dir_all(parent).map_err(|error| file_failure("create", parent, &error))?;
     }
     fs::OpenOptions::new()
         .write(true)
@@ -499,7 +498,7 @@ impl Writer<'_> {
                 .iter()
                 .map(|id| (id.clone(), identity("back-ends", id.as_str())))
                 .collect(),
-            // Software cards are for drills: a cluster that may serve in earnest gets none.
+            // Software cards are for drills: a production cluster gets none.
             cards: plan.simulated.map(|_| identity("ca", "card")),
             mailboxes: plan
                 .nodes
@@ -531,13 +530,13 @@ impl Writer<'_> {
 pub(crate) fn configuration(node: &PlannedNode) -> String {
     let [front, back, operator, peer] = node.listen;
     let health = node.health.map_or_else(String::new, |address| {
-        format!("# Plain HTTP, for load balancers alone: GET /serving.\nhealth = \"{address}\"\n")
+        format!("# Plain HTTP, for load balancers only: GET /serving.\nhealth = \"{address}\"\n")
     });
     let metrics = node.metrics.map_or_else(String::new, |address| {
-        format!("# Plain HTTP, for monitoring alone: GET /metrics.\nmetrics = \"{address}\"\n")
+        format!("# Plain HTTP, for monitoring only: GET /metrics.\nmetrics = \"{address}\"\n")
     });
     format!(
-        "# Node {id}, centre {centre}. Relative paths begin at this file's folder.\n\
+        "# Node {id}, centre {centre}. Paths are relative to this file.\n\
          node = {id}\n\
          data = \"data\"\n\
          founding = \"founding.json\"\n\
@@ -550,7 +549,7 @@ pub(crate) fn configuration(node: &PlannedNode) -> String {
          operator = \"{operator}\"\n\
          peer = \"{peer}\"\n\
          {health}{metrics}\n\
-         # Whom each listener trusts.\n\
+         # The certificate authorities that each listener trusts.\n\
          [anchors]\n\
          front = \"anchors/front.pem\"\n\
          back = \"anchors/back.pem\"\n\

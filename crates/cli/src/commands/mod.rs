@@ -1,4 +1,4 @@
-//! The verbs: flags resolved, nodes asked, answers shown. One file a noun.
+//! The commands, one module each, and the output helpers that they share.
 
 pub mod access;
 pub mod cluster;
@@ -10,7 +10,7 @@ use crate::args::{Change, Confirm};
 use crate::exit::{Exit, Failure};
 use crate::render::Output;
 
-/// Tells how many operators have approved, and what comes next.
+/// Reports how many operators have approved, and the next step.
 pub(crate) fn approved(output: Output, what: &str, have: u32, need: u32) -> Result<(), Failure> {
     let done = have >= need;
     let document = serde_json::json!({
@@ -21,21 +21,21 @@ pub(crate) fn approved(output: Output, what: &str, have: u32, need: u32) -> Resu
             format!("{what}: done, {have} of {need} operators have approved")
         } else {
             format!(
-                "{what}: {have} of {need} operators have approved; nothing is changed until another \
-                 approves the same within 30 minutes, with --as"
+                "{what}: {have} of {need} operators have approved; nothing is changed until \
+                 another operator runs the same command within 30 minutes (--as OPERATOR)"
             )
         }
     })
 }
 
-/// Tells what would be done: a node has judged it by the line's own rules, and changed nothing.
+/// Reports a dry run that a node has validated.
 pub(crate) fn would(output: Output, act: &str) -> Result<(), Failure> {
-    output.talk("dry run: nothing was changed");
+    output.note("dry run: nothing was changed");
     let document = serde_json::json!({ "dry_run": true, "act": act });
     output.data(&document, || format!("would {act}"))
 }
 
-/// What is so already is well for those who said so.
+/// Turns "nothing to change" into success with `--ok-if-done`.
 pub(crate) fn already(
     change: &Change,
     done: Result<(), Failure>,
@@ -44,7 +44,7 @@ pub(crate) fn already(
     well_if_done(change.ok_if_done, done, output)
 }
 
-/// As `already`, for an act with flags of its own.
+/// Like `already`, for a command without the shared change flags.
 pub(crate) fn well_if_done(
     ok_if_done: bool,
     done: Result<(), Failure>,
@@ -52,14 +52,14 @@ pub(crate) fn well_if_done(
 ) -> Result<(), Failure> {
     match done {
         Err(failure) if failure.exit == Exit::Already && ok_if_done => {
-            output.talk(&failure.what);
+            output.note(&failure.what);
             Ok(())
         }
         other => other,
     }
 }
 
-/// Has the id of what an act is about typed again, or takes it from the flag. A script is never asked.
+/// Requires the target's id as confirmation, from `--confirm` or from a prompt at a terminal.
 pub(crate) fn confirmed(
     confirm: &Confirm,
     id: &str,
@@ -69,14 +69,14 @@ pub(crate) fn confirmed(
     let given = confirm
         .confirm
         .clone()
-        .or_else(|| output.ask(&format!("{question} Type {id} to go on:")));
+        .or_else(|| output.ask(&format!("{question} Type {id} to continue:")));
     match given {
         Some(given) if given == id => Ok(()),
         Some(given) => Err(Failure::usage(format!(
             "\"{given}\" is not {id}; nothing was changed"
         ))),
         None => Err(
-            Failure::usage("this act wants a confirmation; nothing was changed")
+            Failure::usage("this command needs confirmation; nothing was changed")
                 .next(format!("add --confirm {id}")),
         ),
     }
