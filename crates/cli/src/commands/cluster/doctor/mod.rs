@@ -19,7 +19,7 @@ use crate::operator::{Operator, is_stalled, told};
 use crate::profile::Profile;
 use crate::render::{Output, Table};
 
-mod asked;
+
 mod audit_trails;
 mod certificates;
 mod cluster;
@@ -27,6 +27,7 @@ mod faults;
 mod grants;
 mod mail;
 mod nodes;
+mod queries;
 
 /// How long one node may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -149,8 +150,8 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
         checks.extend(nodes::facts(&found, status));
         checks.extend(cluster::of_status(status));
         mail::add_delivery_checks(&mut checks, answers().map(|(_, status)| status));
-        checks.extend(asked::of(connection, node, status).await);
-        checks.push(asked::audit(&found).await);
+        checks.extend(queries::of(connection, node, status).await);
+        checks.push(queries::audit(&found).await);
         checks.push(audit_trails::check(&found).await);
     }
     // The worst first; among equals the order stays, so that two runs can be compared by eye.
