@@ -1,5 +1,5 @@
-//! A node's refusal as a sentence with what to do next, and as an exit code. The reasons are
-//! those of the API; a reason that is not known here is told as the node put it.
+//! Converts a gRPC error to a message, a next step and an exit code. An unknown reason is handled
+//! by its status code.
 
 use std::time::Duration;
 
@@ -8,15 +8,25 @@ use tonic_types::StatusExt as _;
 
 use crate::exit::{Exit, Failure};
 
-/// What was being asked: whether a lost answer leaves an unknown outcome behind.
+/// The kind of request, which decides whether a lost response leaves the outcome unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Asked {
-    /// To tell something.
+    /// A read.
     Read,
-    /// To change something, under this request id.
+    /// A write with this request id.
     Change(uuid::Uuid),
-    /// To change something that is repeated without an id: a repeat goes on with what was begun.
+    /// A write without a request id; a retry resumes it.
     Act,
+}
+
+/// The next step for must-repeat items without a decision.
+pub(crate) const DECIDE_ITEMS: &str =
+    "add --repeat ITEM to apply an item to the main line, or --waive ITEM to discard it";
+
+/// The failure for a response in which `what` is missing or invalid.
+pub(crate) fn malformed(what: &str) -> Failure {
+    Failure::internal(format!("the node's response has no valid {what}"))
+        .next("check that this binary and the nodes run the same version: tidemark doctor")
 }
 
 /// The stable reason of a status, if it has one.
@@ -28,7 +38,7 @@ pub fn reason(status: &Status) -> Option<String> {
         .filter(|reason| !reason.is_empty())
 }
 
-/// A fact that the node told with its refusal, such as the centre that serves.
+/// A metadata value of the error, such as the serving centre.
 #[must_use]
 pub fn fact(status: &Status, name: &str) -> Option<String> {
     status
@@ -47,28 +57,10 @@ pub fn retry_after(status: &Status) -> Option<Duration> {
 /// Whether repeating the call, with the same request id, is what the status asks for.
 #[must_use]
 pub fn passing(status: &Status) -> bool {
-    match status.code() {
-        Code::Unavailable => true,
-        Code::Ok
-        | Code::Cancelled
-        | Code::Unknown
-        | Code::InvalidArgument
-        | Code::DeadlineExceeded
-        | Code::NotFound
-        | Code::AlreadyExists
-        | Code::PermissionDenied
-        | Code::ResourceExhausted
-        | Code::FailedPrecondition
-        | Code::Aborted
-        | Code::OutOfRange
-        | Code::Unimplemented
-        | Code::Internal
-        | Code::DataLoss
-        | Code::Unauthenticated => false,
-    }
+    status.code() == Code::Unavailable
 }
 
-/// The failure that a person reads.
+/// Converts a gRPC error to a failure.
 #[must_use]
 pub fn failure(status: &Status, asked: Asked) -> Failure {
     let reason = reason(status);
@@ -79,16 +71,16 @@ pub fn failure(status: &Status, asked: Asked) -> Failure {
     let next = fact(status, "next").or(advice);
     let next = match (exit, asked) {
         (Exit::Unknown, Asked::Change(id)) => Some(format!(
-            "repeat the command with --request-id {id}: it is carried out once at most"
+            "repeat the command with --request-id {id}; the change is applied at most once"
         )),
         (Exit::Unknown, Asked::Act) => {
-            Some("repeat the command: it goes on with what was begun".to_owned())
+            Some("repeat the command; it resumes where it stopped".to_owned())
         }
         _ => next,
     };
     let mut what = status.message().to_owned();
     if what.is_empty() {
-        what = format!("the node answered {:?}", status.code());
+        what = format!("the request failed: {}", status.code().description());
     }
     let fields = status.get_details_bad_request();
     let fields = fields.into_iter().flat_map(|told| told.field_violations);
@@ -128,41 +120,39 @@ fn with_violations(said: String, violations: impl Iterator<Item = (String, Strin
 /// The exit code and the advice for a known reason.
 fn known(reason: &str) -> Option<(Exit, &'static str)> {
     Some(match reason {
-        "UNANSWERED" | "MUST_REPEAT_UNANSWERED" => (
-            Exit::PreCheck,
-            "answer each item: --repeat ITEM or --waive ITEM",
-        ),
+        "UNANSWERED" | "MUST_REPEAT_UNANSWERED" => (Exit::PreCheck, DECIDE_ITEMS),
         "NOT_REPEATED" => (
             Exit::PreCheck,
             "repeat the change on the main line first, or --waive the item",
         ),
-        "BAD_VALUES" | "BAD_TIMETABLE" | "BAD_ROWS" | "IMPORT_CONFLICTS" => {
-            (Exit::PreCheck, "correct them all and try again")
-        }
+        "BAD_VALUES" | "BAD_TIMETABLE" | "BAD_ROWS" | "IMPORT_CONFLICTS" => (
+            Exit::PreCheck,
+            "correct the values above, then run the command again",
+        ),
         "SESSION_NOT_CLOSED" => (
             Exit::Refused,
             "close the session first: tidemark session close",
         ),
         "NO_EVIDENCE" => (
             Exit::PreCheck,
-            "see which nodes are away: tidemark status; then try again, or go on without the records \
-             by --accept-gap REASON",
+            "start the unreachable nodes (tidemark status) and try again, or continue \
+                 without the audit records with --accept-gap REASON",
         ),
         "WRONG_PHASE" => (
             Exit::Refused,
-            "see where the session stands: tidemark session list",
+            "check the session's stage: tidemark session list",
         ),
         "ALREADY_SO" | "ALREADY_OPEN" | "ALREADY_CLOSED" | "ALREADY_DONE" | "ALREADY_FOUNDED" => {
             (Exit::Already, "")
         }
         "NOT_APPROVED" => (
             Exit::Refused,
-            "two operators approve first: tidemark session approve SESSION --as OPERATOR; of an import, both \
-             say the same again",
+            "two operators must first run tidemark session approve SESSION --as OPERATOR; \
+                 for an import, both run the import command",
         ),
         "APPROVAL_EXPIRED" | "APPROVAL_DIFFERS" => (
             Exit::Refused,
-            "look at it again and approve it anew: what was shown is not what is there now",
+            "the approval expired or its subject changed; review it, then run the command again",
         ),
         "APPROVAL_OTHER_KEY" => (
             Exit::Refused,
@@ -170,7 +160,7 @@ fn known(reason: &str) -> Option<(Exit, &'static str)> {
         ),
         "KEY_PINNED" => (
             Exit::Refused,
-            "issue a certificate with a key of its own: tidemark certificate issue",
+            "issue a certificate with a new key: tidemark certificate issue",
         ),
         "LAST_OPERATORS" => (
             Exit::Refused,
@@ -182,33 +172,41 @@ fn known(reason: &str) -> Option<(Exit, &'static str)> {
         ),
         "CALLER_NOT_RETIRED" => (
             Exit::Refused,
-            "take its access away first: tidemark caller retire",
+            "retire the caller first: tidemark caller retire",
         ),
-        "NOT_GRANTED" | "OUTSIDE_WINDOW" | "RUNS_USED" => {
-            (Exit::Refused, "see what is granted: tidemark script list")
-        }
-        "SCRIPT_MAY_NOT" => (Exit::Refused, "an operator does this: --as OPERATOR"),
+        "NOT_GRANTED" | "OUTSIDE_WINDOW" | "RUNS_USED" => (
+            Exit::Refused,
+            "check the script's grants: tidemark script list",
+        ),
+        "SCRIPT_MAY_NOT" => (Exit::Refused, "run this as an operator: --as OPERATOR"),
         "PLAN_DIFFERS" => (
             Exit::Refused,
-            "the plan changed since it was approved: tidemark session list, then approve it again",
+            "the plan changed after approval; check tidemark session show SESSION, then run \
+                 tidemark session approve SESSION",
         ),
-        "EARLIER_SESSION_OPEN" => (Exit::Refused, "close the earlier session first"),
+        "EARLIER_SESSION_OPEN" => (
+            Exit::Refused,
+            "close the earlier session first: tidemark session close SESSION",
+        ),
         "ROLLOVER_PENDING" => (
             Exit::Refused,
             "roll the earlier session over first: tidemark session rollover",
         ),
         "BRANCH_OPEN" => (
             Exit::Refused,
-            "wait for the session's rollover: tidemark status says where it stands",
+            "wait for the session's rollover; tidemark status shows when it is due",
         ),
-        "BRANCH_RUNS" => (Exit::Refused, "close it: tidemark session close"),
+        "BRANCH_RUNS" => (
+            Exit::Refused,
+            "close the session: tidemark session close SESSION",
+        ),
         "NO_GO_LIVE" => (
             Exit::Refused,
-            "plan one first: tidemark method go-live schedule DAY",
+            "schedule a go-live first: tidemark method go-live schedule DAY",
         ),
         "GO_LIVE_SCHEDULED" => (
             Exit::Refused,
-            "see what is planned: tidemark method show; then postpone or withdraw it",
+            "check the scheduled go-live with tidemark method show, then postpone or withdraw it",
         ),
         "ENROLMENT_CLOSED" => (
             Exit::Refused,
@@ -216,7 +214,7 @@ fn known(reason: &str) -> Option<(Exit, &'static str)> {
         ),
         "REVOCATION_LIST_OLDER" => (
             Exit::Refused,
-            "see which list is held: tidemark revocation show",
+            "check the loaded list: tidemark revocation show",
         ),
         "NO_SUCH_KEY" => (
             Exit::PreCheck,
@@ -224,99 +222,106 @@ fn known(reason: &str) -> Option<(Exit, &'static str)> {
         ),
         "KEY_NOT_PROVED" => (
             Exit::PreCheck,
-            "bring the key file to those nodes: tidemark key list",
+            "copy the key file to the nodes that lack the key; tidemark key list names them",
         ),
         "PARTICIPANT_ID_USED" => (
             Exit::Refused,
-            "a deleted participant's id is never used again: choose another",
+            "choose another id; a deleted participant's id is never used again",
         ),
-        // Somebody else's: it is not so already.
+        // The id belonged to another account, so this is not a repeat.
         "ID_USED_BEFORE" => (
             Exit::Refused,
-            "a deleted account's id is never used again: choose another",
+            "choose another id; a deleted account's id is never used again",
         ),
         "CHANGE_REQUEST_OUTDATED" => (
             Exit::Refused,
-            "see what the account is now: tidemark account show; then ask anew",
+            "check the account with tidemark account show, then submit a new request",
         ),
         "ISSUER_CHOSE_EMAIL" => (
             Exit::Refused,
-            "another operator issues it: --as OPERATOR; register one if there is no other: tidemark \
-             caller register",
+            "another operator must issue it (--as OPERATOR); if there is none, run tidemark \
+                 caller register",
         ),
-        "CARD_IN_USE" => (Exit::Refused, "see the card's number"),
+        "CARD_IN_USE" => (
+            Exit::Refused,
+            "check the card number; a card can belong to only one account",
+        ),
         "KEY_ID_USED" => (
             Exit::Refused,
             "add a key with an id that was never used: tidemark key add --id ID",
         ),
         "KEY_IN_USE" => (
             Exit::Refused,
-            "see what uses it: tidemark key list; and how far it is: tidemark key reseal",
+            "check its use with tidemark key list, and wait for tidemark key reseal",
         ),
-        "KEY_RETIRED" => (
-            Exit::Refused,
-            "add and announce a new one: tidemark key add",
-        ),
+        "KEY_RETIRED" => (Exit::Refused, "create a new key: tidemark key add FILE"),
         "BAD_REVOCATION_LIST" => (
             Exit::PreCheck,
-            "take the complete list that the card authority signed",
+            "download the complete, signed CRL from the card issuer, then run tidemark \
+                 revocation set",
         ),
         "SESSION_CLOSED" | "OUTSIDE_SESSION" => (
             Exit::Refused,
             "see when a session opens: tidemark calendar show",
         ),
-        "CENTRE_NOT_SERVING" => (Exit::Refused, "ask the centre that serves: tidemark status"),
+        "CENTRE_NOT_SERVING" => (
+            Exit::Refused,
+            "find the serving centre with tidemark status, and choose one of its nodes with --node",
+        ),
         "NO_LEADER" | "CENTRE_CHANGING" | "CLOCK_OFF" | "NODE_STOPPING" => (
             Exit::PreCheck,
-            "try again shortly; if it stays so: tidemark status",
+            "try again shortly; if this persists, run tidemark status",
         ),
         "SECONDARY_UNREACHABLE" => (
             Exit::PreCheck,
-            "bring the secondary's nodes back, or mend the link to them: tidemark status",
+            "restore the secondary's nodes or the link to them; see tidemark status",
         ),
         "CHECK_FAILED" | "SWITCHOVER_GIVEN_UP" | "DEGRADED" => (
             Exit::PreCheck,
-            "see every check: tidemark centre switchover --dry-run",
+            "list the checks: tidemark centre switchover --to CENTRE --dry-run",
         ),
         "NOT_PROMOTED" => (
             Exit::PreCheck,
-            "look again: tidemark centre promote; or take the seals back: tidemark centre release",
+            "run tidemark centre promote again, or unfreeze the nodes: tidemark centre \
+                 release --centre CENTRE",
         ),
         "NOT_REINSTATED" => (
             Exit::PreCheck,
-            "start the old primary's nodes and repeat, or replace them: tidemark node add",
+            "start the old primary's nodes and try again, or replace them: tidemark node add",
         ),
         "NOT_OPENED" => (
             Exit::PreCheck,
-            "see which nodes answer: tidemark status; then repeat it",
+            "check which nodes are reachable with tidemark status, then try again",
         ),
         "PRIMARY_ANSWERS" => (
             Exit::PreCheck,
-            "open it as planned: tidemark session open SESSION",
+            "open it without --unplanned: tidemark session open SESSION",
         ),
         "NOT_FENCED" => (
             Exit::Refused,
-            "stop the old primary and repeat, configure fence_hook, or say --accept-split-brain",
+            "stop the old primary's nodes, then add --accept-split-brain; or configure \
+                 fence_hook and try again",
         ),
         "CENTRE_WITHOUT_NODES" => (
             Exit::PreCheck,
-            "hold the sessions at the other centre: tidemark calendar move; or give it nodes: \
-             tidemark node add",
+            "move the sessions with tidemark calendar move, or add nodes with tidemark node add",
         ),
         "NO_SUCH_CENTRE" => (Exit::Usage, "see the centres: tidemark status"),
         "OUTCOME_UNKNOWN" => (Exit::Unknown, ""),
         "LINE_CHANGED" => (
             Exit::Refused,
-            "the line changed under the request and nothing was done: look at tidemark status, \
-             then ask anew with a new request id",
+            "nothing was changed; check tidemark status, then run the command with a new \
+                 request id",
         ),
         "REQUEST_TOO_OLD" => (
             Exit::Refused,
-            "its outcome is not remembered any more: look at tidemark status, then ask anew",
+            "check whether the change took effect (tidemark audit list); if not, run the \
+                 command without --request-id",
         ),
         "DIGEST_MISMATCH" | "LOG_DAMAGED" => (
             Exit::Mismatch,
-            "stop, keep the data folders as they are, and call whoever is responsible",
+            "change nothing, preserve the data directories, and escalate; tidemark doctor \
+                 shows the affected nodes",
         ),
         _ => return None,
     })
@@ -339,10 +344,16 @@ fn by_code(status: &Status, asked: Asked) -> (Exit, Option<String>) {
             Asked::Change(_) | Asked::Act => (Exit::Unknown, None),
             Asked::Read => (
                 Exit::PreCheck,
-                Some("check that the node runs, or ask another: --node NUMBER".to_owned()),
+                Some(
+                    "check that the node is running, or choose another with --node NUMBER"
+                        .to_owned(),
+                ),
             ),
         },
-        Code::Ok | Code::Unimplemented | Code::Internal => (Exit::Internal, None),
+        Code::Ok | Code::Unimplemented | Code::Internal => (
+            Exit::Internal,
+            Some("check the log of the node, and run tidemark doctor".to_owned()),
+        ),
     }
 }
 

@@ -5,6 +5,7 @@ pub mod bench;
 pub mod centre;
 pub mod clock;
 pub mod doctor;
+pub(crate) mod format;
 pub mod key;
 pub mod node;
 pub mod status;

@@ -7,23 +7,32 @@ use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
 
-/// Acts on backups.
+/// Backup commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Backup {
-    /// Take a backup of the main line, while it goes on.
+    /// Write an encrypted backup of the main line while the cluster keeps serving.
+    #[command(after_help = "Example:\n  tidemark backup take --out monday.backup --reason weekly")]
     Take(Take),
-    /// Check a backup without asking anybody: with the key file, all of it.
+    /// Verify a backup offline: its checksum and, with --keys, its contents.
+    #[command(
+        after_help = "Example:\n  tidemark backup verify monday.backup --keys cluster/nodes/1/keys.toml"
+    )]
     Verify(Verify),
-    /// Show what a backup says that it is of. Nothing is proved.
+    /// Print a backup's header without verifying it.
+    #[command(after_help = "Example:\n  tidemark backup show monday.backup")]
     Show(Show),
-    /// Found a new cluster that begins with a backup. Nodes of the old one can never join it.
+    /// Create a new cluster from a backup. The old cluster's nodes cannot join it.
+    #[command(
+        after_help = "Example:\n  tidemark backup restore monday.backup --keys keys.toml --init restored \
+             --by alice --reason \"both centres lost\""
+    )]
     Restore(Restore),
 }
 
 /// Flags of `backup take`.
 #[derive(Debug, Clone, Args)]
 pub struct Take {
-    /// The file to write. One that is there is never written over.
+    /// The file to create. It must not exist.
     #[arg(long, value_name = "FILE")]
     pub out: PathBuf,
     #[command(flatten)]
@@ -35,9 +44,9 @@ pub struct Take {
 /// Flags of `backup verify`.
 #[derive(Debug, Clone, Args)]
 pub struct Verify {
-    /// The backup.
+    /// The backup file.
     pub file: PathBuf,
-    /// The key file of the cluster, to open the seal; without it only the checksum is compared.
+    /// The cluster's key file, to decrypt the backup. Without it, only the checksum is verified.
     #[arg(long, value_name = "FILE")]
     pub keys: Option<PathBuf>,
 }
@@ -45,41 +54,41 @@ pub struct Verify {
 /// Flags of `backup show`.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
-    /// The backup.
+    /// The backup file.
     pub file: PathBuf,
 }
 
-/// Flags of `backup restore`. What is not said is as in the backup.
+/// Flags of `backup restore`. Omitted settings are taken from the backup.
 #[derive(Debug, Clone, Args)]
 pub struct Restore {
-    /// The backup.
+    /// The backup file.
     pub file: PathBuf,
-    /// The key file of the cluster that it is of. The new cluster goes on with the same keys.
+    /// The old cluster's key file. The new cluster uses the same keys.
     #[arg(long, value_name = "FILE")]
     pub keys: PathBuf,
-    /// The folder of the new cluster, as `tidemark init` writes it; it must not exist.
+    /// The directory to create, laid out as by `tidemark init`. It must not exist.
     #[arg(long, value_name = "DIR")]
     pub init: PathBuf,
-    /// Who restores: one of the new cluster's operators.
+    /// Your operator name, which must be an operator of the new cluster.
     #[arg(long, value_name = "NAME")]
     pub by: String,
-    /// Why, for the audit.
+    /// The reason, recorded in the audit trail.
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
-    /// The cluster's name, for people.
+    /// The cluster's display name.
     #[arg(long)]
     pub title: Option<String>,
-    /// The centre that is primary at first: one of the backup's two.
+    /// The initial primary; one of the backup's centres.
     #[arg(long, value_name = "CENTRE")]
     pub primary: Option<String>,
     /// Nodes in each centre. Default: one per --host address if there are several, else as many as
     /// the backup's primary had.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=7))]
     pub nodes: Option<u16>,
-    /// The address that all nodes listen on, or one for each node: the primary's first.
+    /// One listen address for all nodes, or one per node, starting with the primary's.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1")]
     pub host: Vec<IpAddr>,
-    /// The first of a node's four ports, as of `tidemark init`.
+    /// The first of each node's four consecutive ports, as for `tidemark init`.
     #[arg(long, default_value_t = 7010)]
     pub port: u16,
     /// Switch the health listener on, even if the old cluster had none.
@@ -94,7 +103,7 @@ pub struct Restore {
     /// Switch the metrics listener off, even if the old cluster had one.
     #[arg(long, conflicts_with = "metrics")]
     pub no_metrics: bool,
-    /// The name that clients call both centres by. Default: the old cluster's.
+    /// The TLS server name of both centres. Default: the old cluster's.
     #[arg(long)]
     pub server_name: Option<String>,
     /// The operators, each of whom gets a new certificate.
@@ -106,15 +115,14 @@ pub struct Restore {
     /// The back ends, each of which gets a new certificate.
     #[arg(long, value_delimiter = ',')]
     pub back_ends: Vec<String>,
-    /// The trust anchors (PEM) of people's smartcards; without them no card of the old cluster is
-    /// believed.
+    /// CA certificates (PEM) for smartcards. Without them, existing cards are rejected.
     #[arg(long, value_name = "FILE")]
     pub card_anchors: Option<PathBuf>,
-    /// Of a backup of a cluster for drills: where its clock goes on, such as 2023-06-10T17:55; at
-    /// the backup's time if not said.
+    /// For a cluster with a simulated clock: the time to resume at, such as 2023-06-10T17:55.
+    /// Default: the time of the backup.
     #[arg(long, value_name = "TIME")]
     pub simulated_clock: Option<jiff::civil::DateTime>,
-    /// Check everything, say what would be done, and write nothing.
+    /// Validate the backup and the flags, and write nothing.
     #[arg(long)]
     pub dry_run: bool,
 }

@@ -1,4 +1,4 @@
-//! What is found in a backup's file.
+//! Reads, decrypts and verifies a backup file.
 
 use std::fs::File;
 use std::io::{self, BufReader};
@@ -7,80 +7,68 @@ use std::path::Path;
 use consensus::image::{self, Image, Kind};
 use credential::evidence::backup::{Deployment, Error, Opener};
 use credential::keys::associated::Associated;
-use credential::keys::keyring::Keyring;
+
 use domain::access::keys::Key;
 use domain::topology::backup::Backup;
 use domain::topology::cluster::KeyProof;
 use domain::{LineId, State};
-use server::config::input_file::InputFile;
-use zeroize::Zeroizing;
 
+use crate::commands::cluster::key::file::KeyFile;
 use crate::exit::{Failure, file_failure};
 
 /// How much is read at once.
 const BUFFER_BYTES: usize = 1 << 18;
 
-/// A key file.
-pub(super) struct Keys {
-    /// Its text.
-    pub(super) text: Zeroizing<String>,
-    ring: Keyring,
-}
-
-impl Keys {
-    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
-        let text = InputFile::Keys
-            .read_text(path)
-            .map_err(|error| file_failure("read", path, &error))?;
-        let text = Zeroizing::new(text);
-        let ring = Keyring::parse(&text)
-            .map_err(|error| Failure::pre_check(format!("{}: {error}", path.display())))?;
-        Ok(Self { text, ring })
-    }
-}
-
-/// A backup that was opened and found to be what it says.
-pub(super) struct Opened {
+/// A decrypted backup whose contents match its header.
+pub(super) struct VerifiedBackup {
     pub(super) backup: Backup,
     pub(super) deployment: Option<Deployment>,
     pub(super) state: State,
-    /// How many sealed values are in it; all open.
+    /// The number of encrypted secrets, all of which decrypt.
     pub(super) sealed: u64,
 }
 
-/// The failure that a fault of a file is.
+/// Converts a backup error to a failure that names the file.
 pub(super) fn checked<T>(path: &Path, result: Result<T, Error>) -> Result<T, Failure> {
     result.map_err(|error| match error {
         Error::File(error) => file_failure("read", path, &error),
         Error::Key { .. } => Failure::pre_check(format!("{}: {error}", path.display()))
-            .next("name the key file of the cluster that it is of"),
+            .next("pass --keys with the key file of the cluster that made this backup"),
         Error::NotABackup | Error::Damaged { .. } => {
             Failure::mismatch(format!("{}: {error}", path.display()))
-                .next("use another backup, and find out who or what altered this one")
+                .next("use another backup, and find out how this one was damaged")
         }
     })
 }
 
-/// Checks a file by its checksum alone.
-pub(super) fn sum(path: &Path) -> Result<Backup, Failure> {
-    let file = File::open(path).map_err(|error| file_failure("read", path, &error))?;
-    let from = BufReader::with_capacity(BUFFER_BYTES, file);
-    checked(path, credential::evidence::backup::check(from))
+/// Reads the header without verifying anything.
+pub(super) fn header(path: &Path) -> Result<Backup, Failure> {
+    checked(path, credential::evidence::backup::show(reader(path)?))
+}
+
+fn reader(path: &Path) -> Result<BufReader<File>, Failure> {
+    let opened = File::open(path).map_err(|error| file_failure("read", path, &error))?;
+    Ok(BufReader::with_capacity(BUFFER_BYTES, opened))
+}
+
+/// Verifies the checksum, which needs no key.
+pub(super) fn verify_checksum(path: &Path) -> Result<Backup, Failure> {
+    checked(path, credential::evidence::backup::check(reader(path)?))
 }
 
 /// Opens a backup with the key file, and compares all that is in it with what it says.
-pub(super) fn open(path: &Path, keys: &Keys) -> Result<Opened, Failure> {
-    // Damage is told from another cluster's key file.
-    sum(path)?;
-    let file = File::open(path).map_err(|error| file_failure("read", path, &error))?;
-    let from = BufReader::with_capacity(BUFFER_BYTES, file);
-    let opener = checked(path, Opener::open(&keys.ring, from))?;
+pub(super) fn open(path: &Path, keys: &KeyFile) -> Result<VerifiedBackup, Failure> {
+    // Checksum first, to distinguish corruption from a wrong key file.
+    verify_checksum(path)?;
+    let opener = checked(path, Opener::open(&keys.ring, reader(path)?))?;
     let backup = opener.backup().clone();
     let deployment = opener.deployment().cloned();
     let held: Vec<u32> = keys.ring.keys().map(|(id, _, _)| id).collect();
     if let Some(lacking) = backup.keys.iter().find(|id| !held.contains(id)) {
-        let what = format!("the key file does not hold key {lacking}, which the backup needs");
-        return Err(Failure::pre_check(what).next("add it from an older copy of the key file"));
+        let what = format!("the backup needs key {lacking}, which is not in the key file");
+        return Err(
+            Failure::pre_check(what).next("copy that key from an older version of the key file")
+        );
     }
     let read = image::read_from(path, BufReader::with_capacity(BUFFER_BYTES, opener));
     let image = read.map_err(|error| unreadable(path, error))?;
@@ -94,8 +82,8 @@ pub(super) fn open(path: &Path, keys: &Keys) -> Result<Opened, Failure> {
     keys.ring
         .check(backup.cluster, &proofs)
         .map_err(|error| Failure::pre_check(error.to_string()))?;
-    let sealed = all_open(path, &state, keys)?;
-    Ok(Opened {
+    let sealed = decrypt_all(path, &state, keys)?;
+    Ok(VerifiedBackup {
         backup,
         deployment,
         state,
@@ -111,8 +99,8 @@ fn unreadable(path: &Path, error: image::Error) -> Failure {
         image::Error::File { source, .. } => {
             let what = format!("{}: {source}", path.display());
             Failure::mismatch(what).next(
-                "the checksum is right: either the key file is another cluster's, or somebody \
-                 altered the backup and made a checksum that fits",
+                "check --keys: the checksum is valid, so either the key file is another \
+                     cluster's or the backup was tampered with",
             )
         }
         error @ (image::Error::Damaged { .. }
@@ -121,7 +109,7 @@ fn unreadable(path: &Path, error: image::Error) -> Failure {
     }
 }
 
-/// What is in it is what it says: the digests were computed from the rows.
+/// Compares the header with the contents, whose digests were recomputed.
 fn compare(path: &Path, backup: &Backup, image: &Image) -> Result<(), Failure> {
     let (header, state) = (&image.header, &image.state);
     let founding = state.founding();
@@ -158,14 +146,14 @@ fn compare(path: &Path, backup: &Backup, image: &Image) -> Result<(), Failure> {
     match equal.iter().find(|(_, equal)| !equal) {
         None => Ok(()),
         Some((what, _)) => Err(Failure::mismatch(format!(
-            "{}: the {what} in it is not what its header says",
+            "{}: the header and the contents disagree on the {what}; use another backup",
             path.display()
         ))),
     }
 }
 
-/// Opens every sealed value; says how many there are.
-fn all_open(path: &Path, state: &State, keys: &Keys) -> Result<u64, Failure> {
+/// Decrypts every secret, and returns their number.
+fn decrypt_all(path: &Path, state: &State, keys: &KeyFile) -> Result<u64, Failure> {
     let mut count = 0;
     // No key has this id: these are all values.
     for (place, sealed) in state.to_reseal(u32::MAX) {

@@ -1,8 +1,7 @@
-//! `backup restore`: a new cluster that begins with a backup.
+//! `backup restore`: creates a new cluster from a backup.
 //!
-//! The folder is written under another name and gets its own at the end, when all of it is on the
-//! disk: there is either a whole cluster or none. What was left under the other name is no
-//! cluster: no node starts from it.
+//! The directory is written under a temporary name, fsynced and then renamed, so a cluster is
+//! either complete or absent. Nodes refuse to start from the temporary directory.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,13 +12,13 @@ use domain::access::registration::{Holder, Registration};
 use domain::{ClusterId, OperatorId, State, UnixMs};
 use server::config::input_file::InputFile;
 
-use super::file::{self, Keys, Opened};
+use super::args::Restore;
+use super::document;
+use super::file::{self, VerifiedBackup};
 use super::settings::NodeSettings;
-use super::{document, time};
-use crate::args::cluster::Init;
 use crate::bootstrap::{self, Base, Plan};
-use crate::commands::cluster::backup::args::Restore;
-use crate::commands::setup::init;
+use crate::commands::cluster::key::file::KeyFile;
+use crate::commands::setup::init::{self, Init};
 use crate::exit::{Failure, file_failure};
 use crate::render::Output;
 
@@ -29,13 +28,13 @@ const BEHIND_MS_MAX: u64 = 2_000;
 pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
     if flags.init.exists() {
         let what = format!(
-            "{} is there: a restore founds a new cluster",
+            "{} already exists; a restore creates a new cluster",
             flags.init.display()
         );
-        return Err(Failure::pre_check(what).next("name a folder that does not exist"));
+        return Err(Failure::pre_check(what).next("choose a new directory with --init"));
     }
-    let keys = Keys::read(&flags.keys)?;
-    output.talk("opening the backup");
+    let keys = KeyFile::read(&flags.keys)?;
+    output.talk("decrypting the backup");
     let opened = file::open(&flags.file, &keys)?;
     let settings = NodeSettings::choose(flags, opened.deployment.as_ref());
     let plan = plan(flags, &settings, &opened)?;
@@ -45,16 +44,17 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         .map_err(|error| Failure::usage(format!("--by: {error}")))?;
     if !plan.operators.contains(&by) {
         return Err(Failure::usage(format!(
-            "--by: {by} is not among the new cluster's operators"
+            "--by: {by} is not an operator of the new cluster; name one, or add {by} to \
+                 --operators"
         )));
     }
     if !(1..=server::edge::request::REASON_BYTES_MAX).contains(&flags.reason.len()) {
-        return Err(Failure::usage(
-            "--reason: a reason is needed, of 256 bytes at most",
-        ));
+        return Err(Failure::usage("--reason must be 1 to 256 bytes long"));
     }
     if flags.reason.contains(domain::primitives::text::misleads) {
-        return Err(Failure::usage("--reason: a reason is one line"));
+        return Err(Failure::usage(
+            "--reason must be one line without control characters",
+        ));
     }
     let cards = flags.card_anchors.as_deref().map(anchors).transpose()?;
     let base = Base {
@@ -75,12 +75,12 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         output.talk("writing the new cluster");
         Some(write(&plan, &base, &flags.init)?)
     };
-    told(flags, &opened, &plan, &settings, cluster, output)
+    print_result(flags, &opened, &plan, &settings, cluster, output)
 }
 
-fn told(
+fn print_result(
     flags: &Restore,
-    opened: &Opened,
+    opened: &VerifiedBackup,
     plan: &Plan,
     settings: &NodeSettings,
     cluster: Option<ClusterId>,
@@ -108,20 +108,21 @@ fn told(
             backup.id,
             backup.cluster,
             backup.accounts,
-            time(backup.clock),
+            backup.clock,
             settings.text()
         );
         let Some(cluster) = cluster else {
-            return format!("{from}\na cluster could be founded with it; nothing was written");
+            return format!("{from}\ndry run: the backup can be restored; nothing was written");
         };
         format!(
             "{from}\n\
-             cluster {cluster}: {} nodes in {}, account digest {}\n\
-             bring to everybody the certificates in {dir}/operators, front-ends and back-ends:\n  \
-             those of the old cluster are not believed\n\
-             start each node:  tidemark serve --config {dir}/nodes/1/node.toml\n\
-             then look at it:  tidemark status --profile {dir}/profile.toml\n\
-             take {dir}/ca/*.key into a safe: no node needs them",
+                 cluster {cluster}: {} nodes in {}, account digest {}\n\
+                 next:\n\
+                 1. distribute the new certificates in {dir}/operators, front-ends and \
+                 back-ends; the old ones are no longer trusted\n\
+                 2. start each node: tidemark serve --config {dir}/nodes/1/node.toml\n\
+                 3. check the cluster: tidemark status --profile {dir}/profile.toml\n\
+                 4. move {dir}/ca/*.key to offline storage; no node needs them",
             plan.nodes.len(),
             plan.centres(),
             backup.digests.account,
@@ -138,10 +139,14 @@ fn anchors(path: &Path) -> Result<String, Failure> {
     Ok(text)
 }
 
-/// What the flags say, and else the backup.
-fn plan(flags: &Restore, settings: &NodeSettings, opened: &Opened) -> Result<Plan, Failure> {
+/// Plans the new cluster from the flags, with defaults from the backup.
+fn plan(
+    flags: &Restore,
+    settings: &NodeSettings,
+    opened: &VerifiedBackup,
+) -> Result<Plan, Failure> {
     let state = &opened.state;
-    let broken = || Failure::mismatch("the backup holds no founding");
+    let broken = || Failure::mismatch("the backup has no cluster definition; use another backup");
     let founding = state.founding().ok_or_else(broken)?;
     // As they are now: the primary's role may have moved since the founding.
     let centres = state.centres().ok_or_else(broken)?;
@@ -198,35 +203,35 @@ fn plan(flags: &Restore, settings: &NodeSettings, opened: &Opened) -> Result<Pla
     not_deleted(state, &init)?;
     let mut plan = init::plan(&init)?;
     plan.calendar = state.calendar().clone();
-    plan.simulated = begins(founding.simulated_clock, plan.simulated, opened)?;
+    plan.simulated = simulated_start(founding.simulated_clock, plan.simulated, opened)?;
     let now = plan.simulated.unwrap_or(plan.now);
     if now.plus(BEHIND_MS_MAX) < opened.backup.clock {
         let what = format!(
-            "the clock says {}, and the backup is of {}: time never goes backwards on a line",
-            time(now),
-            time(opened.backup.clock)
+            "the current time, {}, is earlier than the backup's, {}",
+            now, opened.backup.clock
         );
-        return Err(Failure::pre_check(what).next("set this machine's clock, or the simulated one"));
+        return Err(Failure::pre_check(what)
+            .next("correct this machine's clock, or pass a later --simulated-clock"));
     }
     Ok(plan)
 }
 
-/// Where a simulated clock goes on: only a cluster for drills is restored as one.
-fn begins(
+/// The start of the simulated clock, if the old cluster had one.
+fn simulated_start(
     simulated: bool,
     said: Option<UnixMs>,
-    opened: &Opened,
+    opened: &VerifiedBackup,
 ) -> Result<Option<UnixMs>, Failure> {
     match (simulated, said) {
         (true, said) => Ok(Some(said.unwrap_or(opened.backup.clock))),
         (false, None) => Ok(None),
         (false, Some(_)) => Err(Failure::usage(
-            "--simulated-clock: the backup is of a cluster with the machines' own clock",
+            "this backup is of a cluster on the real clock; remove --simulated-clock",
         )),
     }
 }
 
-/// Refuses ids that were used up: the cluster would refuse its own founding.
+/// Rejects deleted ids, which would fail the new cluster's bootstrap.
 fn not_deleted(state: &State, init: &Init) -> Result<(), Failure> {
     let named = |role: &'static str, ids: &[String]| {
         let ids = ids.iter();
@@ -240,10 +245,10 @@ fn not_deleted(state: &State, init: &Init) -> Result<(), Failure> {
         .filter(|known| known.deleted.is_some());
     match deleted.find(|known| all.contains(&known.holder.to_string())) {
         Some(known) => Err(Failure::usage(format!(
-            "{} was deleted, and nobody is called by its id again",
+            "{} was deleted, and its id cannot be reused",
             known.holder
         ))
-        .next("name another one")),
+        .next("choose another id")),
         None => Ok(()),
     }
 }
@@ -255,9 +260,9 @@ fn registered(state: &State, name: fn(&Registration) -> Option<String>) -> Vec<S
     live.filter_map(name).collect()
 }
 
-/// Writes the cluster beside its place, and puts it there once all of it is on the disk.
+/// Writes the cluster under a temporary name, fsyncs it, and renames it.
 fn write(plan: &Plan, base: &Base<'_>, folder: &Path) -> Result<ClusterId, Failure> {
-    // Without a slash at its end, behind which the other name would be inside.
+    // Drop a trailing slash, which would put the temporary name inside the directory.
     let folder = std::path::absolute(folder)
         .map_err(|error| file_failure("make", folder, &error))?
         .components()
@@ -282,7 +287,7 @@ fn write(plan: &Plan, base: &Base<'_>, folder: &Path) -> Result<ClusterId, Failu
     written
 }
 
-/// Makes a folder durable with all that is in it.
+/// Fsyncs a directory recursively.
 fn sync(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();

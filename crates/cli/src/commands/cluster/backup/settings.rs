@@ -7,8 +7,8 @@ use std::path::Path;
 
 use credential::evidence::backup::Deployment;
 
-use crate::args::cluster::DEFAULT_SERVER_NAME;
-use crate::commands::cluster::backup::args::Restore;
+use super::args::Restore;
+use crate::commands::setup::init::DEFAULT_SERVER_NAME;
 
 /// The settings of the new cluster's nodes.
 #[derive(Debug, PartialEq, Eq)]

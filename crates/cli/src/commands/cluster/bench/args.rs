@@ -7,53 +7,58 @@ use clap::{Args, Subcommand};
 
 use crate::args::duration;
 
-/// What is measured.
+/// Benchmark scenarios.
 #[derive(Debug, Subcommand)]
 pub enum Bench {
-    /// Small committed changes: an operator changes administrators' titles.
+    /// Measure small committed writes: an operator edits administrators' titles.
+    #[command(after_help = "Example:\n  tidemark bench change --clients 32")]
     Change(Run),
-    /// Checks of tokens, as back ends ask for them.
+    /// Measure token introspection by back ends.
+    #[command(after_help = "Example:\n  tidemark bench introspection --rate 1000,2000 --for 30s")]
     Introspection(Introspection),
-    /// Whole logins: password, one-time code, and out again.
+    /// Measure complete logins: password, one-time code and logout.
+    #[command(after_help = "Example:\n  tidemark bench login --people 600 --rate 10")]
     Login(Run),
-    /// Apps set up with a mailed code, the way of the mail included.
+    /// Measure authenticator app enrolment, including delivery of the mailed code.
+    #[command(after_help = "Example:\n  tidemark bench initiation --people 100")]
     Initiation(Run),
-    /// An ordinary day: 95 of 100 calls check a token, 4 are logins, 1 is a change.
+    /// Measure a typical day: 95% introspection, 4% logins and 1% writes.
+    #[command(after_help = "Example:\n  tidemark bench mixed --rate 500 --poisson --charts charts")]
     Mixed(Run),
-    /// Checks of passwords on this machine alone: the limit of its logins. Needs no cluster.
+    /// Measure password hashing on this machine, which limits login throughput. Needs no cluster.
+    #[command(after_help = "Example:\n  tidemark bench hashing --threads 4")]
     Hashing(Hashing),
 }
 
 /// Flags of a measurement of a cluster.
 #[derive(Debug, Clone, Args)]
 pub struct Run {
-    /// The profile file that `tidemark init` wrote: it takes two operators, a front end, a back end
-    /// and the folders of the mail. A firm is made for the run, and stays.
+    /// The profile from `tidemark init`, with two operators, a front end, a back end and the mail
+    /// directories. The run creates a participant and does not delete it.
     #[arg(long, env = "TIDEMARK_PROFILE", value_name = "FILE")]
     pub profile: PathBuf,
-    /// How many ask at once at most.
+    /// Maximum number of concurrent requests.
     #[arg(long, value_name = "NUMBER", default_value_t = 16,
           value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=4096))]
     pub clients: usize,
-    /// Calls a second, due by the clock whether or not the former ones were answered; with several,
-    /// one measurement for each. Without it, each client asks again as soon as it is answered.
+    /// Requests per second, sent on schedule regardless of responses (open loop). Each rate is a
+    /// separate run. Default: closed loop.
     #[arg(long, value_name = "NUMBER", value_delimiter = ',', value_parser = rate)]
     pub rate: Vec<f64>,
-    /// Calls come at random distances, as those of people do.
+    /// Use Poisson arrivals instead of even spacing.
     #[arg(long, requires = "rate")]
     pub poisson: bool,
-    /// How many people there are to log in or to set up an app. Each logs in once in 30 seconds: a
-    /// code counts once.
+    /// Number of test accounts. Each can log in once per 30 seconds, because codes are single-use.
     #[arg(long, value_name = "NUMBER", default_value_t = 200,
           value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=100_000))]
     pub people: usize,
-    /// Ask these nodes alone, not every node of the centre that serves.
+    /// Send requests only to these nodes. Default: every node of the serving centre.
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     pub nodes: Vec<u64>,
     /// How long.
     #[command(flatten)]
     pub time: Time,
-    /// Write charts of the latency over time, and over load, into this folder, as SVG.
+    /// Write SVG charts of latency over time and over load to this directory.
     #[arg(long, value_name = "DIR")]
     pub charts: Option<PathBuf>,
 }
@@ -61,10 +66,10 @@ pub struct Run {
 /// How long is measured.
 #[derive(Debug, Clone, Args)]
 pub struct Time {
-    /// How long calls are made before they are counted.
+    /// Warm-up time, which is not measured.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
     pub warm_up: Duration,
-    /// How long they are counted.
+    /// Measurement time.
     #[arg(long = "for", value_name = "TIME", default_value = "20s", value_parser = duration)]
     pub lasts: Duration,
 }
@@ -75,7 +80,7 @@ pub struct Introspection {
     /// The run.
     #[command(flatten)]
     pub run: Run,
-    /// Ask for answers that may be up to a second old.
+    /// Use local reads, which may be up to a second stale.
     #[arg(long)]
     pub local: bool,
 }
@@ -83,7 +88,7 @@ pub struct Introspection {
 /// Flags of `bench hashing`.
 #[derive(Debug, Clone, Args)]
 pub struct Hashing {
-    /// How many threads hash; one for each core if it is not said.
+    /// Number of hashing threads. Default: one per core.
     #[arg(long, value_name = "NUMBER",
           value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=1024))]
     pub threads: Option<usize>,
@@ -96,5 +101,7 @@ pub struct Hashing {
 fn rate(text: &str) -> Result<f64, String> {
     let read = text.parse().ok();
     read.filter(|rate| (0.1..=1e6).contains(rate))
-        .ok_or_else(|| format!("\"{text}\" is no rate: write calls a second, 0.1 to 1000000"))
+        .ok_or_else(|| {
+            format!("\"{text}\" is not a rate: expected 0.1 to 1000000 requests per second")
+        })
 }

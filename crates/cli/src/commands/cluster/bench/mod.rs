@@ -1,4 +1,4 @@
-//! `bench`: a load is offered, and what came of it is shown.
+//! `bench`: generates load, and reports throughput and latency.
 
 pub mod args;
 
@@ -7,11 +7,11 @@ use std::sync::atomic::AtomicUsize;
 
 use proto::token::v1::Freshness;
 
+use self::args::{Bench, Hashing as Threads, Run};
 use crate::bench::{
     Arrivals, Change, Crowd, Hashing, Initiation, Introspection, Login, Measured, Mixed, Plan,
     Work, offer, plot,
 };
-use crate::commands::cluster::bench::args::{Bench, Hashing as Threads, Run};
 use crate::exit::{Exit, Failure};
 use crate::profile::Profile;
 use crate::render::{Output, Table};
@@ -24,7 +24,7 @@ const SEED: u64 = 1;
 /// Measures.
 ///
 /// # Errors
-/// What went wrong, with its exit code; 6 if a call had no good answer.
+/// Exit code 6 if any request failed.
 pub async fn run(flags: &Bench, output: Output) -> Result<(), Failure> {
     match flags {
         Bench::Hashing(flags) => hashing(flags, output).await,
@@ -70,7 +70,7 @@ pub async fn run(flags: &Bench, output: Output) -> Result<(), Failure> {
 async fn crowd(run: &Run, people: usize, output: Output) -> Result<Arc<Crowd>, Failure> {
     let crowd = Arc::new(Crowd::of(&Profile::read(&run.profile)?, &run.nodes).await?);
     output.talk(&format!(
-        "participant {} is made for this, and stays",
+        "creating test participant {}; it remains after the run",
         crowd.firm()
     ));
     crowd.gather(people, output).await?;
@@ -129,13 +129,13 @@ fn show(scenario: &str, runs: &[Measured], output: Output) -> Result<(), Failure
     let document = serde_json::json!({ "scenario": scenario, "cores": cores(), "runs": runs });
     output.data(&document, || {
         let mut table = Table::new(&[
-            "ASKED/S",
-            "ANSWERED/S",
+            "OFFERED/S",
+            "COMPLETED/S",
             "MEDIAN",
             "P90",
             "P99",
             "P99.9",
-            "WORST",
+            "MAX",
             "GAP",
             "FAILED",
         ]);
@@ -169,7 +169,8 @@ fn show(scenario: &str, runs: &[Measured], output: Output) -> Result<(), Failure
     Err(Failure::new(
         Exit::Loss,
         format!(
-            "{lacking} calls had no good answer: {}; {never} were never made",
+            "{lacking} requests failed: {}; {never} were never sent. Lower --rate, or check \
+                 tidemark status",
             why.join(", ")
         ),
     ))

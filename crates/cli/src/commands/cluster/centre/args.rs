@@ -5,30 +5,43 @@ use domain::topology::promotion::Loss;
 
 use crate::args::{Change, Confirm, Connection};
 
-/// Acts on the roles of the centres.
+/// Commands that move the primary role between the centres.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Centre {
-    /// Make the other centre the primary, with nothing lost.
+    /// Make the other centre the primary without data loss. Both centres must be up.
+    #[command(after_help = "Example:\n  tidemark centre switchover --to west --reason maintenance")]
     Switchover(Switchover),
-    /// Go on at this centre without the primary, with a new main line; it takes two operators.
+    /// Fail over to the secondary after the primary is lost. Needs two operators.
+    ///
+    /// Freezes the secondary's nodes and shows the possible data loss before it prompts. Both
+    /// operators run the same command against the same node.
+    #[command(
+        after_help = "Example:\n  tidemark centre promote --to west --reason \"east is down\" \
+             --dry-run\n  tidemark centre promote --to west --reason \"east is down\" \
+             --accept-loss unknown --as alice"
+    )]
     Promote(Promote),
-    /// Take the seals of a promotion back that was not done.
+    /// Unfreeze a centre's nodes after a promotion that was not completed.
+    #[command(after_help = "Example:\n  tidemark centre release --centre west")]
     Release(Release),
-    /// Bring an old primary's nodes back, wiped, as the secondary; it takes two operators.
+    /// Wipe a former primary's nodes and add them back as the secondary. Needs two operators.
+    #[command(
+        after_help = "Example:\n  tidemark centre reinstate --centre east --out lost.json --reason repaired"
+    )]
     Reinstate(Reinstate),
 }
 
 /// Flags of `centre reinstate`.
 #[derive(Debug, Clone, Args)]
 pub struct Reinstate {
-    /// The centre whose nodes come back.
+    /// The former primary.
     #[arg(long, value_name = "CENTRE")]
     pub centre: String,
-    /// The nodes that are lost for good, where half of them or fewer answer: what only they had
-    /// answered is on no list, and they do not come back.
+    /// Nodes that are permanently lost; required unless a majority responds. They are not added
+    /// back, and writes that only they held cannot be listed.
     #[arg(long, value_name = "NUMBER,…", value_delimiter = ',')]
     pub name_dead: Vec<u64>,
-    /// Write what is dropped to a file, as JSON.
+    /// Save the audit records of the lost writes to this JSON file.
     #[arg(long, value_name = "FILE")]
     pub out: Option<std::path::PathBuf>,
     #[command(flatten)]
@@ -45,23 +58,23 @@ pub struct Promote {
     /// The centre that becomes the primary.
     #[arg(long, value_name = "CENTRE")]
     pub to: String,
-    /// The loss that is accepted, by name: 0, at most so many entries of the log, or unknown.
+    /// The data loss that you accept: 0, a maximum number of log entries, or unknown.
     #[arg(long, value_name = "0|NUMBER|unknown", value_parser = accepted_loss)]
     pub accept_loss: Option<Loss>,
-    /// Go on even if the old primary cannot be shown to have stopped: both may serve then.
+    /// Continue even if the old primary cannot be fenced. Both centres may then serve at once.
     #[arg(long)]
     pub accept_split_brain: bool,
-    /// The nodes of the centre that do not answer, where they are half of it or more: they are given
-    /// up, and come back only wiped.
+    /// Unreachable nodes to exclude; required unless a majority of the centre responds. They must
+    /// be wiped before they rejoin.
     #[arg(long, value_name = "NUMBER,…", value_delimiter = ',')]
     pub name_dead: Vec<u64>,
-    /// Seal and look, then take the seals back: nothing that stays is changed.
+    /// Freeze the nodes, show the possible data loss, and unfreeze them again.
     #[arg(long)]
     pub dry_run: bool,
-    /// End with 0, not 8, when the centre is the primary already.
+    /// Exit with 0, not 8, if the centre is already the primary.
     #[arg(long)]
     pub ok_if_done: bool,
-    /// Why, for the certificate and the audit.
+    /// The reason, recorded in the promotion order and the audit trail.
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
     #[command(flatten)]
@@ -77,20 +90,20 @@ fn accepted_loss(text: &str) -> Result<Loss, String> {
         entries => entries
             .parse()
             .map(Loss::AtMost)
-            .map_err(|_| format!("\"{text}\" is no loss: 0, a number of entries, or unknown")),
+            .map_err(|_| "expected 0, a number of entries, or unknown".to_owned()),
     }
 }
 
 /// Flags of `centre release`.
 #[derive(Debug, Clone, Args)]
 pub struct Release {
-    /// The centre whose nodes go on with the main line.
+    /// The centre to unfreeze.
     #[arg(long, value_name = "CENTRE")]
     pub centre: String,
-    /// Say which nodes are sealed, and change nothing.
+    /// List the frozen nodes, and change nothing.
     #[arg(long)]
     pub dry_run: bool,
-    /// Why, for the log.
+    /// The reason, recorded in the nodes' logs.
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub reason: String,
     #[command(flatten)]

@@ -1,5 +1,5 @@
-//! What an old primary alone answered, shown and written before its nodes are wiped: all of it, page
-//! by page, and checked against what two operators sign.
+//! Lists the writes that only the old primary holds, before its nodes are wiped. The list is
+//! checked against the audit head that the operators sign.
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -11,9 +11,18 @@ use proto::operator::v1::{AssessReinstatementResponse, DroppedTail};
 use crate::commands::access::audit::list::{cells, document};
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, told};
+use crate::render::refusal::malformed;
 use crate::render::{Output, Table};
 
-const HEADINGS: [&str; 7] = ["ROW", "TIME", "WHAT", "BY", "ABOUT", "DETAIL", "COMMITTED"];
+const HEADINGS: [&str; 7] = [
+    "ROW",
+    "TIME",
+    "EVENT",
+    "BY",
+    "SUBJECT",
+    "DETAIL",
+    "COMMITTED",
+];
 /// Records that are asked for at once.
 const PAGE: i32 = 1_000;
 
@@ -24,7 +33,7 @@ fn table(records: &[AuditEvent], uncommitted_from: u64) -> String {
         let committed = if record.sequence < uncommitted_from {
             "yes"
         } else {
-            "not known"
+            "unknown"
         };
         table.row([row, time, what, by, about, detail, committed.to_owned()]);
     }
@@ -32,12 +41,12 @@ fn table(records: &[AuditEvent], uncommitted_from: u64) -> String {
 }
 
 /// The file that takes what is dropped: one JSON document, written as the records come.
-struct Written {
+struct RecordFile {
     file: BufWriter<File>,
     first: bool,
 }
 
-impl Written {
+impl RecordFile {
     fn begin(path: &Path, found: &AssessReinstatementResponse) -> Result<Self, Failure> {
         let file = File::create(path).map_err(|error| file_failure("write", path, &error))?;
         let mut written = Self {
@@ -88,7 +97,7 @@ impl Written {
 fn tail(found: &AssessReinstatementResponse) -> Result<&DroppedTail, Failure> {
     let change = found.change.as_ref();
     let tail = change.and_then(|change| change.tail.as_ref());
-    tail.ok_or_else(|| Failure::internal("the node answers without what is dropped"))
+    tail.ok_or_else(|| malformed("list of dropped records"))
 }
 
 /// Shows every record that is dropped, or writes them all to the file and shows the first page.
@@ -96,14 +105,14 @@ fn tail(found: &AssessReinstatementResponse) -> Result<&DroppedTail, Failure> {
 /// # Errors
 /// If the node does not answer, the file cannot be written, or what came is not all of what was
 /// described.
-pub(super) async fn tell(
+pub(super) async fn report(
     operator: &Operator,
     found: &AssessReinstatementResponse,
     out: Option<&Path>,
     output: Output,
 ) -> Result<(), Failure> {
     let mut written = match out {
-        Some(path) => Some((path, Written::begin(path, found)?)),
+        Some(path) => Some((path, RecordFile::begin(path, found)?)),
         None => None,
     };
     let (mut count, mut last) = (0_u64, None);
@@ -134,10 +143,10 @@ pub(super) async fn tell(
     let described = &tail(found)?.head_hash;
     if count != found.record_count || last.is_some_and(|last| last != *described) {
         return Err(Failure::mismatch(format!(
-            "{count} records came, and {} are dropped: the list is not whole",
+            "the list of dropped records failed verification: received {count}, expected {}",
             found.record_count
         ))
-        .next("look again, at another node of the primary with --node"));
+        .next("run the command again with --node set to another node of the primary"));
     }
     if let Some((path, written)) = written {
         written.end(path)?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use proto::operator::v1::{CentreRole, GetStatusResponse};
 
-use super::release::by_hand;
+use super::release::release_command;
 use crate::args::Connection;
 use crate::exit::{Exit, Failure};
 use crate::operator::Operator;
@@ -40,8 +40,10 @@ pub(super) async fn already_primary(
     }
     if status.sealed_epoch > 0 {
         let what = format!("{centre} is frozen for a promotion of the other centre");
-        return Failure::pre_check(what)
-            .next(format!("finish that promotion, or run {}", by_hand(centre)));
+        return Failure::pre_check(what).next(format!(
+            "finish that promotion, or run {}",
+            release_command(centre)
+        ));
     }
     Failure::new(Exit::Already, format!("{centre} is the primary"))
 }

@@ -1,11 +1,11 @@
-//! `centre`: which centre is the primary, and moving that role. Every check is shown before the
-//! question, the centres before and after the act.
+//! `centre`: moves the primary role between the centres.
 
 use proto::operator::v1::{
     CentreRole, Check, CheckSwitchoverRequest, GetStatusResponse, SwitchoverRequest, Verdict,
 };
 
-use crate::commands::cluster::centre::args::{Centre, Switchover};
+use self::args::{Centre, Switchover};
+use super::format::millis;
 use crate::commands::sessions::calendar;
 use crate::commands::{already, confirmed, well_if_done};
 use crate::exit::{Exit, Failure};
@@ -23,7 +23,7 @@ pub mod terms;
 /// Moves the primary's role.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Centre, output: Output) -> Result<(), Failure> {
     match flags {
         Centre::Switchover(flags) => {
@@ -48,7 +48,7 @@ fn word(verdict: Verdict) -> &'static str {
     }
 }
 
-fn checked(checks: &[Check]) -> String {
+fn checks_table(checks: &[Check]) -> String {
     let mut table = Table::new(&["CHECK", "VERDICT", "FOUND"]);
     for check in checks {
         table.row([
@@ -120,15 +120,16 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
             "primary": found.primary, "to": flags.to, "ready": failed.is_empty(),
             "checks": documents(&found.checks),
         });
-        output.data(&document, || checked(&found.checks))?;
+        output.data(&document, || checks_table(&found.checks))?;
         output.talk("dry run: nothing was changed");
         return match failed.as_slice() {
             [] => Ok(()),
-            [..] => Err(Failure::pre_check("a check failed; nothing was changed")),
+            [..] => Err(Failure::pre_check("a check failed; nothing was changed")
+                .next("fix each ERROR above, then run the command again")),
         };
     }
-    output.talk(&checked(&found.checks));
-    // A repeat under the request id of the first call is judged by what that call did.
+    output.talk(&checks_table(&found.checks));
+    // A retry with the original request id must get the original result.
     if let ([first, ..], None) = (failed.as_slice(), flags.change.request_id) {
         if found.primary == flags.to {
             return Err(Failure::new(
@@ -136,16 +137,18 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
                 format!("{} is the primary", flags.to),
             ));
         }
-        return Err(Failure::pre_check(format!(
-            "{}; nothing was changed",
-            first.text
-        )));
+        return Err(
+            Failure::pre_check(format!("{}; nothing was changed", first.text)).next(format!(
+                "fix it, then check with tidemark centre switchover --to {} --dry-run",
+                flags.to
+            )),
+        );
     }
     confirmed(
         &flags.confirm,
         &flags.to,
         &format!(
-            "{} becomes the primary in place of {}: logins fail for a moment, nothing is lost.",
+            "{} will replace {} as the primary. Logins fail briefly; no data is lost.",
             flags.to, found.primary
         ),
         output,
@@ -162,14 +165,13 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
     };
     let answer = node.change(id, &flags.change, message, ask).await?;
     output.talk(&topology(&node.status().await?));
-    calendar::after_the_role_moved(&node, output).await;
-    let took = answer.duration.unwrap_or_default();
-    let ms = took.seconds.saturating_mul(1_000) + i64::from(took.nanos) / 1_000_000;
+    calendar::warn_after_role_change(&node, output).await;
+    let ms = millis(answer.duration);
     let document = serde_json::json!({
         "primary": answer.primary, "duration_ms": ms,
         "start": answer.start_log_id.map(|at| at.index),
     });
     output.data(&document, || {
-        format!("{} is the primary, after {ms} ms", answer.primary)
+        format!("{} is the primary (took {ms} ms)", answer.primary)
     })
 }

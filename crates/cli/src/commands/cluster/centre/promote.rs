@@ -1,10 +1,12 @@
-//! `centre promote`: seal, read, show what there is and what can be claimed of the loss, then ask.
-//! Two operators sign the same terms at the same node; the second call does it.
+//! `centre promote`: fails over to the secondary.
+//!
+//! It freezes the nodes, shows the possible data loss, and prompts. Two operators sign the same
+//! terms at the same node; the second signature starts the promotion.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::topology::promotion::Loss as Accepted;
+use domain::topology::promotion::Loss as AcceptedLoss;
 use prost_types::Timestamp;
 use proto::line::v1::LogId;
 use proto::operator::v1::{
@@ -12,18 +14,20 @@ use proto::operator::v1::{
     PromotionTerms,
 };
 
+use super::args::Promote;
 use super::former_primary;
-use super::release::{by_hand, released};
+use super::release::{release_command, unfreeze};
 use crate::approval::Seen;
-use crate::commands::cluster::centre::args::Promote;
 use crate::commands::cluster::centre::terms;
+use crate::commands::cluster::format::{duration, listed, millis};
 use crate::commands::confirmed;
 use crate::commands::sessions::calendar;
-use crate::drill::words;
 use crate::exit::{Exit, Failure};
 use crate::interrupt::Interrupts;
 use crate::operator::{Operator, acted, told};
+use crate::render::refusal::malformed;
 use crate::render::{Output, Table};
+use crate::wire;
 
 /// How long the prompt may keep the centre frozen. A dead SSH connection sends no hang-up.
 const PROMPT_MAX: Duration = Duration::from_secs(10 * 60);
@@ -52,21 +56,17 @@ fn entry(at: Option<&LogId>) -> String {
 
 /// How long ago that was, by the clock of the answering node.
 fn age(at: Option<&Timestamp>, now: Option<&Timestamp>) -> String {
-    let ms = |at: &Timestamp| i128::from(at.seconds) * 1_000 + i128::from(at.nanos) / 1_000_000;
-    match (at, now) {
-        (Some(at), Some(now)) => {
-            let ms = (ms(now) - ms(at)).max(0);
-            format!("{}.{} s", ms / 1_000, ms % 1_000 / 100)
-        }
-        _ => "-".to_owned(),
-    }
+    at.and(now).map_or_else(
+        || "-".to_owned(),
+        |_| duration(wire::unix_ms(now).since(wire::unix_ms(at))),
+    )
 }
 
 fn evidence(found: &AssessPromotionResponse) -> String {
     let heads = [
         "NODE",
-        "SEALED",
-        "LAST",
+        "FROZEN",
+        "LAST ENTRY",
         "COMMITTED",
         "CLOCK",
         "AGE",
@@ -87,7 +87,7 @@ fn evidence(found: &AssessPromotionResponse) -> String {
             sealed,
             entry(node.last_log_id.as_ref()),
             entry(node.applied_log_id.as_ref()),
-            words::local(node.clock_time.as_ref()),
+            wire::local(node.clock_time.as_ref()),
             age(node.clock_time.as_ref(), found.now_time.as_ref()),
             node.digest.chars().take(12).collect(),
         ]);
@@ -95,9 +95,9 @@ fn evidence(found: &AssessPromotionResponse) -> String {
     table.text()
 }
 
-/// What is gone on from and not known to be committed.
+/// Entries that the promotion keeps although they may not have been committed.
 fn uncommitted(found: &AssessPromotionResponse) -> String {
-    let mut table = Table::new(&["ENTRY", "TIME", "WHAT", "BY", "ABOUT"]);
+    let mut table = Table::new(&["ENTRY", "TIME", "EVENT", "BY", "SUBJECT"]);
     for of in &found.uncommitted {
         let about = match (of.account.as_str(), of.participant.as_str()) {
             ("", "") => "-",
@@ -106,7 +106,7 @@ fn uncommitted(found: &AssessPromotionResponse) -> String {
         };
         table.row([
             entry(of.log_id.as_ref()),
-            words::local(of.time.as_ref()),
+            wire::local(of.time.as_ref()),
             of.what.clone(),
             of.by.clone(),
             about.to_owned(),
@@ -115,45 +115,39 @@ fn uncommitted(found: &AssessPromotionResponse) -> String {
     table.text()
 }
 
-pub(super) fn listed(nodes: &[u64]) -> String {
-    let names: Vec<String> = nodes.iter().map(u64::to_string).collect();
-    names.join(", ")
-}
-
-/// What the operator accepts of the loss, once what can be claimed was shown.
+/// Checks `--accept-loss` against the assessed loss.
 fn accepted(
     flags: &Promote,
     found: &AssessPromotionResponse,
     claim: Loss,
-) -> Result<Accepted, Failure> {
+) -> Result<AcceptedLoss, Failure> {
     let why = &found.claim_reason;
     match (flags.accept_loss, claim, found.best_loss()) {
-        (None, Loss::None, _) => Ok(Accepted::None),
+        (None, Loss::None, _) => Ok(AcceptedLoss::None),
         (None, _, best) => {
             let or_none = match best {
-                Loss::None => {
-                    "--accept-loss=0 (refused, with nothing done, if it turns out more), "
-                }
+                Loss::None => "--accept-loss=0 (aborts unless zero loss is confirmed) or ",
                 Loss::AtMost | Loss::Unknown | Loss::Unspecified => "",
             };
             Err(
-                Failure::usage(format!("the loss is unknown: {why}; nothing was promoted")).next(
-                    format!("accept it by name with {or_none}--accept-loss=unknown"),
+                Failure::usage(format!("data loss is unknown: {why}; nothing was promoted")).next(
+                    format!("run the command again with {or_none}--accept-loss=unknown"),
                 ),
             )
         }
         // What the old primary has is known once it has stopped.
-        (Some(Accepted::None), _, Loss::None) => Ok(Accepted::None),
-        (Some(Accepted::None), _, _) => Err(Failure::pre_check(format!(
-            "a loss of 0 cannot be claimed: {why}; nothing was promoted"
-        ))),
+        (Some(AcceptedLoss::None), _, Loss::None) => Ok(AcceptedLoss::None),
+        (Some(AcceptedLoss::None), _, _) => Err(Failure::pre_check(format!(
+            "zero data loss cannot be guaranteed: {why}; nothing was promoted"
+        ))
+        .next("to accept the loss, run the command again with --accept-loss=unknown")),
         (Some(accepted), _, _) => Ok(accepted),
     }
 }
 
-/// Without most of its nodes a centre goes on only if the others are named dead: they may be alive,
-/// and promoted by somebody else.
-fn named_dead(flags: &Promote, terms: &PromotionTerms) -> Result<(), Failure> {
+/// Without a majority, the missing nodes must be named: they could be running, and be promoted
+/// separately.
+fn check_dead_nodes(flags: &Promote, terms: &PromotionTerms) -> Result<(), Failure> {
     let gone: BTreeSet<u64> = terms.left_out_node_ids.iter().copied().collect();
     let named: BTreeSet<u64> = flags.name_dead.iter().copied().collect();
     let is_most = terms.voters.len() > gone.len();
@@ -163,69 +157,73 @@ fn named_dead(flags: &Promote, terms: &PromotionTerms) -> Result<(), Failure> {
     let gone: Vec<u64> = gone.into_iter().collect();
     if gone.is_empty() {
         return Err(Failure::usage(
-            "every node answers: none is named dead; nothing was promoted",
-        ));
+            "every node is reachable, so none can be declared dead; nothing was promoted",
+        )
+        .next("run the command again without --name-dead"));
     }
     let what = format!(
-        "node {} of {} does not answer; promoted without, it is given up for dead, and comes back \
-         only wiped. Nothing was promoted",
+        "node {} of {} is unreachable. To promote without it, you must declare it dead; it \
+             must then be wiped before it rejoins. Nothing was promoted",
         listed(&gone),
         flags.to
     );
     let names: Vec<String> = gone.iter().map(u64::to_string).collect();
     Err(Failure::usage(what).next(format!(
-        "start it, or be sure that it stays off, and say --name-dead {}",
+        "start it, or make sure that it stays off and add --name-dead {}",
         names.join(",")
     )))
 }
 
 /// Tells what was found.
-fn tell(found: &AssessPromotionResponse, terms: &PromotionTerms, output: Output) {
+fn print_assessment(found: &AssessPromotionResponse, terms: &PromotionTerms, output: Output) {
     output.talk(&evidence(found));
     if found.uncommitted_count > 0 {
         output.talk(&format!(
-            "not known to be committed, and gone on from ({}):",
+            "{} entries may not have been committed, and will be kept:",
             found.uncommitted_count
         ));
         output.talk(&uncommitted(found));
     }
     output.talk(&format!(
-        "would go on from entry {} in epoch {}; loss that can be claimed: {} ({})",
+        "promotion point: entry {}, new epoch {}\ndata loss: {} ({})",
         entry(terms.boundary.as_ref()),
         terms.epoch,
         terms_loss(terms),
         found.claim_reason
     ));
     if found.best_loss() == Loss::None && terms.accepted_loss() != Loss::None {
-        output
-            .talk("0 if the old primary stops when it is asked, and had not given this centre up");
+        output.talk(
+            "data loss is 0 if the old primary acknowledges fencing and was still \
+                 replicating synchronously",
+        );
     }
     match found.primary_heard_node_ids.as_slice() {
         [] if found.contested => output.talk(&format!(
-            "the other line of this epoch was begun by nodes of {} that do not answer",
+            "a competing main line for this epoch was started by unreachable nodes of {}",
             found.primary
         )),
-        [] => output.talk(&format!("{} does not answer", found.primary)),
+        [] => output.talk(&format!("{} is unreachable", found.primary)),
         heard if found.contested => output.talk(&format!(
-            "the other line of this epoch was begun by node {} of {}",
+            "a competing main line for this epoch was started by node {} of {}",
             listed(heard),
             found.primary
         )),
         heard => output.talk(&format!(
-            "node {} of {} answers still: try tidemark centre switchover first",
+            "node {} of {} is still reachable: try tidemark centre switchover first, which \
+                 loses no data",
             listed(heard),
             found.primary
         )),
     }
 }
 
-/// Promotes. What ends before a signature leaves no seal that was not there before.
+/// Runs the promotion. If it ends before the signature, it unfreezes the nodes that it froze.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> {
     match &flags.confirm.confirm {
-        // Nobody is asked in vain, and nothing sealed for it.
+        // Fail before freezing anything if the confirmation cannot succeed.
         None if !flags.dry_run && !output.can_ask() => {
             confirmed(&flags.confirm, &flags.to, "", output)?;
         }
@@ -239,7 +237,7 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
     output.talk(&super::topology(&status));
     // The assessment freezes nodes, so a signal during it must wait until they can be released.
     let mut interrupts = Interrupts::catch()?;
-    output.talk(&format!("sealing the nodes of {}", flags.to));
+    output.talk(&format!("freezing the nodes of {}", flags.to));
     let assessed = node
         .centre()
         .assess_promotion(node.request(AssessPromotionRequest {}, Some(&flags.reason)))
@@ -253,8 +251,8 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
         // It may have sealed some before it was given up.
         Err(failure) if failure.exit == Exit::Unknown => {
             return Err(failure.next(format!(
-                "repeat it; or take back what it sealed: {}",
-                by_hand(&flags.to)
+                "run the command again, or unfreeze the nodes: {}",
+                release_command(&flags.to)
             )));
         }
         Err(failure) => return Err(failure),
@@ -263,17 +261,17 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
         Ok(Some(message)) => message,
         ended => {
             let back = match found.was_sealed {
-                true => Ok("the seals that were there stand".to_owned()),
-                false => taken_back(&node, flags, &found).await,
+                true => Ok("the nodes were already frozen and remain so".to_owned()),
+                false => undo_freeze(&node, flags, &found).await,
             };
             return match (ended, back) {
-                (Ok(_), Ok(back)) => dry(&found, &back, output),
-                (Ok(_), Err(left)) => Err(left.next(by_hand(&flags.to))),
+                (Ok(_), Ok(back)) => print_dry_run(&found, &back, output),
+                (Ok(_), Err(left)) => Err(left.next(release_command(&flags.to))),
                 (Err(failure), Ok(back)) => {
                     output.talk(&back);
                     Err(failure)
                 }
-                (Err(failure), Err(left)) => Err(both(failure, &left, &flags.to)),
+                (Err(failure), Err(left)) => Err(with_unfreeze_failure(failure, &left, &flags.to)),
             };
         }
     };
@@ -282,22 +280,22 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
     let answer = tokio::select! {
         answer = promoted => acted(answer)?,
         // It was asked for, and goes on there or does not.
-        () = interrupts.recv() => return Err(cut_off(&flags.to, node.node())),
+        () = interrupts.recv() => return Err(interrupted_after_approval(&flags.to, node.node())),
     };
     if !answer.primary.is_empty() {
         output.talk(&super::topology(&node.status().await?));
-        calendar::after_the_role_moved(&node, output).await;
+        calendar::warn_after_role_change(&node, output).await;
     }
     show(&answer, node.node(), output)
 }
 
-/// What went wrong, and that the seals stand besides.
-fn both(failure: Failure, left: &Failure, centre: &str) -> Failure {
+/// Adds a failure to unfreeze to the original failure.
+fn with_unfreeze_failure(failure: Failure, left: &Failure, centre: &str) -> Failure {
     let next = failure.next.iter().cloned();
-    let next: Vec<String> = [by_hand(centre)].into_iter().chain(next).collect();
+    let next: Vec<String> = [release_command(centre)].into_iter().chain(next).collect();
     Failure {
         what: format!(
-            "{}; and the seals could not be taken back: {}",
+            "{}; unfreezing the nodes also failed: {}",
             failure.what, left.what
         ),
         next: Some(next.join("; then ")),
@@ -305,13 +303,15 @@ fn both(failure: Failure, left: &Failure, centre: &str) -> Failure {
     }
 }
 
-/// Whoever interrupts after the signature does not know what came of it.
-fn cut_off(centre: &str, node: u64) -> Failure {
-    let what = format!("interrupted after the signature: {centre} may be promoted, or may be yet");
+/// After the signature, an interrupt leaves the outcome unknown.
+fn interrupted_after_approval(centre: &str, node: u64) -> Failure {
+    let what = format!(
+        "interrupted after your approval was sent: the promotion of {centre} may still complete"
+    );
     Failure::new(Exit::Unknown, what).next(format!(
-        "tidemark status --node {node}; the same command again with --node {node} goes on with what \
-         was begun, and {} gives it up",
-        by_hand(centre)
+        "check with tidemark status --node {node}; to resume, run the same command with \
+             --node {node}; to cancel, run {}",
+        release_command(centre)
     ))
 }
 
@@ -331,7 +331,7 @@ async fn signed(
         () = interrupts.recv() => {
             Err(Failure::new(Exit::Refused, "interrupted; nothing was promoted"))
         }
-        decided = decided => decided.map_err(|_| Failure::internal("the decision broke off"))?,
+        decided = decided => decided.map_err(|_| Failure::internal("the confirmation prompt failed; nothing was promoted"))?,
         () = tokio::time::sleep(PROMPT_MAX) => {
             Err(Failure::usage("not confirmed within 10 minutes; nothing was promoted"))
         }
@@ -347,24 +347,24 @@ async fn signed(
     }))
 }
 
-/// Takes back what the assessment sealed, and says what came of it.
-async fn taken_back(
+/// Unfreezes the nodes that the assessment froze, and describes the result.
+async fn undo_freeze(
     node: &Operator,
     flags: &Promote,
     found: &AssessPromotionResponse,
 ) -> Result<String, Failure> {
-    let answer = told(released(node, &flags.reason).await)?;
+    let answer = told(unfreeze(node, &flags.reason).await)?;
     let sealed = found.nodes.iter().filter(|node| node.problem.is_empty());
     let left: Vec<u64> = sealed
         .map(|node| node.node_id)
         .filter(|node| !answer.node_ids.contains(node))
         .collect();
     Ok(match left.as_slice() {
-        [] => "the seals were taken back".to_owned(),
+        [] => "the nodes were unfrozen".to_owned(),
         left => format!(
-            "the seals were taken back, but not that of node {}: {}",
+            "node {} is still frozen (run {})",
             listed(left),
-            by_hand(&flags.to)
+            release_command(&flags.to)
         ),
     })
 }
@@ -378,17 +378,17 @@ fn decided(
     let terms = found
         .terms
         .clone()
-        .ok_or_else(|| Failure::internal("the node answers without terms"))?;
-    tell(found, &terms, output);
+        .ok_or_else(|| malformed("promotion terms"))?;
+    print_assessment(found, &terms, output);
     if flags.dry_run {
         return Ok(None);
     }
-    named_dead(flags, &terms)?;
+    check_dead_nodes(flags, &terms)?;
     let (accepted_loss, accepted_loss_entries) =
         match accepted(flags, found, terms.accepted_loss())? {
-            Accepted::None => (Loss::None, 0),
-            Accepted::AtMost(entries) => (Loss::AtMost, entries),
-            Accepted::Unknown => (Loss::Unknown, 0),
+            AcceptedLoss::None => (Loss::None, 0),
+            AcceptedLoss::AtMost(entries) => (Loss::AtMost, entries),
+            AcceptedLoss::Unknown => (Loss::Unknown, 0),
         };
     let terms = PromotionTerms {
         accepted_loss: accepted_loss.into(),
@@ -399,8 +399,8 @@ fn decided(
     };
     if let Some(waiting) = found.waiting.as_ref().filter(|waiting| **waiting != terms) {
         output.talk(&format!(
-            "other terms wait here, signed by {}: loss {}, split brain {}, \"{}\"; signing these \
-             begins anew",
+            "{} approved different terms: loss {}, split brain {}, reason \"{}\". If you \
+                 continue, that approval is discarded.",
             found.approvers.join(", "),
             terms_loss(waiting),
             if waiting.accept_split_brain {
@@ -415,7 +415,8 @@ fn decided(
         &flags.confirm,
         &flags.to,
         &format!(
-            "{} goes on without {}: every token ends, and {} comes back only wiped.",
+            "{} will replace {} as the primary. All users are logged out, and {} must be \
+                 wiped before it rejoins.",
             flags.to, found.primary, found.primary
         ),
         output,
@@ -423,7 +424,11 @@ fn decided(
     Ok(Some(terms))
 }
 
-fn dry(found: &AssessPromotionResponse, back: &str, output: Output) -> Result<(), Failure> {
+fn print_dry_run(
+    found: &AssessPromotionResponse,
+    back: &str,
+    output: Output,
+) -> Result<(), Failure> {
     let terms = found.terms.clone().unwrap_or_default();
     let document = serde_json::json!({
         "epoch": terms.epoch,
@@ -451,8 +456,7 @@ fn fence(of: Fence) -> &'static str {
 
 fn show(answer: &PromoteResponse, node: u64, output: Output) -> Result<(), Failure> {
     let done = !answer.primary.is_empty();
-    let took = answer.duration.unwrap_or_default();
-    let ms = took.seconds.saturating_mul(1_000) + i64::from(took.nanos) / 1_000_000;
+    let ms = millis(answer.duration);
     let document = serde_json::json!({
         "done": done, "approvals": answer.approval_count, "needed": answer.needed_count,
         "primary": done.then_some(&answer.primary),
@@ -463,7 +467,7 @@ fn show(answer: &PromoteResponse, node: u64, output: Output) -> Result<(), Failu
     output.data(&document, || {
         if done {
             format!(
-                "{} is the primary, after {ms} ms; fence: {}; loss: {} ({})",
+                "{} is the primary (took {ms} ms)\nfencing: {}\ndata loss: {} ({})",
                 answer.primary,
                 fence(answer.fence()),
                 loss(answer.loss(), answer.loss_entries),
@@ -471,26 +475,25 @@ fn show(answer: &PromoteResponse, node: u64, output: Output) -> Result<(), Failu
             )
         } else {
             format!(
-                "{} of {} operators have signed; another signs the same with --as, --node {node}",
+                "{} of {} operators have approved; nothing is promoted yet\n\
+                     next: a second operator runs the same command with --as NAME --node {node}",
                 answer.approval_count, answer.needed_count
             )
         }
     })?;
-    match (done, answer.fence(), answer.loss()) {
-        (false, _, _) | (true, Fence::Acknowledged | Fence::Hook, Loss::None) => Ok(()),
-        (true, Fence::None, _) => Err(Failure::new(
-            Exit::Loss,
-            "done, and the old primary was not shown to have stopped: both may serve",
-        )),
-        (true, _, Loss::AtMost) => Err(Failure::new(
-            Exit::Loss,
-            "done, with a loss of which nobody here can know more than its bound",
-        )),
-        (true, _, _) => Err(Failure::new(
-            Exit::Loss,
-            "done, with a loss that nobody here can know",
-        )),
-    }
+    let (problem, first) = match (done, answer.fence(), answer.loss()) {
+        (false, _, _) | (true, Fence::Acknowledged | Fence::Hook, Loss::None) => return Ok(()),
+        (true, Fence::None, _) => (
+            "the old primary was not fenced: both centres may be serving",
+            "stop the old primary's nodes now; ",
+        ),
+        (true, _, Loss::AtMost) => ("writes may be lost, up to the limit shown", ""),
+        (true, _, _) => ("the data loss is unknown", ""),
+    };
+    let next = format!(
+        "{first}once the old primary is repaired, tidemark centre reinstate lists the lost writes"
+    );
+    Err(Failure::new(Exit::Loss, format!("promoted, but {problem}")).next(next))
 }
 
 #[cfg(test)]
@@ -498,15 +501,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seals_that_stay_do_not_hide_why_nothing_was_promoted() {
+    fn a_failure_to_unfreeze_does_not_hide_the_original_failure() {
         let failure = Failure::usage("the loss is unknown").next("accept it by name");
         let left = Failure::internal("node 4 does not answer");
-        let told = both(failure, &left, "west");
+        let told = with_unfreeze_failure(failure, &left, "west");
         assert_eq!(told.exit, Exit::Usage);
         assert_eq!(
             told.to_string(),
-            "the loss is unknown; and the seals could not be taken back: node 4 does not answer\n  \
-             next: tidemark centre release --centre west; then accept it by name"
+            "the loss is unknown; unfreezing the nodes also failed: node 4 does not \
+                 answer\n  next: tidemark centre release --centre west; then accept it by name"
         );
     }
 }

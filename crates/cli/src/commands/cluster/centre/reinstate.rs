@@ -1,28 +1,30 @@
-//! `centre reinstate`: an old primary comes back as the secondary. What it had and the main line
-//! does not is shown, kept and told by name before anything is wiped.
+//! `centre reinstate`: adds a former primary back as the secondary. Its lost writes are listed and
+//! archived before anything is wiped.
 
 use std::time::{Duration, Instant};
 
 use proto::operator::v1::{AssessReinstatementRequest, NodeStatus};
 
-use super::promote::listed;
-use crate::commands::cluster::centre::args::Reinstate;
+use super::args::Reinstate;
+use crate::commands::cluster::format::{listed, progress_bar};
 use crate::commands::cluster::node;
 use crate::commands::confirmed;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, told};
+use crate::poll::Poller;
 use crate::render::Output;
+use crate::render::refusal::malformed;
 
 /// How long the nodes may take to be back.
 const BACK_MAX: Duration = Duration::from_secs(120);
 /// Entries that a node may lack and count as back.
 const LAG_MAX: u64 = 100;
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Brings the nodes back.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure> {
     let operator = Operator::connect(&flags.connection).await?;
     output.talk(&super::topology(&operator.status().await?));
@@ -37,49 +39,47 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
             .await,
     )?;
     for (node, why) in &found.problems {
-        output.talk(&format!("node {node} was not asked: {why}"));
+        output.talk(&format!("node {node} could not be read: {why}"));
     }
-    let kept = found.kept_node_ids.iter().map(u64::to_string);
-    let kept = kept.collect::<Vec<_>>().join(", ");
-    super::dropped::tell(&operator, &found, flags.out.as_deref(), output).await?;
+    let kept = listed(&found.kept_node_ids);
+    super::dropped::report(&operator, &found, flags.out.as_deref(), output).await?;
     if found.record_count == 0 {
-        output.talk("the old primary has nothing that the main line does not have");
+        output.talk("no writes were lost: the main line has everything that the old primary had");
     } else {
         output.talk(&format!(
-            "{} audit records are dropped, and kept apart by nodes {kept} as {}",
+            "{} audit records are not on the main line; nodes {kept} archive them as {}",
             found.record_count, found.line
         ));
     }
-    let change = found
-        .change
-        .ok_or_else(|| Failure::internal("the node answers without a change"))?;
+    let change = found.change.ok_or_else(|| malformed("membership change"))?;
     let lost = change.tail.as_ref().map(|tail| tail.lost_node_ids.clone());
     let lost = lost.unwrap_or_default();
     if !lost.is_empty() {
         output.talk(&format!(
-            "the list is not whole: what only node {} had answered is on none",
+            "the list may be incomplete: writes held only by node {} cannot be listed",
             listed(&lost)
         ));
     }
     let back: Vec<u64> = change.add.iter().map(|node| node.node_id).collect();
     if !flags.change.dry_run {
         let question = format!(
-            "All that the nodes of {} have is wiped, all but their audit.",
+            "All data on the nodes of {} will be wiped, except their audit trails.",
             flags.centre
         );
         confirmed(&flags.confirm, &flags.centre, &question, output)?;
     }
     let began = Instant::now();
-    if node::change::say_it(&operator, change, &flags.change, output).await? {
-        await_back(&operator, &back, began, output).await?;
+    if node::change::submit(&operator, change, &flags.change, output).await? {
+        wait_for_catch_up(&operator, &back, began, output).await?;
         output.talk(&super::topology(&operator.status().await?));
         if !lost.is_empty() {
             let what = format!(
-                "done, without what only node {} had answered",
+                "reinstated, but writes held only by node {} are lost and cannot be listed",
                 listed(&lost)
             );
-            return Err(Failure::new(Exit::Loss, what)
-                .next("ask the people of the firms; docs/runbooks/rebuild.md says the rest"));
+            return Err(Failure::new(Exit::Loss, what).next(
+                "ask participants to check their recent changes; see docs/runbooks/rebuild.md",
+            ));
         }
     }
     Ok(())
@@ -107,36 +107,35 @@ fn following(nodes: &[NodeStatus], back: &[u64]) -> usize {
 }
 
 /// Waits until all of these nodes answer and have what the main line has.
-async fn await_back(
+async fn wait_for_catch_up(
     operator: &Operator,
     back: &[u64],
     began: Instant,
     output: Output,
 ) -> Result<(), Failure> {
-    let mut told_of = 0;
-    while began.elapsed() < BACK_MAX {
-        // A node that asks may be asked away for a moment itself.
+    let bar = progress_bar("{bar:30} {pos} of {len} nodes have caught up ({elapsed})");
+    bar.set_length(back.len() as u64);
+    let mut poller = Poller::new(BACK_MAX, POLL_INTERVAL);
+    while poller.tick().await {
+        // The connected node may be briefly unavailable during the membership change.
         if let Ok(status) = operator.status().await {
             let count = following(&status.nodes, back);
+            bar.set_position(count as u64);
             if count == back.len() {
+                bar.finish_and_clear();
                 output.talk(&format!(
                     "{count} of {count} nodes are back, {:.1} s after the approval",
                     began.elapsed().as_secs_f64()
                 ));
                 return Ok(());
             }
-            if count > told_of {
-                output.talk(&format!("{count} of {} nodes are back", back.len()));
-                told_of = count;
-            }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
     }
     Err(Failure::new(
         Exit::Unknown,
-        "approved, and not all nodes are back yet: start those that have ended",
+        "the reinstatement is approved, but some nodes have not caught up yet",
     )
-    .next("tidemark status"))
+    .next("start any stopped nodes, then run tidemark status --watch"))
 }
 
 #[cfg(test)]

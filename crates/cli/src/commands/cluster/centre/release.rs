@@ -1,35 +1,35 @@
-//! `centre release`: takes the seals of a promotion back that was not done.
+//! `centre release`: unfreezes a centre after a promotion that was not completed.
 
 use futures::future::join_all;
 use proto::operator::v1::{ReleaseSealsRequest, ReleaseSealsResponse};
 
-use super::promote::listed;
+use super::args::Release;
 use crate::args::Connection;
-use crate::commands::cluster::centre::args::Release;
+use crate::commands::cluster::format::listed;
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
 use crate::profile::Profile;
 use crate::render::Output;
 
-/// Takes the seals back.
+/// Unfreezes the centre's nodes.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub(super) async fn run(flags: &Release, output: Output) -> Result<(), Failure> {
     let node = Operator::connect_at(&flags.connection, &flags.centre).await?;
     output.talk(&super::topology(&node.status().await?));
     if flags.dry_run {
         return would_release(flags, output).await;
     }
-    let answer = told(released(&node, &flags.reason).await)?;
+    let answer = told(unfreeze(&node, &flags.reason).await)?;
     let document = serde_json::json!({ "released": answer.node_ids });
     output.data(&document, || match answer.node_ids.as_slice() {
-        [] => "no node was sealed".to_owned(),
-        nodes => format!("node {} goes on with the main line", listed(nodes)),
+        [] => "no node was frozen".to_owned(),
+        nodes => format!("unfroze node {}", listed(nodes)),
     })
 }
 
-/// Asks each node of the centre whether it is sealed.
+/// Lists the frozen nodes.
 async fn would_release(flags: &Release, output: Output) -> Result<(), Failure> {
     let profile = Profile::read(&flags.connection.profile)?;
     let connection = Connection {
@@ -57,24 +57,24 @@ async fn would_release(flags: &Release, output: Output) -> Result<(), Failure> {
     let document = serde_json::json!({ "sealed": sealed, "not_asked": silent });
     output.data(&document, || {
         let found = match sealed.as_slice() {
-            [] => "no node is sealed".to_owned(),
-            nodes => format!("node {} would go on with the main line", listed(nodes)),
+            [] => "no node is frozen".to_owned(),
+            nodes => format!("would unfreeze node {}", listed(nodes)),
         };
         let silent = match silent.as_slice() {
             [] => String::new(),
-            nodes => format!("; node {} does not answer", listed(nodes)),
+            nodes => format!("; node {} is unreachable", listed(nodes)),
         };
         format!("dry run: {found}{silent}; nothing was changed")
     })
 }
 
-/// The command for it.
-pub(super) fn by_hand(centre: &str) -> String {
+/// The command that unfreezes `centre`.
+pub(super) fn release_command(centre: &str) -> String {
     format!("tidemark centre release --centre {centre}")
 }
 
-/// Takes back what stands of seals at the answering node's centre.
-pub(super) async fn released(
+/// Unfreezes the centre of the connected node.
+pub(super) async fn unfreeze(
     node: &Operator,
     reason: &str,
 ) -> Result<tonic::Response<ReleaseSealsResponse>, tonic::Status> {

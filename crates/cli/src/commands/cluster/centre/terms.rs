@@ -1,4 +1,4 @@
-//! The terms of a promotion, from a node's answer to what operators sign.
+//! Converts promotion terms from the API to the form that operators sign.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,13 +7,14 @@ use domain::topology::promotion::{self, Terms};
 use proto::operator::v1::{Loss, PromotionTerms};
 
 use crate::exit::Failure;
+use crate::render::refusal::malformed;
 
 /// The terms as a node shows them and operators sign them.
 ///
 /// # Errors
 /// Internal: the node answers with something else.
 pub fn read(terms: &PromotionTerms) -> Result<Terms, Failure> {
-    let odd = || Failure::internal("the node answers with terms that cannot be read");
+    let odd = || malformed("promotion terms");
     let boundary = terms.boundary.ok_or_else(odd)?;
     let voters = terms.voters.iter().map(|(node, seal)| {
         let seal = seal.parse().map_err(|_| odd())?;

@@ -9,8 +9,9 @@ use crate::args::Connection;
 pub enum Clock {
     /// Restore logins after wrong machine clocks moved the cluster's clock ahead.
     ///
-    /// Correct the machines' clocks first. The cluster's clock is then set back to theirs. Everybody
-    /// is logged out, and no used code or token becomes valid again.
+    /// Correct the machines' clocks first. The cluster's clock is then set back to theirs.
+    /// Everybody is logged out, and no used code or token becomes valid again.
+    #[command(after_help = "Example:\n  tidemark clock repair --dry-run")]
     Repair(Repair),
 }
 
@@ -20,7 +21,7 @@ pub struct Repair {
     /// Show what would be repaired, and change nothing.
     #[arg(long)]
     pub dry_run: bool,
-    /// Why, for the audit.
+    /// The reason, recorded in the audit trail.
     #[arg(
         long,
         value_name = "TEXT",

@@ -4,11 +4,11 @@ pub mod args;
 
 use proto::operator::v1::{ClockRepair, RepairClockRequest};
 
-use crate::commands::cluster::clock::args::Clock;
-use crate::drill::words;
+use self::args::Clock;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, told};
 use crate::render::Output;
+use crate::wire;
 
 /// Repairs the main line and any open branch.
 ///
@@ -27,7 +27,7 @@ pub async fn run(Clock::Repair(flags): &Clock, output: Output) -> Result<(), Fai
         return Err(Failure::new(Exit::Already, what).next("tidemark doctor"));
     }
     let times = |repair: &ClockRepair| {
-        [&repair.wrong_time, &repair.clock_time].map(|time| words::local(time.as_ref()))
+        [&repair.wrong_time, &repair.clock_time].map(|time| wire::local(time.as_ref()))
     };
     let rows = repairs.iter().map(|repair| {
         let [from, to] = times(repair);

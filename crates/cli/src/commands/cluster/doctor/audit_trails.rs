@@ -7,7 +7,8 @@ use futures::future::join_all;
 use proto::audit::v1::{AuditGapKind, AuditTrail, ListAuditTrailsRequest};
 use tonic::Code;
 
-use super::{Check, Found, Level, counted};
+use super::{Check, Level, NodeProbe, counted};
+use crate::commands::cluster::format::listed;
 use crate::operator::told;
 
 const NAME: &str = "audit-trails";
@@ -17,15 +18,15 @@ const NAMED_MAX: usize = 5;
 /// The trails of each node.
 type Inventories = BTreeMap<u64, Vec<AuditTrail>>;
 
-pub(super) async fn check(found: &[Found<'_>]) -> Check {
+pub(super) async fn check(found: &[NodeProbe<'_>]) -> Check {
     // A fenced node is wiped before it returns.
     let members = found.iter().filter(|found| {
         let status = found.answer.as_ref();
         status.is_ok_and(|status| status.promoted_centre.is_empty())
     });
     let requests = members.map(|found| async move {
-        let request = found.asked.request(ListAuditTrailsRequest {}, None);
-        let response = found.asked.audit().list_audit_trails(request).await;
+        let request = found.client.request(ListAuditTrailsRequest {}, None);
+        let response = found.client.audit().list_audit_trails(request).await;
         (found.node.id, response)
     });
     let mut inventories = Inventories::new();
@@ -37,7 +38,7 @@ pub(super) async fn check(found: &[Found<'_>]) -> Check {
         }
         match told(response) {
             Ok(response) => drop(inventories.insert(node, response.trails)),
-            Err(failure) => return Check::unasked(NAME, &failure),
+            Err(failure) => return Check::not_run(NAME, &failure),
         }
     }
     let mut check = compare(&inventories);
@@ -46,11 +47,6 @@ pub(super) async fn check(found: &[Found<'_>]) -> Check {
         check.found += &format!("; not checked at node {nodes}, whose version is too old");
     }
     check
-}
-
-fn listed(nodes: &[u64]) -> String {
-    let nodes: Vec<String> = nodes.iter().map(u64::to_string).collect();
-    nodes.join(", ")
 }
 
 /// The nodes that lack records of a trail, given the longest copy of it.
@@ -101,12 +97,12 @@ fn compare(inventories: &Inventories) -> Check {
     }
     let more = problems.split_off(problems.len().min(NAMED_MAX)).len();
     problems.extend((more > 0).then(|| format!("and {more} more")));
-    Check::not(
+    Check::problem(
         Level::Warning,
         NAME,
         format!("records are missing: {}", problems.join("; ")),
-        "nodes copy them from each other by themselves; if this stays, start the nodes that are \
-         down, and see the cause with tidemark audit list --line LINE --node NUMBER",
+        "nodes copy missing records automatically; if this persists, start any stopped nodes \
+             and run tidemark audit list --line LINE --node NUMBER",
     )
 }
 

@@ -1,5 +1,5 @@
-//! When certificates end: those that nodes use, those that callers showed them, and those of
-//! callers that the profile knows. Of other callers only the keys are registered.
+//! Checks certificate expiry: for nodes, for callers that have connected, and for callers in the
+//! profile. Other callers' certificates are unknown, because only their keys are registered.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,18 +7,18 @@ use std::path::Path;
 use domain::UnixMs;
 use proto::operator::v1::{GetStatusResponse, NodeCertificate};
 
-use super::{Check, Found, Level};
+use super::{Check, Level, NodeProbe};
 use crate::commands::setup::init;
-use crate::drill::words;
 use crate::profile::{Identity, Profile};
+use crate::wire;
 
-/// How long before its end a certificate is told of.
+/// An expiry within this time is a warning.
 const SOON_MS: u64 = 30 * DAY_MS;
-/// How long before it nothing should begin that needs it.
+/// An expiry within this time is an error.
 const NOW_MS: u64 = 2 * DAY_MS;
 const DAY_MS: u64 = 86_400_000;
 /// What to do about a caller's.
-const RENEW: &str = "issue another one, and register its key: tidemark caller register";
+const RENEW: &str = "run tidemark certificate issue, then tidemark caller register";
 
 /// How near an end is.
 pub(super) fn level(now: UnixMs, not_after: UnixMs) -> Level {
@@ -36,22 +36,26 @@ fn until(now: UnixMs, not_after: UnixMs) -> String {
     }
 }
 
-struct Ending {
+struct CertificateExpiry {
     whose: String,
     level: Level,
     when: String,
     next: &'static str,
 }
 
-/// The worst and the soonest are told one by one, the others together.
-fn told(name: &'static str, all: Vec<Ending>, soonest: Option<UnixMs>) -> Vec<Check> {
+/// Reports each certificate that expires soon, or one summary if none does.
+fn summarise(
+    name: &'static str,
+    all: Vec<CertificateExpiry>,
+    soonest: Option<UnixMs>,
+) -> Vec<Check> {
     let count = all.len();
     let near: Vec<Check> = all
         .into_iter()
         .filter(|ending| ending.level != Level::Ok)
         .map(|ending| {
             let found = format!("{}: {}", ending.whose, ending.when);
-            Check::not(ending.level, name, found, ending.next)
+            Check::problem(ending.level, name, found, ending.next)
         })
         .collect();
     match (near.is_empty(), soonest) {
@@ -65,11 +69,11 @@ fn told(name: &'static str, all: Vec<Ending>, soonest: Option<UnixMs>) -> Vec<Ch
 }
 
 /// Those of the nodes, the anchors that they trust, and what callers showed them.
-pub(super) fn of_nodes(found: &[Found<'_>], status: &GetStatusResponse) -> Vec<Check> {
+pub(super) fn of_nodes(found: &[NodeProbe<'_>], status: &GetStatusResponse) -> Vec<Check> {
     let Ok(machine) = init::now() else {
         return Vec::new();
     };
-    let cluster = words::unix_ms(status.clock_time.as_ref());
+    let cluster = wire::unix_ms(status.clock_time.as_ref());
     let (mut nodes, mut callers) = (Vec::new(), BTreeMap::new());
     let mut soonest: Option<UnixMs> = None;
     for found in found {
@@ -78,7 +82,7 @@ pub(super) fn of_nodes(found: &[Found<'_>], status: &GetStatusResponse) -> Vec<C
             .into_iter()
             .flat_map(|node| &node.certificates);
         for one in certificates {
-            let not_after = words::unix_ms(one.expire_time.as_ref());
+            let not_after = wire::unix_ms(one.expire_time.as_ref());
             match one.name.strip_prefix("caller/") {
                 // The newest that any node was shown is in use.
                 Some(caller) => {
@@ -93,14 +97,16 @@ pub(super) fn of_nodes(found: &[Found<'_>], status: &GetStatusResponse) -> Vec<C
         }
     }
     let first = callers.values().copied().min();
-    let callers = callers.into_iter().map(|(whose, not_after)| Ending {
-        whose,
-        level: level(machine, not_after),
-        when: until(machine, not_after),
-        next: RENEW,
-    });
-    let mut checks = told("certificates of nodes", nodes, soonest);
-    checks.extend(told("certificates shown", callers.collect(), first));
+    let callers = callers
+        .into_iter()
+        .map(|(whose, not_after)| CertificateExpiry {
+            whose,
+            level: level(machine, not_after),
+            when: until(machine, not_after),
+            next: RENEW,
+        });
+    let mut checks = summarise("certificates of nodes", nodes, soonest);
+    checks.extend(summarise("certificates shown", callers.collect(), first));
     checks
 }
 
@@ -110,7 +116,7 @@ fn ending(
     one: &NodeCertificate,
     not_after: UnixMs,
     (machine, cluster): (UnixMs, UnixMs),
-) -> Ending {
+) -> CertificateExpiry {
     let now = if one.name == "anchor/cards" {
         cluster
     } else {
@@ -118,15 +124,15 @@ fn ending(
     };
     let (whose, next) = match one.name.strip_prefix("anchor/") {
         Some(role) => (
-            format!("node {node}'s anchor of {role}"),
-            "add the new anchor to the file on every node, and start each again",
+            format!("node {node}'s trust anchor for {role}"),
+            "add the new trust anchor on every node, and restart each node",
         ),
         None => (
-            format!("node {node}'s own"),
-            "issue another one, put it in the node's folder, and start the node again",
+            format!("node {node}'s certificate"),
+            "issue a new certificate, copy it to the node's directory, and restart the node",
         ),
     };
-    Ending {
+    CertificateExpiry {
         whose,
         level: level(now, not_after),
         when: until(now, not_after),
@@ -146,7 +152,7 @@ pub(super) fn of_profile(profile: &Profile) -> Vec<Check> {
     let scripts = file.scripts.iter();
     let front_ends = file.front_ends.iter();
     let back_ends = file.back_ends.iter();
-    let named = std::iter::once(("the nodes' authority".to_owned(), file.ca.clone()))
+    let named = std::iter::once(("the node CA".to_owned(), file.ca.clone()))
         .chain(operators.map(|(id, of)| cert("operator", id.as_str(), of)))
         .chain(scripts.map(|(id, of)| cert("script", id.as_str(), of)))
         .chain(front_ends.map(|(id, of)| cert("front-end", id.as_str(), of)))
@@ -157,22 +163,22 @@ pub(super) fn of_profile(profile: &Profile) -> Vec<Check> {
         match ends(profile, &path) {
             Some(not_after) => {
                 soonest = soonest.into_iter().chain([not_after]).min();
-                all.push(Ending {
+                all.push(CertificateExpiry {
                     whose,
                     level: level(now, not_after),
                     when: until(now, not_after),
                     next: RENEW,
                 });
             }
-            None => checks.push(Check::not(
+            None => checks.push(Check::problem(
                 Level::Warning,
                 NAME,
                 format!("{whose}: {} cannot be read", profile.path(&path).display()),
-                "put the file where the profile says, or take it out of the profile",
+                "restore the file, or remove its entry from the profile",
             )),
         }
     }
-    checks.extend(told(NAME, all, soonest));
+    checks.extend(summarise(NAME, all, soonest));
     checks
 }
 

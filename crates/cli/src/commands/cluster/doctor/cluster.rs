@@ -1,9 +1,10 @@
-//! What is checked of the cluster as a whole, from one node's status.
+//! Checks of the whole cluster, based on one node's status.
 
 use proto::operator::v1::{GetStatusResponse, ProtectionMode, Verdict};
 
 use super::{Check, Level};
-use crate::drill::words;
+use crate::commands::cluster::format::{ESCALATE, duration, mode};
+use crate::wire;
 
 /// Entries that a node may trail without being told of.
 const TRAILS_MAX: u64 = 1_000;
@@ -34,19 +35,16 @@ fn verdict(status: &GetStatusResponse) -> Check {
     };
     let reasons = status.reasons.join("; ");
     let found = format!("{}: {reasons}", status.summary);
-    Check::not(level, NAME, found, "tidemark status shows it as it changes")
+    Check::problem(level, NAME, found, "follow it with tidemark status --watch")
 }
 
 fn digests(status: &GetStatusResponse) -> Check {
     if status.digests_differ {
-        let found = "nodes have different digests at one entry";
-        let next = "change nothing, and call whoever is responsible";
-        return Check::not(Level::Mismatch, "digests", found, next);
+        let found = "replicas have diverged: their digests differ at the same log entry";
+        let next = ESCALATE;
+        return Check::problem(Level::Mismatch, "digests", found, next);
     }
-    Check::ok(
-        "digests",
-        "the same wherever two nodes have applied the same entry",
-    )
+    Check::ok("digests", "nodes at the same log entry have equal digests")
 }
 
 fn lag(status: &GetStatusResponse) -> Check {
@@ -64,18 +62,18 @@ fn lag(status: &GetStatusResponse) -> Check {
         Some((furthest.saturating_sub(index(line).unwrap_or(0)), node))
     });
     match trails.max() {
-        Some((most, node)) if most > TRAILS_MAX => Check::not(
+        Some((most, node)) if most > TRAILS_MAX => Check::problem(
             Level::Warning,
             NAME,
-            format!("node {node} trails by {most} entries"),
-            "wait until it has followed; if it does not, see its log and its disk",
+            format!("node {node} is {most} entries behind"),
+            "wait for it to catch up; if it does not, check its log and disk",
         ),
-        Some((most, _)) => Check::ok(NAME, format!("at most {most} entries")),
-        None => Check::not(
+        Some((most, _)) => Check::ok(NAME, format!("at most {most} entries behind")),
+        None => Check::problem(
             Level::Warning,
             NAME,
-            "no node has applied anything yet",
-            "wait",
+            "no node has applied a log entry yet",
+            "wait for a leader to be elected: tidemark status --watch",
         ),
     }
 }
@@ -84,35 +82,33 @@ fn protection(status: &GetStatusResponse) -> Option<Check> {
     const NAME: &str = "protection";
     if let [only] = status.centres.as_slice() {
         let centre = &only.centre;
-        let found = format!("none: {centre} is the only centre, and a backup is what outlives it");
+        let found = format!(
+            "none: {centre} is the only centre; if it is lost, only a backup can restore it"
+        );
         return Some(Check::ok(NAME, found));
     }
     let protection = status.protection.as_ref()?;
-    let mode = match protection.mode() {
-        ProtectionMode::Async => "async",
-        ProtectionMode::Sync => "sync",
-        ProtectionMode::Strict => "strict",
-        ProtectionMode::Unspecified => "unknown",
-    };
+    let mode = mode(protection);
     let check = match (&protection.degraded_time, protection.mode()) {
-        (Some(since), _) => Check::not(
+        (Some(since), _) => Check::problem(
             Level::Warning,
             NAME,
-            format!("{mode}, degraded since {}", words::local(Some(since))),
-            "bring the secondary's nodes back: what is answered now is lost with the primary",
+            format!("{mode}, degraded since {}", wire::local(Some(since))),
+            "restore the secondary's nodes or the link; until then, new writes are lost if \
+                 the primary fails",
         ),
-        (None, ProtectionMode::Async | ProtectionMode::Unspecified) => Check::not(
+        (None, ProtectionMode::Async | ProtectionMode::Unspecified) => Check::problem(
             Level::Warning,
             NAME,
-            format!("{mode}: answers do not wait for the secondary"),
-            "if that is not meant: tidemark policy set, with protection = \"sync\"",
+            format!("{mode}: writes are acknowledged before they reach the secondary"),
+            "if this is unintended, run tidemark policy set with protection = \"sync\"",
         ),
         (None, ProtectionMode::Sync | ProtectionMode::Strict) => {
             let times = match protection.degraded_count {
                 0 => "never degraded".to_owned(),
                 count => format!(
-                    "degraded {count} times, for {} s in all",
-                    protection.degraded_ms / 1_000
+                    "degraded {count} times, for {} in total",
+                    duration(protection.degraded_ms)
                 ),
             };
             Check::ok(NAME, format!("{mode}, {times}"))
@@ -124,23 +120,23 @@ fn protection(status: &GetStatusResponse) -> Option<Check> {
 fn mail(status: &GetStatusResponse) -> Check {
     const NAME: &str = "mail";
     let mail = status.mail.unwrap_or_default();
-    let now = words::unix_ms(status.clock_time.as_ref());
+    let now = wire::unix_ms(status.clock_time.as_ref());
     let waits_ms = mail
         .oldest_time
         .as_ref()
-        .map_or(0, |oldest| now.since(words::unix_ms(Some(oldest))));
+        .map_or(0, |oldest| now.since(wire::unix_ms(Some(oldest))));
     let waiting = mail.waiting_count;
     if waits_ms >= MAIL_LATE_MS || waiting >= MAIL_MANY {
-        let minutes = waits_ms / 60_000;
-        let found = format!("{waiting} notices wait, the oldest for {minutes} min");
-        let next = "see the mail server, and the log of the node that leads";
-        return Check::not(Level::Warning, NAME, found, next);
+        let age = duration(waits_ms);
+        let found = format!("{waiting} notices queued, the oldest for {age}");
+        let next = "check the mail server and the leader's log";
+        return Check::problem(Level::Warning, NAME, found, next);
     }
     let dropped = match mail.dropped_count {
         0 => String::new(),
-        dropped => format!("; {dropped} were dropped for want of room since the founding"),
+        dropped => format!("; {dropped} dropped so far because the queue was full"),
     };
-    Check::ok(NAME, format!("{waiting} notices wait{dropped}"))
+    Check::ok(NAME, format!("{waiting} notices queued{dropped}"))
 }
 
 /// Whether there is a backup that is not too old. A line that has just begun wants none yet.
@@ -148,27 +144,27 @@ fn backup(status: &GetStatusResponse) -> Option<Check> {
     const NAME: &str = "backup";
     let known = status.backup.as_ref()?;
     let (since, found) = match (&known.last_time, &known.line_time) {
-        (Some(last), _) => (last, "the last was taken at"),
-        (None, Some(began)) => (began, "none was taken since the main line began at"),
+        (Some(last), _) => (last, "last backup at"),
+        (None, Some(began)) => (began, "no backup since the main line started at"),
         (None, None) => return None,
     };
-    let found = format!("{found} {}", words::local(Some(since)));
-    let now = words::unix_ms(status.clock_time.as_ref());
-    if now.since(words::unix_ms(Some(since))) < BACKUP_OLD_MS {
+    let found = format!("{found} {}", wire::local(Some(since)));
+    let now = wire::unix_ms(status.clock_time.as_ref());
+    if now.since(wire::unix_ms(Some(since))) < BACKUP_OLD_MS {
         return Some(Check::ok(NAME, found));
     }
     let next = "tidemark backup take --out FILE --reason TEXT, and tidemark backup verify FILE";
-    Some(Check::not(Level::Warning, NAME, found, next))
+    Some(Check::problem(Level::Warning, NAME, found, next))
 }
 
 fn held(status: &GetStatusResponse) -> Check {
     match status.held_count {
-        0 => Check::ok("holds", "nobody is held since a rollover"),
-        held => Check::not(
+        0 => Check::ok("holds", "no accounts are on hold"),
+        held => Check::problem(
             Level::Warning,
             "holds",
-            format!("{held} held since a rollover that ran by itself"),
-            "answer the items that tidemark status names: tidemark session answer-holds",
+            format!("{held} on hold after an automatic rollover"),
+            "repeat or waive each item: tidemark session answer-holds SESSION",
         ),
     }
 }
@@ -176,24 +172,25 @@ fn held(status: &GetStatusResponse) -> Check {
 fn rollover(status: &GetStatusResponse) -> Option<Check> {
     const NAME: &str = "rollover";
     let rollover = status.rollover.as_ref()?;
-    let due = words::local(rollover.due_time.as_ref());
+    let due = wire::local(rollover.due_time.as_ref());
     let session = &rollover.session;
     Some(match rollover.must_repeat_count {
         Some(0) => Check::ok(
             NAME,
             format!("{session}: nothing to repeat; due before {due}"),
         ),
-        Some(items) => Check::not(
+        Some(items) => Check::problem(
             Level::Warning,
             NAME,
-            format!("{session}: {items} changes want an answer before {due}"),
-            "tidemark session rollover lists them; what is not answered is held",
+            format!("{session}: {items} changes must be repeated or waived before {due}"),
+            "list them with tidemark session rollover SESSION --dry-run; accounts with \
+                 undecided items are put on hold",
         ),
-        None => Check::not(
+        None => Check::problem(
             Level::Warning,
             NAME,
-            format!("{session}: no node of its branch can be asked"),
-            "start the nodes of the secondary",
+            format!("{session}: no node of its branch is reachable"),
+            "start the secondary's nodes",
         ),
     })
 }
@@ -201,7 +198,7 @@ fn rollover(status: &GetStatusResponse) -> Option<Check> {
 fn approvals(status: &GetStatusResponse) -> Check {
     const NAME: &str = "approvals";
     if status.pending_acts.is_empty() {
-        return Check::ok(NAME, "no act of operators waits for another one");
+        return Check::ok(NAME, "no operations await a second approval");
     }
     let acts: Vec<String> = status
         .pending_acts
@@ -210,16 +207,16 @@ fn approvals(status: &GetStatusResponse) -> Check {
             format!(
                 "{} until {}",
                 act.about,
-                words::local(act.expire_time.as_ref())
+                wire::local(act.expire_time.as_ref())
             )
         })
         .collect();
-    let found = format!("half approved: {}", acts.join("; "));
-    Check::not(
+    let found = format!("awaiting a second approval: {}", acts.join("; "));
+    Check::problem(
         Level::Warning,
         NAME,
         found,
-        "have another operator approve the same, or let it go",
+        "a second operator runs the same command with --as NAME; otherwise the approval expires",
     )
 }
 

@@ -7,6 +7,7 @@ use proto::line::v1::LineReference;
 use proto::operator::v1::{LineRole, NodeStatus};
 
 use super::{Check, Level};
+use crate::commands::cluster::format::listed;
 
 fn reachable<'v>(views: &'v [&'v NodeStatus]) -> impl Iterator<Item = &'v NodeStatus> {
     views.iter().copied().filter(|node| node.reachable)
@@ -39,14 +40,13 @@ pub(super) fn progress(views: &[&NodeStatus]) -> Vec<Check> {
             "check its log and disk; unless it is receiving a snapshot, restart it or run tidemark \
              node replace {id}"
         );
-        Check::not(Level::Error, NAME, found, next)
+        Check::problem(Level::Error, NAME, found, next)
     });
     let frozen = frozen.into_iter().map(|(centre, ids)| {
-        let ids: Vec<String> = ids.iter().map(u64::to_string).collect();
-        let found = format!("frozen for a promotion: node {}", ids.join(", "));
+        let found = format!("frozen for a promotion: node {}", listed(ids));
         let next =
             format!("finish the promotion, or run tidemark centre release --centre {centre}");
-        Check::not(Level::Error, NAME, found, next)
+        Check::problem(Level::Error, NAME, found, next)
     });
     let mut checks: Vec<Check> = stalls.chain(frozen).collect();
     if checks.is_empty() {
@@ -76,7 +76,7 @@ pub(super) fn with_clock_faults(compared: Check, views: &[&NodeStatus]) -> Vec<C
             "CLOCK_AHEAD: the clock of {line} is {seconds} s ahead of the machines', so logins fail"
         );
         let next = "check that the machines' time is right, then run tidemark clock repair";
-        Check::not(Level::Error, name, found, next)
+        Check::problem(Level::Error, name, found, next)
     });
     let held = held.into_iter().map(|(id, seconds)| {
         let found = format!(
@@ -84,7 +84,7 @@ pub(super) fn with_clock_faults(compared: Check, views: &[&NodeStatus]) -> Vec<C
              node ignores for up to five minutes"
         );
         let next = "if the new time is wrong, correct it now";
-        Check::not(Level::Warning, name, found, next)
+        Check::problem(Level::Warning, name, found, next)
     });
     let mut checks: Vec<Check> = ahead.chain(held).collect();
     if checks.is_empty() || compared.level != Level::Ok {

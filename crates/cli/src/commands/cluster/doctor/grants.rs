@@ -1,5 +1,4 @@
-//! Whether scripts may do tonight what is still to come of what they were granted. Nobody is awake
-//! when a timer is refused.
+//! Checks that the grants of scheduled scripts will be valid during the next 24 hours.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +8,11 @@ use proto::operator::v1::{Grant, GrantState, GrantTerms, PlanStage, ScriptAct, S
 use super::{Check, Level};
 use crate::commands::access::script;
 use crate::commands::sessions::session;
-use crate::drill::words;
 use crate::exit::Failure;
 use crate::operator::Operator;
+use crate::wire;
 
-/// How far ahead is looked: a session that opens later is another evening's.
+/// How far ahead the check looks.
 const TONIGHT_MS: u64 = 86_400_000;
 
 pub(super) async fn check(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure> {
@@ -34,7 +33,7 @@ fn of(grants: &[Grant], sessions: &[Session], now: UnixMs) -> Check {
         let mut held = sessions.iter();
         let session = held.find(|session| session.session == terms.session);
         for act in terms.acts() {
-            if !is_to_come(act, (grant, terms), session, now) {
+            if !is_due(act, (grant, terms), session, now) {
                 continue;
             }
             let why = refused(act, (grant, terms), session);
@@ -55,17 +54,17 @@ fn of(grants: &[Grant], sessions: &[Session], now: UnixMs) -> Check {
     let refused: Vec<String> = refused.collect();
     if refused.is_empty() {
         let found = match acts.len() {
-            0 => "scripts have nothing to do tonight".to_owned(),
-            acts => format!("{acts} acts of scripts are to come tonight, and granted"),
+            0 => "no scripted operations are due within 24 hours".to_owned(),
+            acts => format!("{acts} scripted operations are due within 24 hours, all granted"),
         };
         return Check::ok(NAME, found);
     }
-    let next = "tidemark script list; two operators grant it anew, or approve what waits";
-    Check::not(Level::Warning, NAME, refused.join("; "), next)
+    let next = "see tidemark script list; two operators must approve or renew the grant";
+    Check::problem(Level::Warning, NAME, refused.join("; "), next)
 }
 
-/// Whether the script can still be about to do it tonight. What was taken back it is not meant to.
-fn is_to_come(
+/// Whether the script may still run this operation in that time. Withdrawn grants do not count.
+fn is_due(
     act: ScriptAct,
     (grant, terms): (&Grant, &GrantTerms),
     session: Option<&Session>,
@@ -73,7 +72,7 @@ fn is_to_come(
 ) -> bool {
     let between = |from: Option<&prost_types::Timestamp>,
                    until: Option<&prost_types::Timestamp>| {
-        words::unix_ms(from) < now.plus(TONIGHT_MS) && now < words::unix_ms(until)
+        wire::unix_ms(from) < now.plus(TONIGHT_MS) && now < wire::unix_ms(until)
     };
     if grant.state() == GrantState::Withdrawn {
         return false;
@@ -108,18 +107,18 @@ fn refused(
     session: Option<&Session>,
 ) -> Option<&'static str> {
     if grant.plan_differs {
-        return Some("the plan is not the one that was granted");
+        return Some("the plan changed after the grant");
     }
     match grant.state() {
-        GrantState::Waiting => Some("another operator has to approve the grant"),
-        GrantState::Used => Some("its runs are used up"),
-        GrantState::Over => Some("its window is over"),
-        GrantState::Withdrawn => Some("it was withdrawn"),
+        GrantState::Waiting => Some("the grant needs another operator's approval"),
+        GrantState::Used => Some("the grant's runs are used up"),
+        GrantState::Over => Some("the grant has expired"),
+        GrantState::Withdrawn => Some("the grant was withdrawn"),
         GrantState::Coming | GrantState::Open | GrantState::Unspecified => {
             let closes = session.and_then(|session| session.close_time.as_ref());
-            let until = words::unix_ms(terms.end_time.as_ref());
-            let is_short = act == ScriptAct::RollOver && until <= words::unix_ms(closes);
-            is_short.then_some("its window ends before the session does")
+            let until = wire::unix_ms(terms.end_time.as_ref());
+            let is_short = act == ScriptAct::RollOver && until <= wire::unix_ms(closes);
+            is_short.then_some("the grant expires before the session closes")
         }
     }
 }
@@ -133,7 +132,7 @@ mod tests {
     const NOW: UnixMs = UnixMs(1_686_391_200_000);
 
     fn after(hours: u64) -> Option<prost_types::Timestamp> {
-        Some(words::timestamp(NOW.plus(hours * HOUR_MS)))
+        Some(wire::timestamp(NOW.plus(hours * HOUR_MS)))
     }
 
     /// Session 2, from 22:00 to 23:00.
@@ -185,7 +184,7 @@ mod tests {
         for (state, why) in [
             (GrantState::Waiting, "another operator"),
             (GrantState::Used, "used up"),
-            (GrantState::Over, "window is over"),
+            (GrantState::Over, "has expired"),
         ] {
             let (level, told) = found(vec![grant(state)], planned);
             assert_eq!(level, Level::Warning);

@@ -32,7 +32,7 @@ pub(super) fn add_delivery_checks<'a>(
             format!("mail only goes to a folder at node {nodes}: no code or notice is sent");
         let next = "set [mail.smtp] in node.toml and restart the node, unless another program \
                     delivers the folder's files";
-        warnings.push(Check::not(Level::Warning, NAME, found, next));
+        warnings.push(Check::problem(Level::Warning, NAME, found, next));
     }
     let passed = |check: &Check| check.name == NAME && check.level == Level::Ok;
     if !warnings.is_empty() {
@@ -54,11 +54,11 @@ fn failure_warning(node: u64, delivery: &MailDelivery) -> Option<Check> {
     );
     let (seconds, description) = (failure.age_ms / 1_000, &failure.description);
     let found = format!("node {node}, {seconds} s ago: {description} ({totals})");
-    Some(Check::not(Level::Warning, NAME, found, &failure.advice))
+    Some(Check::problem(Level::Warning, NAME, found, &failure.advice))
 }
 
 fn totals(sent: u64, failed: u64, abandoned: u64) -> String {
-    format!("since start: sent {sent}, failed attempts {failed}, given up {abandoned}")
+    format!("since start: sent {sent}, failed attempts {failed}, abandoned {abandoned}")
 }
 
 #[cfg(test)]

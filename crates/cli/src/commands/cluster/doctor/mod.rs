@@ -1,9 +1,7 @@
-//! `doctor`: everything that could go wrong tonight, one line a check, with what to do about it.
-//! It changes nothing.
+//! `doctor`: runs read-only health checks and prints a next step for each problem.
 //!
-//! Each node is asked itself, so that one which its peers reach and operators do not is found.
-//! Deliberately absent: a whole reading of the audit trails (`audit verify --all-nodes`), which
-//! takes as long as they are.
+//! Every node is queried directly, to find one that its peers can reach but operators cannot. Audit
+//! trails are not read in full, because that is slow: use `audit verify --all-nodes`.
 
 use std::time::{Duration, Instant};
 
@@ -12,14 +10,15 @@ use proto::operator::v1::{GetStatusRequest, GetStatusResponse, NodeStatus};
 use serde::Serialize;
 use tonic::Status;
 
+use self::args::Doctor;
+use super::format::{ESCALATE, counted};
 use crate::args::Connection;
-use crate::args::cluster::Doctor;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, is_stalled, told};
 use crate::profile::Profile;
 use crate::render::{Output, Table};
 
-
+pub mod args;
 mod audit_trails;
 mod certificates;
 mod cluster;
@@ -32,17 +31,17 @@ mod queries;
 /// How long one node may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// How a check came out; the worst last.
+/// The severity of a result, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
 enum Level {
     /// As it should be.
     Ok,
-    /// Somebody should see to it before long.
+    /// Needs attention soon.
     Warning,
-    /// Tonight's work should not begin.
+    /// Planned operations should not start.
     Error,
-    /// What must be equal is not.
+    /// Replicas have diverged.
     Mismatch,
 }
 
@@ -56,7 +55,7 @@ impl Level {
     }
 }
 
-/// One line of the answer.
+/// The result of one check.
 #[derive(Debug, PartialEq, Eq)]
 struct Check {
     level: Level,
@@ -75,7 +74,7 @@ impl Check {
         }
     }
 
-    fn not(
+    fn problem(
         level: Level,
         name: &'static str,
         found: impl Into<String>,
@@ -89,16 +88,16 @@ impl Check {
         }
     }
 
-    /// What could not be asked is not well either.
-    fn unasked(name: &'static str, failure: &Failure) -> Self {
+    /// A check that could not run counts as a warning.
+    fn not_run(name: &'static str, failure: &Failure) -> Self {
         let next = failure
             .next
             .as_deref()
-            .unwrap_or("ask again with tidemark doctor");
-        Self::not(
+            .unwrap_or("run tidemark doctor again");
+        Self::problem(
             Level::Warning,
             name,
-            format!("could not be asked: {}", failure.what),
+            format!("check did not run: {}", failure.what),
             next,
         )
     }
@@ -111,16 +110,16 @@ impl Check {
     }
 }
 
-/// A node as it was found, by its own answer where it gave one.
-struct Found<'p> {
+/// A node's response to a direct status request.
+struct NodeProbe<'p> {
     node: &'p crate::profile::Node,
-    asked: Operator,
+    client: Operator,
     answer: Result<GetStatusResponse, Failure>,
     took: Duration,
 }
 
-impl Found<'_> {
-    /// What the node says of itself.
+impl NodeProbe<'_> {
+    /// The node's own entry in its status.
     fn itself(&self) -> Option<&NodeStatus> {
         let status = self.answer.as_ref().ok()?;
         let mut nodes = status.nodes.iter();
@@ -131,17 +130,17 @@ impl Found<'_> {
 /// Checks everything.
 ///
 /// # Errors
-/// 6 if there are warnings, 3 if there are errors, 7 if what must be equal is not.
+/// Exit code 6 for warnings, 3 for errors, 7 if replicas have diverged.
 pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
     let began = Instant::now();
     let connection = &flags.connection;
     let profile = Profile::read(&connection.profile)?;
-    let found = find(connection, &profile).await?;
+    let found = probe_nodes(connection, &profile).await?;
     let mut checks = nodes::reached(&found);
     checks.extend(certificates::of_profile(&profile));
     let answers = || {
         let answers = found.iter();
-        answers.filter_map(|found| Some((&found.asked, found.answer.as_ref().ok()?)))
+        answers.filter_map(|found| Some((&found.client, found.answer.as_ref().ok()?)))
     };
     // A node that is stalled, or that a promotion has stopped, has an outdated view of the cluster.
     let current = answers()
@@ -156,14 +155,14 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
     }
     // The worst first; among equals the order stays, so that two runs can be compared by eye.
     checks.sort_by_key(|check| std::cmp::Reverse(check.level));
-    told_of(&checks, began.elapsed(), output)?;
-    ended(&checks)
+    print_report(&checks, began.elapsed(), output)?;
+    exit_status(&checks)
 }
 
 async fn find<'p>(
     connection: &Connection,
     profile: &'p Profile,
-) -> Result<Vec<Found<'p>>, Failure> {
+) -> Result<Vec<NodeProbe<'p>>, Failure> {
     let limited = Connection {
         timeout: connection.timeout.min(ANSWER_MAX),
         ..connection.clone()
@@ -180,11 +179,11 @@ async fn find<'p>(
                 let began = Instant::now();
                 let mut client = asked.cluster();
                 let answer = tokio::time::timeout(ANSWER_MAX, client.get_status(request)).await;
-                let silent = |_| Err(Status::deadline_exceeded("no answer in time"));
+                let silent = |_| Err(Status::deadline_exceeded("timed out"));
                 let answer = told(answer.unwrap_or_else(silent));
-                Found {
+                NodeProbe {
                     node,
-                    asked,
+                    client: asked,
                     answer,
                     took: began.elapsed(),
                 }
@@ -201,7 +200,7 @@ fn summary(checks: &[Check]) -> String {
     let errors = count(checks, |level| level >= Level::Error);
     let warnings = count(checks, |level| level == Level::Warning);
     match (errors, warnings) {
-        (0, 0) => format!("all {} checks hold", checks.len()),
+        (0, 0) => format!("all {} checks passed", checks.len()),
         (errors, warnings) => format!(
             "{}, {} in {} checks",
             counted(errors, "error"),
@@ -211,12 +210,7 @@ fn summary(checks: &[Check]) -> String {
     }
 }
 
-fn counted(count: usize, what: &str) -> String {
-    let plural = if count == 1 { "" } else { "s" };
-    format!("{count} {what}{plural}")
-}
-
-fn told_of(checks: &[Check], took: Duration, output: Output) -> Result<(), Failure> {
+fn print_report(checks: &[Check], took: Duration, output: Output) -> Result<(), Failure> {
     let worst = checks.iter().map(|check| check.level).max();
     let verdict = worst.unwrap_or(Level::Error).word();
     let all: Vec<_> = checks.iter().map(Check::document).collect();
@@ -247,30 +241,17 @@ fn told_of(checks: &[Check], took: Duration, output: Output) -> Result<(), Failu
     })
 }
 
-fn ended(checks: &[Check]) -> Result<(), Failure> {
+fn exit_status(checks: &[Check]) -> Result<(), Failure> {
     let exit = match checks.iter().map(|check| check.level).max() {
         Some(Level::Ok) => return Ok(()),
         Some(Level::Warning) => Exit::Loss,
         Some(Level::Error) | None => Exit::PreCheck,
         Some(Level::Mismatch) => {
-            return Err(Failure::mismatch("what must be equal is not")
-                .next("keep the data folders as they are, and call whoever is responsible"));
+            return Err(Failure::mismatch("replicas have diverged").next(ESCALATE));
         }
     };
-    Err(Failure::new(exit, summary(checks)))
-}
-
-/// `12.4 GiB`.
-fn size(bytes: u64) -> String {
-    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
-    let mut tenths = bytes / 103;
-    let mut unit = 0;
-    while tenths >= 10_240 && unit + 1 < UNITS.len() {
-        tenths /= 1_024;
-        unit += 1;
-    }
-    let name = UNITS.get(unit).copied().unwrap_or("B");
-    format!("{}.{} {name}", tenths / 10, tenths % 10)
+    Err(Failure::new(exit, summary(checks))
+        .next("follow the next step of each failed check, then run tidemark doctor again"))
 }
 
 #[cfg(test)]
@@ -287,7 +268,11 @@ mod tests {
 
     #[test]
     fn the_worst_check_is_the_exit_code() {
-        let exit = |levels: &[Level]| ended(&checks(levels)).err().map(|failure| failure.exit);
+        let exit = |levels: &[Level]| {
+            exit_status(&checks(levels))
+                .err()
+                .map(|failure| failure.exit)
+        };
         assert_eq!(exit(&[Level::Ok, Level::Ok]), None);
         assert_eq!(exit(&[Level::Ok, Level::Warning]), Some(Exit::Loss));
         assert_eq!(exit(&[Level::Error, Level::Warning]), Some(Exit::PreCheck));
@@ -301,14 +286,8 @@ mod tests {
 
     #[test]
     fn the_summary_counts_what_is_wrong() {
-        assert_eq!(summary(&checks(&[Level::Ok; 3])), "all 3 checks hold");
+        assert_eq!(summary(&checks(&[Level::Ok; 3])), "all 3 checks passed");
         let wrong = checks(&[Level::Ok, Level::Mismatch, Level::Warning]);
         assert_eq!(summary(&wrong), "1 error, 1 warning in 3 checks");
-    }
-
-    #[test]
-    fn sizes_are_told_in_the_unit_that_fits() {
-        assert_eq!(size(12 * 1024), "11.9 KiB");
-        assert_eq!(size(3 * 1024 * 1024 * 1024 + 512 * 1024 * 1024), "3.4 GiB");
     }
 }

@@ -1,11 +1,11 @@
-//! What is checked of each node: that it answers, its clock, its disk, its program, its key file, its
-//! fence hook.
+//! Checks of each node: reachability, clock, disk, version, key file and fence hook.
 
 use std::collections::BTreeMap;
 
 use proto::operator::v1::{GetStatusResponse, NodeStatus};
 
-use super::{Check, Found, Level, certificates, faults, size};
+use super::{Check, Level, NodeProbe, certificates, faults};
+use bytesize::ByteSize;
 
 /// A clock that is further off is told of; past two seconds a node does not serve.
 const OFFSET_MS: u64 = 500;
@@ -18,23 +18,23 @@ const NONE_BYTES: u64 = 512 << 20;
 const NONE_PERCENT: u64 = 2;
 
 /// Whether operators reach each node.
-pub(super) fn reached(found: &[Found<'_>]) -> Vec<Check> {
-    let check = |found: &Found<'_>| {
+pub(super) fn reached(found: &[NodeProbe<'_>]) -> Vec<Check> {
+    let check = |found: &NodeProbe<'_>| {
         let id = found.itself().map_or(found.node.id, |node| node.node_id);
         let who = format!("node {id} of {}", found.node.centre);
         match &found.answer {
             Ok(_) => {
-                let took = format!("{who} answers, in {} ms", found.took.as_millis());
+                let took = format!("{who} responded in {} ms", found.took.as_millis());
                 Check::ok("reached", took)
             }
-            Err(failure) => Check::not(
+            Err(failure) => Check::problem(
                 Level::Error,
                 "reached",
                 format!(
-                    "{who} does not answer at {}: {}",
+                    "{who} is unreachable at {}: {}",
                     found.node.operator, failure.what
                 ),
-                "start the node, or mend the way to its operators' listener",
+                "start the node, or check the network path to its operator port",
             ),
         }
     };
@@ -42,8 +42,8 @@ pub(super) fn reached(found: &[Found<'_>]) -> Vec<Check> {
 }
 
 /// What nodes say of themselves.
-pub(super) fn facts(found: &[Found<'_>], status: &GetStatusResponse) -> Vec<Check> {
-    let said: Vec<&NodeStatus> = found.iter().filter_map(Found::itself).collect();
+pub(super) fn facts(found: &[NodeProbe<'_>], status: &GetStatusResponse) -> Vec<Check> {
+    let nodes: Vec<&NodeStatus> = found.iter().filter_map(NodeProbe::itself).collect();
     let mut checks = vec![peers(found, status)];
     // Nodes of version 0.1.0 report none of these faults, so every node's view is used.
     let answers = found.iter().filter_map(|found| found.answer.as_ref().ok());
@@ -52,30 +52,30 @@ pub(super) fn facts(found: &[Found<'_>], status: &GetStatusResponse) -> Vec<Chec
     // How far clocks are apart, one node can tell of all.
     checks.extend(faults::with_clock_faults(clocks(&status.nodes), &views));
     checks.extend(faults::progress(&views));
-    checks.push(versions(&said));
-    checks.extend(disks(&said));
+    checks.push(versions(&nodes));
+    checks.extend(disks(&nodes));
     checks.extend(certificates::of_nodes(found, status));
-    checks.extend(key_files(&said));
-    checks.extend(fence(&said));
+    checks.extend(key_files(&nodes));
+    checks.extend(fence(&nodes));
     checks
 }
 
 /// Whether the nodes reach each other.
-fn peers(found: &[Found<'_>], status: &GetStatusResponse) -> Check {
+fn peers(found: &[NodeProbe<'_>], status: &GetStatusResponse) -> Check {
     let mut gaps = Vec::new();
     for answer in found.iter().filter_map(|found| found.answer.as_ref().ok()) {
         let away = answer.nodes.iter().filter(|node| !node.reachable);
-        gaps.extend(away.map(|node| format!("{} from {}", node.node_id, answer.node_id)));
+        gaps.extend(away.map(|node| format!("{} from node {}", node.node_id, answer.node_id)));
     }
     if gaps.is_empty() {
-        let found = format!("the {} nodes hear each other", status.nodes.len());
+        let found = format!("all {} nodes can reach each other", status.nodes.len());
         return Check::ok("peers", found);
     }
-    Check::not(
+    Check::problem(
         Level::Error,
         "peers",
-        format!("not heard: node {}", gaps.join(", node ")),
-        "start the nodes that are down, or mend the way between their peer listeners",
+        format!("unreachable: node {}", gaps.join(", node ")),
+        "start any stopped nodes, or check the network between their peer ports",
     )
 }
 
@@ -91,14 +91,14 @@ fn clocks(nodes: &[NodeStatus]) -> Check {
     let furthest = known
         .filter_map(|node| Some((offset(node)?, node)))
         .max_by_key(|(ms, _)| *ms);
-    let next = "see to the machine's time service";
+    let next = "check NTP on that machine";
     match furthest {
         _ if !off.is_empty() => {
             let found = format!(
-                "node {}: off its peers', so it does not serve",
+                "node {} is not serving: its clock is too far from its peers'",
                 off.join(", ")
             );
-            Check::not(Level::Error, NAME, found, next)
+            Check::problem(Level::Error, NAME, found, next)
         }
         Some((ms, node)) if ms > OFFSET_MS => {
             let level = if ms > OFFSET_MS_MAX {
@@ -106,31 +106,31 @@ fn clocks(nodes: &[NodeStatus]) -> Check {
             } else {
                 Level::Warning
             };
-            let found = format!("node {} is {ms} ms from the others", node.node_id);
-            Check::not(level, NAME, found, next)
+            let found = format!("the clock of node {} is {ms} ms off", node.node_id);
+            Check::problem(level, NAME, found, next)
         }
         Some((ms, _)) => Check::ok(NAME, format!("at most {ms} ms apart")),
-        None => Check::not(Level::Warning, NAME, "not compared yet", next),
+        None => Check::problem(Level::Warning, NAME, "not compared yet", next),
     }
 }
 
-fn versions(said: &[&NodeStatus]) -> Check {
+fn versions(nodes: &[&NodeStatus]) -> Check {
     let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for node in said {
+    for node in nodes {
         let of = versions.entry(&node.version).or_default();
         of.push(node.node_id.to_string());
     }
-    let told: Vec<String> = versions
+    let groups: Vec<String> = versions
         .iter()
         .map(|(version, nodes)| format!("{version} at node {}", nodes.join(", ")))
         .collect();
     match versions.len() {
-        0 | 1 => Check::ok("versions", told.join("; ")),
-        _ => Check::not(
+        0 | 1 => Check::ok("versions", groups.join("; ")),
+        _ => Check::problem(
             Level::Warning,
             "versions",
-            told.join("; "),
-            "finish the upgrade, one node after another",
+            groups.join("; "),
+            "finish the rolling upgrade",
         ),
     }
 }
@@ -146,80 +146,84 @@ fn room(free: u64, total: u64) -> Level {
     }
 }
 
-fn disks(said: &[&NodeStatus]) -> Vec<Check> {
+fn disks(nodes: &[&NodeStatus]) -> Vec<Check> {
     const NAME: &str = "disks";
-    let next = "make room on the file system of the data folder";
+    let next = "free space on the file system of the data directory";
     let mut least: Option<u64> = None;
     let mut checks = Vec::new();
-    for node in said {
+    for node in nodes {
         let id = node.node_id;
         match (node.disk_free_bytes, node.disk_total_bytes) {
             (Some(free), Some(total)) => {
                 least = least.into_iter().chain([free]).min();
                 let level = room(free, total);
                 if level != Level::Ok {
-                    let found = format!("node {id}: {} of {} free", size(free), size(total));
-                    checks.push(Check::not(level, NAME, found, next));
+                    let found =
+                        format!("node {id}: {} of {} free", ByteSize(free), ByteSize(total));
+                    checks.push(Check::problem(level, NAME, found, next));
                 }
             }
             (_, _) => {
-                let found = format!("node {id}: the room is not known");
-                checks.push(Check::not(Level::Warning, NAME, found, next));
+                let found = format!("node {id}: free space unknown");
+                checks.push(Check::problem(Level::Warning, NAME, found, next));
             }
         }
     }
     match (checks.is_empty(), least) {
-        (true, Some(least)) => vec![Check::ok(NAME, format!("{} free at least", size(least)))],
+        (true, Some(least)) => vec![Check::ok(
+            NAME,
+            format!("at least {} free on each node", ByteSize(least)),
+        )],
         (_, _) => checks,
     }
 }
 
-fn key_files(said: &[&NodeStatus]) -> Vec<Check> {
-    let wrong: Vec<Check> = said
+fn key_files(nodes: &[&NodeStatus]) -> Vec<Check> {
+    let wrong: Vec<Check> = nodes
         .iter()
         .filter(|node| !node.key_problem.is_empty())
         .map(|node| {
             let found = format!("node {}: {}", node.node_id, node.key_problem);
-            let next = "copy another node's key file: the node will not start again with this one";
-            Check::not(Level::Error, "key files", found, next)
+            let next = "copy keys.toml from another node; this node cannot restart until then";
+            Check::problem(Level::Error, "key files", found, next)
         })
         .collect();
     if wrong.is_empty() {
-        return vec![Check::ok(
-            "key files",
-            "every node that answers can read its own",
-        )];
+        return vec![Check::ok("key files", "readable on every reachable node")];
     }
     wrong
 }
 
 /// Whether a promotion can run the program that stops the other centre, whichever node it is asked
 /// of.
-fn fence(said: &[&NodeStatus]) -> Vec<Check> {
+fn fence(nodes: &[&NodeStatus]) -> Vec<Check> {
     const NAME: &str = "fence";
-    let broken = said
+    let broken = nodes
         .iter()
         .filter(|node| !node.fence_hook_problem.is_empty());
     let mut checks: Vec<Check> = broken
         .map(|node| {
             let found = format!("node {}: {}", node.node_id, node.fence_hook_problem);
-            let next = "mend it there: a promotion that is asked of this node relies on it";
-            Check::not(Level::Error, NAME, found, next)
+            let next = "fix the hook on that node; a promotion through it needs the hook";
+            Check::problem(Level::Error, NAME, found, next)
         })
         .collect();
-    let without = said.iter().filter(|node| !node.fence_hook);
+    let without = nodes.iter().filter(|node| !node.fence_hook);
     let without: Vec<String> = without.map(|node| node.node_id.to_string()).collect();
     match without.len() {
-        0 if checks.is_empty() => checks.push(Check::ok(NAME, "every node can run its hook")),
+        0 if checks.is_empty() => checks.push(Check::ok(NAME, "every node can run its fence hook")),
         0 => {}
-        all if all == said.len() => checks.push(Check::ok(
+        all if all == nodes.len() => checks.push(Check::ok(
             NAME,
-            "no node has a hook: an old primary that does not answer is stopped by hand",
+            "no fence hook is set: before a promotion, stop an unreachable primary by hand",
         )),
         _ => {
-            let found = format!("node {}: no hook, and others have one", without.join(", "));
-            let next = "set fence_hook in node.toml there, and start the node anew";
-            checks.push(Check::not(Level::Warning, NAME, found, next));
+            let found = format!(
+                "node {}: no fence hook, but other nodes have one",
+                without.join(", ")
+            );
+            let next = "set fence_hook in that node's node.toml, and restart it";
+            checks.push(Check::problem(Level::Warning, NAME, found, next));
         }
     }
     checks
@@ -295,8 +299,8 @@ mod tests {
             ..node(node_id)
         };
         let (well, broken) = (hooked(4, ""), hooked(5, "the fence hook /x is not there"));
-        let levels = |said: &[&NodeStatus]| -> Vec<Level> {
-            fence(said).iter().map(|check| check.level).collect()
+        let levels = |nodes: &[&NodeStatus]| -> Vec<Level> {
+            fence(nodes).iter().map(|check| check.level).collect()
         };
         assert_eq!(levels(&[&node(1), &node(2)]), [Level::Ok]);
         assert_eq!(levels(&[&well]), [Level::Ok]);
@@ -307,6 +311,6 @@ mod tests {
         );
         let found = fence(&[&node(1), &well]).into_iter();
         let found: Vec<String> = found.map(|check| check.found).collect();
-        assert_eq!(found, ["node 1: no hook, and others have one"]);
+        assert_eq!(found, ["node 1: no fence hook, but other nodes have one"]);
     }
 }

@@ -1,5 +1,5 @@
-//! What is checked by asking further: keys, revocation lists, calendar, grants, change requests,
-//! acts to review, callers, audit. What cannot be asked is told of, and does not hide the rest.
+//! Checks that need further requests: keys, revocation lists, the calendar, grants, change
+//! requests, reviews and the audit head. A failed request does not hide the other checks.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,13 @@ use proto::operator::v1::{
     LintCalendarRequest, ListKeysRequest, Verdict,
 };
 
-use super::{Check, Found, Level, grants};
+use super::{Check, Level, NodeProbe, grants};
 use crate::args::Connection;
+use crate::commands::cluster::format::listed;
 use crate::commands::directory::revocation;
-use crate::drill::words;
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
+use crate::wire;
 
 const DAY_MS: u64 = 86_400_000;
 /// How long before its end a change request is told of.
@@ -37,16 +38,16 @@ pub(super) async fn of(
     node: &Operator,
     status: &GetStatusResponse,
 ) -> Vec<Check> {
-    let now = words::unix_ms(status.clock_time.as_ref());
-    let or_unasked = |name: &'static str, asked: Result<Vec<Check>, Failure>| {
-        asked.unwrap_or_else(|failure| vec![Check::unasked(name, &failure)])
+    let now = wire::unix_ms(status.clock_time.as_ref());
+    let or_not_run = |name: &'static str, asked: Result<Vec<Check>, Failure>| {
+        asked.unwrap_or_else(|failure| vec![Check::not_run(name, &failure)])
     };
-    let mut checks = or_unasked("keys", keys(node).await);
-    checks.extend(or_unasked("revocations", revocations(node, now).await));
-    checks.extend(or_unasked("calendar", calendar(node, now).await));
-    checks.extend(or_unasked("grants", grants::check(node, now).await));
-    checks.extend(or_unasked("requests", requests(connection, now).await));
-    checks.extend(or_unasked("reviews", reviews(connection, now).await));
+    let mut checks = or_not_run("keys", keys(node).await);
+    checks.extend(or_not_run("revocations", revocations(node, now).await));
+    checks.extend(or_not_run("calendar", calendar(node, now).await));
+    checks.extend(or_not_run("grants", grants::check(node, now).await));
+    checks.extend(or_not_run("requests", requests(connection, now).await));
+    checks.extend(or_not_run("reviews", reviews(connection, now).await));
     checks
 }
 
@@ -54,39 +55,35 @@ async fn keys(node: &Operator) -> Result<Vec<Check>, Failure> {
     const NAME: &str = "keys";
     let request = node.request(ListKeysRequest {}, None);
     let answer = told(node.keys().list_keys(request).await)?;
-    let listed = |nodes: &[u64]| {
-        let texts: Vec<String> = nodes.iter().map(u64::to_string).collect();
-        texts.join(", ")
-    };
     let mut checks = Vec::new();
     for key in &answer.keys {
         let missing = listed(&key.missing_node_ids);
         let (level, next) = match key.stage() {
             KeyStage::InUse | KeyStage::Old => (
                 Level::Error,
-                "copy a complete key file to the node: it does not start again without",
+                "copy a complete keys.toml to the node; it cannot restart without one",
             ),
             KeyStage::Announced => (
                 Level::Warning,
-                "put the key into the node's file: it cannot be used before",
+                "add the key to the node's keys.toml; until then it cannot be activated",
             ),
             KeyStage::Retired | KeyStage::Unspecified => continue,
         };
         if !key.missing_node_ids.is_empty() {
-            let found = format!("key {} is not held by node {missing}", key.key_id);
-            checks.push(Check::not(level, NAME, found, next));
+            let found = format!("key {} is missing on node {missing}", key.key_id);
+            checks.push(Check::problem(level, NAME, found, next));
         } else if !key.held && level == Level::Error {
-            let found = format!("key {} is not held by node {}", key.key_id, answer.node_id);
-            checks.push(Check::not(level, NAME, found, next));
+            let found = format!("key {} is missing on node {}", key.key_id, answer.node_id);
+            checks.push(Check::problem(level, NAME, found, next));
         }
     }
     if answer.waiting_count > 0 {
-        let found = format!("{} values wait to be sealed anew", answer.waiting_count);
-        let next = "nothing: the node that leads does it; tidemark key reseal shows how far it is";
-        checks.push(Check::not(Level::Warning, NAME, found, next));
+        let found = format!("{} values still need re-encryption", answer.waiting_count);
+        let next = "the leader re-encrypts them automatically; watch with tidemark key reseal";
+        checks.push(Check::problem(Level::Warning, NAME, found, next));
     }
     if checks.is_empty() {
-        let found = format!("{} keys, each held by every node", answer.keys.len());
+        let found = format!("{} keys, present on every node", answer.keys.len());
         checks.push(Check::ok(NAME, found));
     }
     Ok(checks)
@@ -96,7 +93,7 @@ async fn revocations(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure
     const NAME: &str = "revocations";
     let request = node.request(GetRevocationListRequest {}, None);
     let answer = told(node.revocation_list().get_revocation_list(request).await)?;
-    let set = "set a newer one: tidemark revocation set";
+    let set = "load a newer list: tidemark revocation set";
     let mut checks = Vec::new();
     // Of an authority that is believed no more, nothing is relied on anyway.
     for list in answer
@@ -104,16 +101,17 @@ async fn revocations(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure
         .iter()
         .filter(|list| list.anchored && !list.superseded)
     {
-        let next_update = words::unix_ms(list.next_update_time.as_ref());
-        let usable = words::unix_ms(list.usable_until_time.as_ref());
+        let next_update = wire::unix_ms(list.next_update_time.as_ref());
+        let usable = wire::unix_ms(list.usable_until_time.as_ref());
         let (number, issuer) = (revocation::number(list), revocation::title(list));
-        let due = format!("list {number} of {issuer}: the next is due at {next_update}");
+        let due = format!("list {number} of {issuer}: next update due at {next_update}");
         let check = if usable <= now {
-            let found = format!("{due}, and its smartcards are refused");
-            Check::not(Level::Error, NAME, found, set)
+            let found =
+                format!("{due}; the list has expired, so this issuer's smartcards are rejected");
+            Check::problem(Level::Error, NAME, found, set)
         } else if next_update <= now.plus(REVOCATIONS_SOON_MS) {
-            let found = format!("{due}; its smartcards are refused from {usable} on");
-            Check::not(Level::Warning, NAME, found, set)
+            let found = format!("{due}; this issuer's smartcards will be rejected from {usable}");
+            Check::problem(Level::Warning, NAME, found, set)
         } else {
             Check::ok(NAME, due)
         };
@@ -121,13 +119,13 @@ async fn revocations(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure
     }
     for warning in answer.anchor_warnings {
         let next = "correct the file that anchors.cards names in node.toml";
-        checks.push(Check::not(Level::Warning, NAME, warning, next));
+        checks.push(Check::problem(Level::Warning, NAME, warning, next));
     }
     for issuer in &answer.issuers_without {
-        let found = format!("no list of {issuer} was set");
+        let found = format!("no revocation list is loaded for {issuer}");
         let check = if answer.required {
-            let found = format!("{found}: its smartcards are refused");
-            Check::not(Level::Error, NAME, found, set)
+            let found = format!("{found}, so its smartcards are rejected");
+            Check::problem(Level::Error, NAME, found, set)
         } else {
             Check::ok(NAME, found)
         };
@@ -149,14 +147,14 @@ async fn calendar(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure> {
             Verdict::Warning => Level::Warning,
             Verdict::Error | Verdict::Unspecified => Level::Error,
         };
-        Check::not(level, NAME, finding.text.clone(), "tidemark calendar set")
+        Check::problem(level, NAME, finding.text.clone(), "tidemark calendar set")
     }));
     if found.is_empty() {
         let next = match calendar.next_business_day.as_str() {
             "" => String::new(),
             day => format!("; the next business day is {day}"),
         };
-        checks.push(Check::ok(NAME, format!("nothing is wrong with it{next}")));
+        checks.push(Check::ok(NAME, format!("no problems{next}")));
     }
     Ok(checks)
 }
@@ -164,17 +162,17 @@ async fn calendar(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure> {
 /// Whether the holidays of the days ahead are known: those of a year are loaded at a time.
 fn holidays(calendar: &GetCalendarResponse, now: UnixMs) -> Check {
     const NAME: &str = "holidays";
-    let next = "load the next year's: tidemark calendar set --holidays FILE";
+    let next = "load the holidays: tidemark calendar set --holidays FILE";
     let Some(last) = calendar.holidays.iter().max() else {
-        return Check::not(Level::Warning, NAME, "none are known", next);
+        return Check::problem(Level::Warning, NAME, "no holidays are loaded", next);
     };
     let year = last.get(..4).unwrap_or(last);
     let ahead = now.plus(HOLIDAYS_AHEAD_MS).to_string();
     if ahead.get(..4).is_some_and(|then| then > year) {
-        let found = format!("known until the end of {year} alone");
-        return Check::not(Level::Warning, NAME, found, next);
+        let found = format!("loaded only until the end of {year}");
+        return Check::problem(Level::Warning, NAME, found, next);
     }
-    Check::ok(NAME, format!("known until the end of {year}"))
+    Check::ok(NAME, format!("loaded until the end of {year}"))
 }
 
 async fn requests(connection: &Connection, now: UnixMs) -> Result<Vec<Check>, Failure> {
@@ -191,22 +189,25 @@ async fn requests(connection: &Connection, now: UnixMs) -> Result<Vec<Check>, Fa
     let more = if answer.next_page_token.is_empty() {
         ""
     } else {
-        " at least"
+        " or more"
     };
     let open = answer.change_requests.len();
     let soon: Vec<&str> = answer
         .change_requests
         .iter()
-        .filter(|request| words::unix_ms(request.expire_time.as_ref()) <= now.plus(REQUEST_SOON_MS))
+        .filter(|request| wire::unix_ms(request.expire_time.as_ref()) <= now.plus(REQUEST_SOON_MS))
         .map(|request| request.account.as_str())
         .collect();
     if soon.is_empty() {
-        let found = format!("{open}{more} open; none ends within a day");
+        let found = format!("{open}{more} pending; none expires within a day");
         return Ok(vec![Check::ok(NAME, found)]);
     }
-    let found = format!("{} of {open}{more} open end within a day", soon.len());
+    let found = format!(
+        "{} of {open}{more} pending requests expire within a day",
+        soon.len()
+    );
     let next = "tidemark request list; approve or reject each";
-    Ok(vec![Check::not(Level::Warning, NAME, found, next)])
+    Ok(vec![Check::problem(Level::Warning, NAME, found, next)])
 }
 
 /// Whether somebody has looked at what was taken away by one person.
@@ -222,7 +223,7 @@ async fn reviews(connection: &Connection, now: UnixMs) -> Result<Vec<Check>, Fai
     let answer = told(node.change_request().list_act_reviews(request).await)?;
     let made = answer.act_reviews.iter();
     let made: Vec<UnixMs> = made
-        .map(|act| words::unix_ms(act.create_time.as_ref()))
+        .map(|act| wire::unix_ms(act.create_time.as_ref()))
         .collect();
     Ok(vec![of_reviews(
         &made,
@@ -234,25 +235,26 @@ async fn reviews(connection: &Connection, now: UnixMs) -> Result<Vec<Check>, Fai
 /// The check of the acts that wait, made at these times, the oldest first; there may be more.
 fn of_reviews(made: &[UnixMs], more: bool, now: UnixMs) -> Check {
     const NAME: &str = "reviews";
-    let more = if more { " at least" } else { "" };
+    let more = if more { " or more" } else { "" };
     let waiting = made.len();
     let old = made.iter().filter(|at| at.plus(REVIEW_WAITS_MS) <= now);
     match old.count() {
         0 => Check::ok(
             NAME,
-            format!("{waiting}{more} acts wait for a review; none for a day"),
+            format!("{waiting}{more} operations await review; none is older than a day"),
         ),
         old => {
-            let found = format!("{old} of {waiting}{more} acts have waited for a review for a day");
-            let next = "tidemark account reviews; another person looks at each";
-            Check::not(Level::Warning, NAME, found, next)
+            let found =
+                format!("{old} of {waiting}{more} operations have awaited review for over a day");
+            let next = "list them with tidemark account reviews; a second person must review each";
+            Check::problem(Level::Warning, NAME, found, next)
         }
     }
 }
 
 /// Whether every node has the same trail of the main line, as far as two of them have as many
 /// events, and signs its end.
-pub(super) async fn audit(found: &[Found<'_>]) -> Check {
+pub(super) async fn audit(found: &[NodeProbe<'_>]) -> Check {
     const NAME: &str = "audit";
     let mut heads: BTreeMap<u64, BTreeMap<String, Vec<u64>>> = BTreeMap::new();
     let mut failed = Vec::new();
@@ -260,8 +262,8 @@ pub(super) async fn audit(found: &[Found<'_>]) -> Check {
         let message = GetCheckpointRequest {
             line: "main".to_owned(),
         };
-        let request = found.asked.request(message, None);
-        match told(found.asked.audit().get_checkpoint(request).await) {
+        let request = found.client.request(message, None);
+        match told(found.client.audit().get_checkpoint(request).await) {
             Ok(signed) => {
                 let at = heads.entry(signed.event_count).or_default();
                 at.entry(signed.hash).or_default().push(found.node.id);
@@ -271,7 +273,7 @@ pub(super) async fn audit(found: &[Found<'_>]) -> Check {
     }
     of_heads(&heads, &failed).unwrap_or_else(|| {
         let events = heads.keys().max().copied().unwrap_or(0);
-        let found = format!("{events} events at the end, one head, signed by every node");
+        let found = format!("{events} events; every node signed the head, and no heads conflict");
         Check::ok(NAME, found)
     })
 }
@@ -280,17 +282,17 @@ fn of_heads(heads: &BTreeMap<u64, BTreeMap<String, Vec<u64>>>, failed: &[String]
     const NAME: &str = "audit";
     let differ = heads.iter().find(|(_, at)| at.len() > 1);
     if let Some((count, at)) = differ {
-        let sides: Vec<String> = at.values().map(|nodes| format!("{nodes:?}")).collect();
+        let sides: Vec<String> = at.values().map(listed).collect();
         let found = format!(
-            "after {count} events nodes have different heads: {}",
-            sides.join(" against ")
+            "audit heads differ after {count} events: nodes {}",
+            sides.join(" versus nodes ")
         );
-        let next = "keep the data folders as they are: tidemark audit verify --all-nodes";
-        return Some(Check::not(Level::Mismatch, NAME, found, next));
+        let next = "preserve the data directories, and run tidemark audit verify --all-nodes";
+        return Some(Check::problem(Level::Mismatch, NAME, found, next));
     }
     (!failed.is_empty()).then(|| {
-        let found = format!("no signature of its end: {}", failed.join("; "));
-        Check::not(Level::Error, NAME, found, "see the logs of those nodes")
+        let found = format!("cannot get a signed audit head: {}", failed.join("; "));
+        Check::problem(Level::Error, NAME, found, "check the logs of those nodes")
     })
 }
 
@@ -322,7 +324,7 @@ mod tests {
         assert_eq!(of_reviews(&[fresh, now], false, now).level, Level::Ok);
         let old = of_reviews(&[UnixMs(now.0 - DAY_MS), fresh], true, now);
         assert_eq!(old.level, Level::Warning);
-        assert!(old.found.starts_with("1 of 2 at least"), "{}", old.found);
+        assert!(old.found.starts_with("1 of 2 or more"), "{}", old.found);
     }
 
     #[test]

@@ -7,27 +7,33 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use crate::args::{Change, Confirm, Connection, MaybeConnection, duration};
 
-/// Acts on keys: of key files, and of the cluster that uses them.
+/// Key rotation commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Key {
-    /// Show the cluster's keys and what still uses them, or what a key file holds.
+    /// List the cluster's keys and their use, or the keys in a key file.
+    #[command(after_help = "Example:\n  tidemark key list\n  tidemark key list --file keys.toml")]
     List(List),
-    /// Add a new key to a key file. No node is asked.
+    /// Generate a key and add it to a key file (offline). Step 1 of a rotation.
+    #[command(after_help = "Example:\n  tidemark key add keys.toml --purpose seal")]
     Add(Add),
-    /// Tell the cluster of a new key: each node proves that it holds it.
-    Announce(Act),
-    /// Use a key from now on; refused until every node of both centres proved it.
-    Use(Act),
-    /// Show how far the values of older keys are sealed anew, until all are.
+    /// Register a new key with the cluster; each node then proves that it has it. Step 2.
+    #[command(after_help = "Example:\n  tidemark key announce 3 --reason rotation")]
+    Announce(KeyChange),
+    /// Activate a key once every node of both centres has it. Step 3.
+    #[command(after_help = "Example:\n  tidemark key use 3 --reason rotation")]
+    Use(KeyChange),
+    /// Wait until all secrets are re-encrypted with the active key. Step 4.
+    #[command(after_help = "Example:\n  tidemark key reseal --within 30m")]
     Reseal(Reseal),
-    /// Retire a key that nothing uses.
+    /// Permanently retire a key that is no longer used. Step 5.
+    #[command(after_help = "Example:\n  tidemark key retire 1 --reason rotation")]
     Retire(Retire),
 }
 
 /// Flags of `key list`.
 #[derive(Debug, Clone, Args)]
 pub struct List {
-    /// A key file, `keys.toml`, in place of the cluster; no node is asked.
+    /// List this key file instead of contacting the cluster.
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
     #[command(flatten)]
@@ -37,9 +43,9 @@ pub struct List {
 /// What a key is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Purpose {
-    /// Sealing passwords' verifiers, seeds and codes.
+    /// Encrypts password hashes, OTP seeds and codes.
     Seal,
-    /// Digests of unknown user ids, and signatures of checkpoints.
+    /// Hashes unknown user ids and signs audit checkpoints.
     Digest,
 }
 
@@ -51,17 +57,17 @@ pub struct Add {
     /// What the key is for.
     #[arg(long, value_enum, default_value = "seal")]
     pub purpose: Purpose,
-    /// Its id; one above the greatest in the file if not said.
+    /// The new key's id. Default: the highest id in the file plus one.
     #[arg(long, value_name = "ID")]
     pub id: Option<u32>,
-    /// Check everything, say what would be done, and change nothing.
+    /// Validate, and change nothing.
     #[arg(long)]
     pub dry_run: bool,
 }
 
 /// Flags of `key announce` and `key use`.
 #[derive(Debug, Clone, Args)]
-pub struct Act {
+pub struct KeyChange {
     /// The key's id.
     pub key: u32,
     #[command(flatten)]
@@ -73,10 +79,10 @@ pub struct Act {
 /// Flags of `key reseal`.
 #[derive(Debug, Clone, Args)]
 pub struct Reseal {
-    /// Say how far it is, and do not wait.
+    /// Print the progress and exit.
     #[arg(long)]
     pub no_wait: bool,
-    /// How long to wait until all are.
+    /// Maximum time to wait.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = duration)]
     pub within: Duration,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Key files: what one holds, without its secrets, and adding a key to one. No node is asked.
+//! Reads, lists and extends a key file, offline.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
@@ -12,21 +12,29 @@ use credential::keys::keyring::Keyring;
 use server::config::input_file::InputFile;
 use zeroize::Zeroizing;
 
-use crate::commands::cluster::key::args::{self, Add};
+use super::args::{self, Add};
 use crate::exit::{Failure, file_failure};
 use crate::render::{Output, Table};
 
 /// A key file is its owner's alone.
 const MODE: u32 = 0o600;
 
-fn read(path: &Path) -> Result<(Zeroizing<String>, Keyring), Failure> {
-    let text = InputFile::Keys
-        .read_text(path)
-        .map_err(|error| file_failure("read", path, &error))?;
-    let text = Zeroizing::new(text);
-    let keyring = Keyring::parse(&text)
-        .map_err(|wrong| Failure::pre_check(format!("{}: {wrong}", path.display())))?;
-    Ok((text, keyring))
+/// A key file's text and its parsed keys.
+pub(crate) struct KeyFile {
+    pub(crate) text: Zeroizing<String>,
+    pub(crate) ring: Keyring,
+}
+
+impl KeyFile {
+    pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
+        let text = InputFile::Keys
+            .read_text(path)
+            .map_err(|error| file_failure("read", path, &error))?;
+        let text = Zeroizing::new(text);
+        let ring = Keyring::parse(&text)
+            .map_err(|wrong| Failure::pre_check(format!("{}: {wrong}", path.display())))?;
+        Ok(Self { text, ring })
+    }
 }
 
 /// What a key file holds.
@@ -34,7 +42,7 @@ fn read(path: &Path) -> Result<(Zeroizing<String>, Keyring), Failure> {
 /// # Errors
 /// When the file cannot be read, or is no key file.
 pub(super) fn list(path: &Path, output: Output) -> Result<(), Failure> {
-    let (_, keyring) = read(path)?;
+    let keyring = KeyFile::read(path)?.ring;
     let rows: Vec<_> = keyring
         .keys()
         .map(|(id, purpose, created)| {
@@ -53,7 +61,12 @@ pub(super) fn list(path: &Path, output: Output) -> Result<(), Failure> {
         })
         .collect();
     output.list(&serde_json::json!({ "keys": documents }), || {
-        let mut table = Table::new(&["KEY", "PURPOSE", "CREATED", "CHECKPOINTS ARE BELIEVED BY"]);
+        let mut table = Table::new(&[
+            "KEY",
+            "PURPOSE",
+            "CREATED",
+            super::public_key_heading(output),
+        ]);
         for (id, purpose, created, public) in &rows {
             table.row([
                 id.to_string(),
@@ -72,23 +85,28 @@ pub(super) fn list(path: &Path, output: Output) -> Result<(), Failure> {
 /// When the file is no key file, holds the id or as many keys as it may, or cannot be written.
 pub(super) fn add(flags: &Add, output: Output) -> Result<(), Failure> {
     let path = &flags.file;
-    let (before, keyring) = read(path)?;
+    let KeyFile {
+        text: before,
+        ring: keyring,
+    } = KeyFile::read(path)?;
     let ids: Vec<u32> = keyring.keys().map(|(id, _, _)| id).collect();
     let greatest = ids.iter().copied().max().unwrap_or(0);
     let next = greatest.checked_add(1);
     let id = flags.id.or(next).ok_or_else(|| {
-        Failure::pre_check("the greatest id is taken").next("choose another with --id")
+        Failure::pre_check("the key file already uses the highest possible id")
+            .next("choose another with --id")
     })?;
     if ids.contains(&id) {
-        let what = format!("{} holds a key {id}", path.display());
+        let what = format!("{} already contains key {id}", path.display());
         return Err(Failure::pre_check(what).next("choose another with --id"));
     }
     if ids.len() >= KEYS_MAX {
         let what = format!(
-            "{} holds {KEYS_MAX} keys, the most there are",
+            "{} already contains the maximum of {KEYS_MAX} keys",
             path.display()
         );
-        return Err(Failure::pre_check(what).next("take out those that are retired"));
+        return Err(Failure::pre_check(what)
+            .next("remove retired keys from the file; tidemark key list shows them"));
     }
     let purpose = match flags.purpose {
         args::Purpose::Seal => Purpose::Seal,
@@ -97,13 +115,15 @@ pub(super) fn add(flags: &Add, output: Output) -> Result<(), Failure> {
     if flags.dry_run {
         output.talk("dry run: nothing was changed");
     } else {
-        // Room from the start: a text that grows leaves the keys behind in memory.
+        // Reserve up front: a reallocation would leave key material in freed memory.
         let mut text = Zeroizing::new(String::with_capacity(before.len().saturating_add(512)));
         text.push_str(&before);
         let entropy = SystemEntropy::new();
         key_file::add(&mut text, id, WallClock.now(), purpose, &entropy);
         write(path, &text)?;
-        output.talk("bring the file to every node, then: tidemark key announce");
+        output.talk(&format!(
+            "next: copy the file to every node, then run tidemark key announce {id}"
+        ));
     }
     let document = serde_json::json!({
         "dry_run": flags.dry_run, "key": id, "purpose": purpose.name(),
@@ -111,8 +131,7 @@ pub(super) fn add(flags: &Add, output: Output) -> Result<(), Failure> {
     output.data(&document, || id.to_string())
 }
 
-/// Puts the text in the place of the file: durably, and readable by its owner alone from the
-/// first byte on.
+/// Replaces the file atomically and durably. Only its owner can ever read it.
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
     let partial = path.with_extension("partial");
     let failed = |error: std::io::Error| file_failure("write", path, &error);

@@ -1,33 +1,32 @@
-//! `key`: what a cluster knows of its keys, and the rotation of them step by step.
-//!
-//! What is done to a key file without asking anybody is in `file`.
+//! `key`: lists and rotates the cluster's keys.
 
 use std::time::Duration;
 
 use proto::operator::v1::{
-    AnnounceKeyRequest, Key as Shown, KeyPurpose, KeyStage, ListKeysRequest, ListKeysResponse,
+    AnnounceKeyRequest, Key as KeyInfo, KeyPurpose, KeyStage, ListKeysRequest, ListKeysResponse,
     RetireKeyRequest, UseKeyRequest,
 };
-use tokio::time::Instant;
 
+use self::args::{Key, KeyChange, List, Reseal, Retire};
+use super::format::listed;
 use crate::args::Connection;
-use crate::commands::cluster::key::args::{Act, Key, List, Reseal, Retire};
 use crate::commands::{already, confirmed};
-use crate::drill::words;
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
+use crate::poll::Poller;
 use crate::render::{Output, Table};
+use crate::wire;
 
 pub mod args;
-mod file;
+pub(super) mod file;
 
 /// How often the progress is asked for.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Acts on key files and keys.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Key, output: Output) -> Result<(), Failure> {
     match flags {
         Key::List(flags) => list(flags, output).await,
@@ -39,7 +38,7 @@ pub async fn run(flags: &Key, output: Output) -> Result<(), Failure> {
     }
 }
 
-fn purpose(key: &Shown) -> &'static str {
+fn purpose(key: &KeyInfo) -> &'static str {
     match key.purpose() {
         KeyPurpose::Seal => "seal",
         KeyPurpose::Digest => "digest",
@@ -47,7 +46,7 @@ fn purpose(key: &Shown) -> &'static str {
     }
 }
 
-fn stage(key: &Shown) -> &'static str {
+fn stage(key: &KeyInfo) -> &'static str {
     match key.stage() {
         KeyStage::Announced => "announced",
         KeyStage::InUse => "in use",
@@ -57,13 +56,8 @@ fn stage(key: &Shown) -> &'static str {
     }
 }
 
-fn listed(nodes: &[u64]) -> String {
-    let names: Vec<String> = nodes.iter().map(u64::to_string).collect();
-    names.join(", ")
-}
-
 /// Who proved the key, and who did not: `4 of 6, not 5, 6`.
-fn proved(key: &Shown) -> String {
+fn proved(key: &KeyInfo) -> String {
     let (have, lack) = (key.proved_node_ids.len(), key.missing_node_ids.len());
     if key.stage() == KeyStage::Retired {
         return "-".to_owned();
@@ -72,27 +66,27 @@ fn proved(key: &Shown) -> String {
         return format!("{have} of {have}");
     }
     let mut text = format!(
-        "{have} of {}, not {}",
+        "{have} of {}, missing on {}",
         have.saturating_add(lack),
         listed(&key.missing_node_ids)
     );
     if !key.refuted_node_ids.is_empty() {
         text.push_str(&format!(
-            " (another key at {})",
+            " (a different key on {})",
             listed(&key.refuted_node_ids)
         ));
     }
     text
 }
 
-fn document(key: &Shown) -> serde_json::Value {
+fn document(key: &KeyInfo) -> serde_json::Value {
     serde_json::json!({
         "id": key.key_id,
         "purpose": purpose(key),
         "stage": stage(key),
-        "announced": words::local(key.announce_time.as_ref()),
-        "used_from": key.use_time.as_ref().map(|at| words::local(Some(at))),
-        "used_until": key.end_time.as_ref().map(|at| words::local(Some(at))),
+        "announced": wire::local(key.announce_time.as_ref()),
+        "used_from": key.use_time.as_ref().map(|at| wire::local(Some(at))),
+        "used_until": key.end_time.as_ref().map(|at| wire::local(Some(at))),
         "proved_by": key.proved_node_ids,
         "not_proved_by": key.missing_node_ids,
         "another_key_at": key.refuted_node_ids,
@@ -102,14 +96,23 @@ fn document(key: &Shown) -> serde_json::Value {
     })
 }
 
-fn table(keys: &[Shown]) -> Table {
+/// CSV keeps the released column name, which scripts may select by.
+fn public_key_heading(output: Output) -> &'static str {
+    if output.csv() {
+        "CHECKPOINTS ARE BELIEVED BY"
+    } else {
+        "CHECKPOINT PUBLIC KEY"
+    }
+}
+
+fn table(keys: &[KeyInfo], output: Output) -> Table {
     let mut table = Table::new(&[
         "KEY",
         "PURPOSE",
         "STATE",
         "PROVED",
         "VALUES",
-        "CHECKPOINTS ARE BELIEVED BY",
+        public_key_heading(output),
     ]);
     for key in keys {
         let public = match key.checkpoint_key.as_str() {
@@ -128,11 +131,10 @@ fn table(keys: &[Shown]) -> Table {
     table
 }
 
-async fn asked(connection: &Connection) -> Result<(Operator, ListKeysResponse), Failure> {
+async fn fetch_keys(connection: &Connection) -> Result<ListKeysResponse, Failure> {
     let node = Operator::connect(connection).await?;
     let request = node.request(ListKeysRequest {}, None);
-    let answer = told(node.keys().list_keys(request).await)?;
-    Ok((node, answer))
+    told(node.keys().list_keys(request).await)
 }
 
 async fn list(flags: &List, output: Output) -> Result<(), Failure> {
@@ -140,7 +142,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         return file::list(path, output);
     }
     let connection = flags.connection.get("a key file with --file FILE")?;
-    let (_, answer) = asked(&connection).await?;
+    let answer = fetch_keys(&connection).await?;
     if !answer.file_problem.is_empty() {
         output.talk(&format!("node {}: {}", answer.node_id, answer.file_problem));
     }
@@ -151,21 +153,21 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         "file_problem": (!answer.file_problem.is_empty()).then_some(&answer.file_problem),
         "waiting_values": answer.waiting_count,
     });
-    output.list(&document, || table(&answer.keys))
+    output.list(&document, || table(&answer.keys, output))
 }
 
-fn tell(output: Output, dry_run: bool, id: u32, key: Option<&Shown>) -> Result<(), Failure> {
+fn print_key(output: Output, dry_run: bool, id: u32, key: Option<&KeyInfo>) -> Result<(), Failure> {
     if dry_run {
         output.talk("dry run: nothing was changed");
     }
     let document = serde_json::json!({ "dry_run": dry_run, "key": key.map(document) });
     output.data(&document, || match key {
-        Some(key) => table(std::slice::from_ref(key)).text(),
+        Some(key) => table(std::slice::from_ref(key), output).text(),
         None => format!("key {id} can be announced"),
     })
 }
 
-async fn announce(flags: &Act, output: Output) -> Result<(), Failure> {
+async fn announce(flags: &KeyChange, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let id = node.request_id(&flags.change);
     let message = AnnounceKeyRequest {
@@ -179,12 +181,12 @@ async fn announce(flags: &Act, output: Output) -> Result<(), Failure> {
     };
     let answer = node.change(id, &flags.change, message, ask).await?;
     if !flags.change.dry_run {
-        output.talk("each node proves it once it is in its key file: tidemark key list");
+        output.talk("next: when tidemark key list shows that every node has the key, run tidemark key use ID");
     }
-    tell(output, flags.change.dry_run, flags.key, answer.key.as_ref())
+    print_key(output, flags.change.dry_run, flags.key, answer.key.as_ref())
 }
 
-async fn use_key(flags: &Act, output: Output) -> Result<(), Failure> {
+async fn use_key(flags: &KeyChange, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let id = node.request_id(&flags.change);
     let message = UseKeyRequest {
@@ -197,13 +199,13 @@ async fn use_key(flags: &Act, output: Output) -> Result<(), Failure> {
         async move { client.use_key(request).await }
     };
     let answer = node.change(id, &flags.change, message, ask).await?;
-    tell(output, flags.change.dry_run, flags.key, answer.key.as_ref())
+    print_key(output, flags.change.dry_run, flags.key, answer.key.as_ref())
 }
 
 async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
     if !flags.change.dry_run {
         let question = format!(
-            "Key {} is used no more, and never again. Backups from before need it still.",
+            "Key {} will be retired permanently. Keep a copy: older backups still need it.",
             flags.key
         );
         confirmed(&flags.confirm, &flags.key.to_string(), &question, output)?;
@@ -220,30 +222,27 @@ async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
         async move { client.retire_key(request).await }
     };
     let answer = node.change(id, &flags.change, message, ask).await?;
-    tell(output, flags.change.dry_run, flags.key, answer.key.as_ref())
+    print_key(output, flags.change.dry_run, flags.key, answer.key.as_ref())
 }
 
 async fn reseal(flags: &Reseal, output: Output) -> Result<(), Failure> {
-    let deadline = Instant::now() + flags.within;
-    loop {
-        let (_, answer) = asked(&flags.connection).await?;
-        let waiting = answer.waiting_count;
-        let sealed: u64 = answer.keys.iter().map(|key| key.sealed_count).sum();
+    let (mut waiting, mut sealed) = (0, 0);
+    let mut poller = Poller::new(flags.within, POLL_INTERVAL);
+    while poller.tick().await {
+        let answer = fetch_keys(&flags.connection).await?;
+        waiting = answer.waiting_count;
+        sealed = answer.keys.iter().map(|key| key.sealed_count).sum::<u64>();
         let done = sealed.saturating_sub(waiting);
         if waiting == 0 || flags.no_wait {
             let document = serde_json::json!({ "sealed_anew": done, "waiting": waiting });
             return output.data(&document, || {
-                format!("{done} of {sealed} values are sealed with the key in use")
+                format!("{done} of {sealed} values are encrypted with the active key")
             });
         }
         output.progress(&format!("{done} of {sealed} values"));
-        if Instant::now() >= deadline {
-            let what = format!("{waiting} of {sealed} values still wait to be sealed anew");
-            return Err(Failure::pre_check(what)
-                .next("see that the main line has a leader: tidemark status"));
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
     }
+    let what = format!("timed out: {waiting} of {sealed} values still need re-encryption");
+    Err(Failure::pre_check(what).next("check that the main line has a leader: tidemark status"))
 }
 
 #[cfg(test)]
@@ -252,15 +251,18 @@ mod tests {
 
     #[test]
     fn who_lacks_a_key_is_named() {
-        let key = Shown {
+        let key = KeyInfo {
             stage: KeyStage::Announced.into(),
             proved_node_ids: vec![1, 2],
             missing_node_ids: vec![3, 4],
             refuted_node_ids: vec![4],
             ..Shown::default()
         };
-        assert_eq!(proved(&key), "2 of 4, not 3, 4 (another key at 4)");
-        let all = Shown {
+        assert_eq!(
+            proved(&key),
+            "2 of 4, missing on 3, 4 (a different key on 4)"
+        );
+        let all = KeyInfo {
             missing_node_ids: Vec::new(),
             refuted_node_ids: Vec::new(),
             ..key

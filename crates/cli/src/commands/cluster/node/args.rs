@@ -8,18 +8,27 @@ use domain::CentreName;
 
 use crate::args::{Change, Confirm, Connection};
 
-/// Acts on the nodes of the centres.
+/// Cluster membership commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Node {
-    /// List the nodes of both centres, and those that are gone.
+    /// List the current and removed nodes of both centres.
+    #[command(after_help = "Example:\n  tidemark node list")]
     List(List),
-    /// Make the folder that a node on a new machine is started from, where ca/ is; asks no node.
+    /// Create the configuration directory for a new node (offline; needs the CA keys).
+    #[command(
+        after_help = "Example:\n  tidemark node prepare --dir cluster --node 7 --centre west --host 10.0.2.7"
+    )]
     Prepare(Prepare),
-    /// Add a node to a centre; it takes two operators.
+    /// Add a node to a centre. Needs two operators.
+    #[command(
+        after_help = "Example:\n  tidemark node add 7 --centre west --address 10.0.2.7:7446 --reason capacity"
+    )]
     Add(Add),
-    /// Remove a node for good; it takes two operators.
+    /// Remove a node permanently. Needs two operators.
+    #[command(after_help = "Example:\n  tidemark node remove 7 --reason decommissioned")]
     Remove(Remove),
-    /// Replace a node whose disk is lost, at the same place; it takes two operators.
+    /// Replace a node that lost its data with an empty one in the same slot. Needs two operators.
+    #[command(after_help = "Example:\n  tidemark node replace 5 --reason \"disk failed\"")]
     Replace(Replace),
 }
 
@@ -33,10 +42,10 @@ pub struct List {
 /// Flags of `node prepare`.
 #[derive(Debug, Clone, Args)]
 pub struct Prepare {
-    /// The folder that `tidemark init` wrote, with ca/ brought back from the safe.
+    /// The directory that `tidemark init` created, including the keys in ca/.
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
-    /// The node's number, that no node has or had.
+    /// A node number that has never been used.
     #[arg(long, value_name = "N")]
     pub node: u64,
     /// Its centre.
@@ -91,7 +100,7 @@ pub struct Replace {
     /// The node.
     #[arg(value_name = "NODE")]
     pub number: u64,
-    /// Host and port of the new one's peer listener, if they are others.
+    /// Host and port of the new node's peer listener. Default: unchanged.
     #[arg(long, value_name = "HOST:PORT")]
     pub address: Option<String>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! A change of nodes as operators sign it.
+//! Signs and submits a membership change.
 
 use domain::NodeId;
 use domain::access::approval::Act;
@@ -12,11 +12,17 @@ use crate::args;
 use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::Output;
+use crate::render::refusal::malformed;
 
 fn read(change: &NodesChange) -> Result<Change, Failure> {
     let centre = change.centre.parse();
     Ok(Change {
-        centre: centre.map_err(|_| Failure::usage(format!("no centre \"{}\"", change.centre)))?,
+        centre: centre.map_err(|_| {
+            Failure::usage(format!(
+                "invalid centre name \"{}\"; see tidemark node list",
+                change.centre
+            ))
+        })?,
         add: change
             .add
             .iter()
@@ -34,7 +40,7 @@ fn read(change: &NodesChange) -> Result<Change, Failure> {
 }
 
 fn read_tail(tail: &DroppedTail) -> Result<Tail, Failure> {
-    let odd = || Failure::internal("the node answers with a tail that cannot be read");
+    let odd = || malformed("list of dropped records");
     let entry = |log_id: Option<line::LogId>| {
         let log_id = log_id.map(server::convert::read_log_id);
         log_id.ok_or_else(odd)
@@ -54,8 +60,8 @@ fn read_tail(tail: &DroppedTail) -> Result<Tail, Failure> {
     })
 }
 
-/// Signs a change and asks for it, and tells how many operators have. Says whether it is done.
-pub(in crate::commands) async fn say_it(
+/// Signs and submits a change, and prints the approval count. Returns whether it took effect.
+pub(in crate::commands) async fn submit(
     node: &Operator,
     wanted: NodesChange,
     flags: &args::Change,
@@ -88,25 +94,16 @@ pub(in crate::commands) async fn say_it(
     });
     output.data(&document, || {
         if flags.dry_run {
-            "dry run: it could be done; nothing was changed".to_owned()
+            "dry run: the change is valid; nothing was changed".to_owned()
         } else if done {
             format!("done, {have} of {need} operators have approved")
         } else {
             format!(
-                "{have} of {need} operators have approved; nothing is changed until another approves \
-                 the same within 30 minutes, with --as"
+                "{have} of {need} operators have approved; nothing is changed yet\n\
+                     next: within 30 minutes, a second operator runs the same command with --as \
+                     NAME"
             )
         }
     })?;
     Ok(done)
-}
-
-/// As `say_it`.
-pub(super) async fn say(
-    node: &Operator,
-    wanted: NodesChange,
-    flags: &args::Change,
-    output: Output,
-) -> Result<(), Failure> {
-    say_it(node, wanted, flags, output).await.map(|_| ())
 }

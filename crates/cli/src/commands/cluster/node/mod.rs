@@ -1,8 +1,8 @@
-//! `node`: the nodes of the centres. What a change would be is shown before it is signed.
+//! `node`: lists, adds, removes and replaces nodes.
 
 use proto::operator::v1::{ListNodesRequest, ListNodesResponse, NodePlace, NodesChange};
 
-use crate::commands::cluster::node::args::{Add, List, Node, Remove, Replace};
+use self::args::{Add, List, Node, Remove, Replace};
 use crate::commands::{already, confirmed};
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
@@ -15,7 +15,7 @@ mod prepare;
 /// Lists or changes nodes.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
     match flags {
         Node::List(flags) => list(flags, output).await,
@@ -26,14 +26,14 @@ pub async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
     }
 }
 
-async fn listed(node: &Operator) -> Result<ListNodesResponse, Failure> {
+async fn fetch_nodes(node: &Operator) -> Result<ListNodesResponse, Failure> {
     let request = node.request(ListNodesRequest {}, None);
     told(node.nodes().list_nodes(request).await)
 }
 
 async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let found = listed(&node).await?;
+    let found = fetch_nodes(&node).await?;
     let document = |of: &NodePlace| {
         serde_json::json!({
             "node": of.node_id, "centre": of.centre, "address": of.address, "next": of.next_node_id,
@@ -62,11 +62,13 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
 
 /// The member of this id, or why there is none.
 async fn member(node: &Operator, id: u64) -> Result<NodePlace, Failure> {
-    let found = listed(node).await?;
+    let found = fetch_nodes(node).await?;
     let member = found.nodes.into_iter().find(|of| of.node_id == id);
     member.ok_or_else(|| {
-        Failure::pre_check(format!("no centre has a node {id}; nothing was changed"))
-            .next("tidemark node list")
+        Failure::pre_check(format!(
+            "node {id} is not a cluster member; nothing was changed"
+        ))
+        .next("tidemark node list")
     })
 }
 
@@ -81,7 +83,9 @@ async fn add(flags: &Add, output: Output) -> Result<(), Failure> {
         }],
         ..NodesChange::default()
     };
-    change::say(&node, wanted, &flags.change, output).await
+    change::submit(&node, wanted, &flags.change, output)
+        .await
+        .map(drop)
 }
 
 async fn remove(flags: &Remove, output: Output) -> Result<(), Failure> {
@@ -93,10 +97,15 @@ async fn remove(flags: &Remove, output: Output) -> Result<(), Failure> {
         ..NodesChange::default()
     };
     if !flags.change.dry_run {
-        let question = format!("Node {} of {} goes for good.", gone.node_id, gone.centre);
+        let question = format!(
+            "Node {} of {} will be removed permanently.",
+            gone.node_id, gone.centre
+        );
         confirmed(&flags.confirm, &gone.node_id.to_string(), &question, output)?;
     }
-    change::say(&node, wanted, &flags.change, output).await
+    change::submit(&node, wanted, &flags.change, output)
+        .await
+        .map(drop)
 }
 
 async fn replace(flags: &Replace, output: Output) -> Result<(), Failure> {
@@ -114,10 +123,13 @@ async fn replace(flags: &Replace, output: Output) -> Result<(), Failure> {
     };
     if !flags.change.dry_run {
         let question = format!(
-            "Node {} of {} comes back as {}: what is on its disk is given up, all but the audit.",
+            "Node {} of {} will rejoin as node {}. Its data will be wiped, except its audit \
+                 trails.",
             gone.node_id, gone.centre, gone.next_node_id
         );
         confirmed(&flags.confirm, &gone.node_id.to_string(), &question, output)?;
     }
-    change::say(&node, wanted, &flags.change, output).await
+    change::submit(&node, wanted, &flags.change, output)
+        .await
+        .map(drop)
 }

@@ -1,5 +1,5 @@
-//! `node prepare`: the folder that a node on a new machine is started from. It works where the
-//! founding folder is, and asks no node; registering the node is another step, `node add`.
+//! `node prepare`: creates a new node's configuration directory, offline. `node add` then registers
+//! the node.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -10,8 +10,8 @@ use domain::NodeId;
 use domain::primitives::id::PLACES;
 use server::config::input_file::InputFile;
 
+use super::args::Prepare;
 use crate::bootstrap::{PlannedNode, configuration, create};
-use crate::commands::cluster::node::args::Prepare;
 use crate::commands::setup::certificate;
 use crate::commands::setup::init::now;
 use crate::exit::{Failure, file_failure};
@@ -21,7 +21,7 @@ use crate::render::Output;
 const DAY_MS: u64 = 86_400_000;
 /// By how much clocks of machines may differ.
 const LEEWAY_MS: u64 = 3_600_000;
-/// What is the same in the folder of every node, and whether nobody but its owner reads it.
+/// Files that all nodes share, and whether each is secret.
 const SAME: [(&str, bool); 7] = [
     ("founding.json", false),
     ("keys.toml", true),
@@ -47,7 +47,9 @@ fn read(path: &Path) -> Result<zeroize::Zeroizing<String>, Failure> {
 fn listen(host: IpAddr, first: u16) -> Result<[SocketAddr; 4], Failure> {
     let port = |offset: u16| {
         let port = first.checked_add(offset);
-        let port = port.ok_or_else(|| Failure::usage("the ports do not fit: lower --port"))?;
+        let port = port.ok_or_else(|| {
+            Failure::usage("the node's ports would exceed 65535; choose a lower --port")
+        })?;
         Ok::<_, Failure>(SocketAddr::new(host, port))
     };
     Ok([port(0)?, port(1)?, port(2)?, port(3)?])
@@ -56,22 +58,26 @@ fn listen(host: IpAddr, first: u16) -> Result<[SocketAddr; 4], Failure> {
 /// Writes the folder.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
     if !(1..PLACES).contains(&flags.node) {
         let last = PLACES - 1;
-        return Err(Failure::usage(format!(
-            "a node's number is from 1 to {last}"
-        )));
+        return Err(Failure::usage(format!("--node must be from 1 to {last}")));
     }
     let profile = Profile::read(&flags.dir.join("profile.toml"))?;
     let folder = flags.dir.join(format!("nodes/{}", flags.node));
     if folder.exists() {
-        return Err(Failure::pre_check(format!("{} is there", folder.display()))
-            .next("name a number that no node has or had"));
+        return Err(
+            Failure::pre_check(format!("{} already exists", folder.display()))
+                .next("choose an unused --node; tidemark node list shows the used numbers"),
+        );
     }
     let like = profile.nodes().first();
-    let like = like.ok_or_else(|| Failure::pre_check("the profile names no node"))?;
+    let like = like.ok_or_else(|| {
+        Failure::pre_check(
+            "profile.toml lists no nodes; set --dir to the directory that tidemark init created",
+        )
+    })?;
     let like = flags.dir.join(format!("nodes/{}", like.id));
     let authority = certificate::authority(&flags.dir, "peer")?;
     let now = now()?;
@@ -116,15 +122,18 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
         let (folder, centre) = (folder.display(), &flags.centre);
         format!(
             "{folder}\n\
-             bring it to its machine and start it:  tidemark serve --config {folder}/node.toml\n\
-             register it with two operators:  tidemark node add {} --centre {centre} --address {} --reason TEXT\n\
-             name it in profile.toml",
+                 next:\n\
+                 1. copy the directory to the machine, and start the node: tidemark serve \
+                 --config {folder}/node.toml\n\
+                 2. register it (two operators): tidemark node add {} --centre {centre} \
+                 --address {} --reason TEXT\n\
+                 3. add the node to profile.toml",
             flags.node, node.listen[3],
         )
     })
 }
 
-/// Writes what the node needs: its own, and what is the same in the folder of another one.
+/// Writes the node's own files, and copies the shared ones from another node.
 fn fill(folder: &Path, like: &Path, node: &PlannedNode, issued: &Issued) -> Result<(), Failure> {
     for (name, is_secret) in SAME {
         let mode = if is_secret { 0o600 } else { 0o644 };

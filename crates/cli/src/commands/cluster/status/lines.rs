@@ -1,16 +1,16 @@
-//! The lines of all nodes: a row a centre and line, and a row a node.
+//! Renders the status tables: one row per centre and line, and one row per node and line.
 
 use proto::operator::v1::{
     CentreRole, CentreStatus, GetStatusResponse, LineRole, LineStatus, NodeStatus, ProtectionMode,
 };
 use serde::Serialize;
 
-use crate::drill::words;
 use crate::render::Table;
+use crate::wire;
 
 /// One line at one node.
 #[derive(Debug, Serialize)]
-pub(super) struct Row {
+pub(super) struct LineRow {
     centre: String,
     role: &'static str,
     serves: bool,
@@ -31,7 +31,7 @@ pub(super) struct Row {
 }
 
 /// Every line of every node; a node that was never heard has one row without a line.
-pub(super) fn rows(status: &GetStatusResponse) -> Vec<Row> {
+pub(super) fn rows(status: &GetStatusResponse) -> Vec<LineRow> {
     let mut rows = Vec::new();
     for node in &status.nodes {
         if node.lines.is_empty() {
@@ -42,7 +42,7 @@ pub(super) fn rows(status: &GetStatusResponse) -> Vec<Row> {
     rows
 }
 
-fn row(status: &GetStatusResponse, node: &NodeStatus, line: Option<&LineStatus>) -> Row {
+fn row(status: &GetStatusResponse, node: &NodeStatus, line: Option<&LineStatus>) -> LineRow {
     let centre = status
         .centres
         .iter()
@@ -61,9 +61,9 @@ fn row(status: &GetStatusResponse, node: &NodeStatus, line: Option<&LineStatus>)
         .as_ref()
         .is_some_and(|name| name.starts_with("branch "));
     let digests = line.and_then(|line| line.digests.clone());
-    Row {
+    LineRow {
         centre: node.centre.clone(),
-        role: centre.map_or("-", |centre: &CentreStatus| words::centre_role(centre.role)),
+        role: centre.map_or("-", |centre: &CentreStatus| wire::centre_role(centre.role)),
         serves: centre.is_some_and(|centre| centre.serving),
         node: node.node_id,
         reachable: node.reachable,
@@ -91,9 +91,9 @@ pub(super) fn node_ids(status: &GetStatusResponse, matches: fn(&NodeStatus) -> b
     nodes.map(|node| node.node_id).collect()
 }
 
-/// The youngest canary of the secondary, in milliseconds: what it lacks is younger still.
-pub(super) fn canary_age_ms(rows: &[Row]) -> Option<u64> {
-    let secondary = words::centre_role(CentreRole::Secondary.into());
+/// Age of the newest heartbeat entry at the secondary. Any write that it lacks is newer.
+pub(super) fn canary_age_ms(rows: &[LineRow]) -> Option<u64> {
+    let secondary = wire::centre_role(CentreRole::Secondary.into());
     let there = rows.iter().filter(|row| row.role == secondary);
     there.filter_map(|row| row.canary_age_ms).min()
 }
@@ -116,14 +116,23 @@ fn line_role(role: LineRole) -> &'static str {
     }
 }
 
-/// The table of UX: a row for each line of each centre, with how many of its nodes have it.
-pub(super) fn grouped(status: &GetStatusResponse, rows: &[Row]) -> String {
+/// One row per centre and line, with the number of working nodes.
+pub(super) fn grouped(status: &GetStatusResponse, rows: &[LineRow]) -> String {
     let mut table = Table::new(&[
-        "CENTRE", "ROLE", "SERVES", "NODES", "LINE", "APPLIED", "TRAILS", "ACK", "OFFSET", "DIGEST",
+        "CENTRE",
+        "ROLE",
+        "SERVING",
+        "NODES",
+        "LINE",
+        "APPLIED",
+        "LAG",
+        "REPLICATION",
+        "CLOCK OFFSET",
+        "DIGEST",
     ]);
     for centre in &status.centres {
         let of_centre = || rows.iter().filter(|row| row.centre == centre.centre);
-        let count = |reachable: &[&Row]| {
+        let count = |reachable: &[&LineRow]| {
             let nodes = status.nodes.iter();
             let all = nodes.filter(|node| node.centre == centre.centre).count();
             let working = reachable.iter().filter(|row| !row.stalled && !row.frozen);
@@ -135,7 +144,7 @@ pub(super) fn grouped(status: &GetStatusResponse, rows: &[Row]) -> String {
         lines.dedup();
         let mut first = vec![
             centre.centre.clone(),
-            words::centre_role(centre.role).to_owned(),
+            wire::centre_role(centre.role).to_owned(),
             if centre.serving { "yes" } else { "no" }.to_owned(),
         ];
         if lines.is_empty() {
@@ -143,7 +152,7 @@ pub(super) fn grouped(status: &GetStatusResponse, rows: &[Row]) -> String {
             table.row(std::mem::take(&mut first));
         }
         for line in lines {
-            let here: Vec<&Row> = of_centre()
+            let here: Vec<&LineRow> = of_centre()
                 .filter(|row| row.reachable && row.line.as_deref() == Some(line))
                 .collect();
             let mut cells = std::mem::take(&mut first);
@@ -164,7 +173,7 @@ pub(super) fn grouped(status: &GetStatusResponse, rows: &[Row]) -> String {
 }
 
 /// The entry that all have applied, or the first and the last.
-fn applied(rows: &[&Row]) -> String {
+fn applied(rows: &[&LineRow]) -> String {
     let entries = || rows.iter().filter_map(|row| row.applied);
     match (entries().min(), entries().max()) {
         (Some(least), Some(most)) if least == most => thousands(most),
@@ -173,13 +182,13 @@ fn applied(rows: &[&Row]) -> String {
     }
 }
 
-/// By how much the node that trails most does.
-fn trails(rows: &[&Row]) -> String {
+/// The largest lag, in log entries.
+fn trails(rows: &[&LineRow]) -> String {
     let most = rows.iter().filter_map(|row| row.trails).max();
     most.map_or_else(|| "-".to_owned(), thousands)
 }
 
-/// What answers of the main line wait for from this centre.
+/// The main line's replication mode towards this centre.
 fn acknowledges(status: &GetStatusResponse, centre: &CentreStatus, line: &str) -> &'static str {
     let of_main = !line.starts_with("branch ");
     match (&status.protection, centre.role()) {
@@ -197,14 +206,14 @@ fn acknowledges(status: &GetStatusResponse, centre: &CentreStatus, line: &str) -
 }
 
 /// The clock that is furthest from the asked node's.
-fn offset(rows: &[&Row]) -> String {
+fn offset(rows: &[&LineRow]) -> String {
     let offsets = rows.iter().filter_map(|row| row.clock_ahead_ms);
     let greatest = offsets.max_by_key(|ms| ms.unsigned_abs());
     greatest.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms"))
 }
 
 /// The digest at the latest entry. Nodes that trail have another one, of another entry.
-fn digest(rows: &[&Row]) -> String {
+fn digest(rows: &[&LineRow]) -> String {
     let latest = rows.iter().filter_map(|row| row.applied).max();
     let mut digests: Vec<&str> = rows
         .iter()
@@ -220,10 +229,19 @@ fn digest(rows: &[&Row]) -> String {
     }
 }
 
-/// A row a node and line.
-pub(super) fn each(rows: &[Row]) -> String {
+/// One row per node and line.
+pub(super) fn each(rows: &[LineRow]) -> String {
     let mut table = Table::new(&[
-        "NODE", "CENTRE", "LINE", "IS", "APPLIED", "TRAILS", "CANARY", "HEARD", "OFFSET", "DIGEST",
+        "NODE",
+        "CENTRE",
+        "LINE",
+        "STATE",
+        "APPLIED",
+        "LAG",
+        "HEARTBEAT AGE",
+        "LAST CONTACT",
+        "CLOCK OFFSET",
+        "DIGEST",
     ]);
     let dash = || "-".to_owned();
     for row in rows {

@@ -1,21 +1,23 @@
-//! `status`: one screen, one verdict first.
+//! `status`: shows the cluster's health on one screen, verdict first.
 
 use std::time::{Duration, Instant};
 
 use proto::operator::v1::{
-    GetStatusRequest, GetStatusResponse, PlanStage, ProtectionMode, ProtectionStatus,
-    RolloverStatus, Session, Verdict,
+    GetStatusRequest, GetStatusResponse, PlanStage, ProtectionStatus, RolloverStatus, Session,
+    Verdict,
 };
 
-use self::lines::{Row, grouped, short};
+use self::args::Status;
+use self::lines::{LineRow, grouped, short};
+use super::format::{ESCALATE, counted, duration, mode};
 use crate::args::Connection;
-use crate::args::cluster::Status;
 use crate::commands::sessions::calendar::verdict;
-use crate::drill::words;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, told};
 use crate::render::Output;
+use crate::wire;
 
+pub mod args;
 mod lines;
 mod outlook;
 mod watch;
@@ -23,27 +25,27 @@ mod watch;
 /// Shows the status. An error verdict is an exit code too, so that a monitor can use it.
 ///
 /// # Errors
-/// What went wrong, with its exit code: 6 if the cluster needs attention now, 7 if nodes have
+/// Exit code 6 if the cluster needs attention now, 7 if nodes have
 /// different digests at one entry.
 pub async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
     if flags.watch {
         return watch::run(flags, output).await;
     }
-    let look = Look::at(&flags.connection).await?;
+    let look = StatusReport::fetch(&flags.connection).await?;
     output.data(&look.document(), || look.text(flags.nodes))?;
-    ended(&look.status, flags.fail_on_warning)
+    exit_status(&look.status, flags.fail_on_warning)
 }
 
-/// What one look at the cluster found.
-struct Look {
+/// One node's status response.
+struct StatusReport {
     status: GetStatusResponse,
-    rows: Vec<Row>,
-    /// When it was asked for: what is told can be no older than that.
+    rows: Vec<LineRow>,
+    /// When the request was sent, which bounds the age of the response.
     asked: Instant,
 }
 
-impl Look {
-    async fn at(connection: &Connection) -> Result<Self, Failure> {
+impl StatusReport {
+    async fn fetch(connection: &Connection) -> Result<Self, Failure> {
         let node = Operator::connect(connection).await?;
         let request = node.request(GetStatusRequest {}, None);
         let asked = Instant::now();
@@ -65,28 +67,30 @@ impl Look {
     }
 }
 
-/// How a command ends that showed this status.
-fn ended(status: &GetStatusResponse, fail_on_warning: bool) -> Result<(), Failure> {
+/// Maps the verdict to an exit code.
+fn exit_status(status: &GetStatusResponse, fail_on_warning: bool) -> Result<(), Failure> {
     if status.digests_differ {
-        return Err(
-            Failure::mismatch("nodes have different digests at one entry")
-                .next("keep the data folders as they are, and call whoever is responsible"),
-        );
+        return Err(Failure::mismatch(
+            "replicas have diverged: their digests differ at the same log entry",
+        )
+        .next(ESCALATE));
     }
     match status.verdict() {
         Verdict::Warning if fail_on_warning => Err(Failure::new(
             Exit::Loss,
             format!("the cluster has warnings: {}", status.summary),
-        )),
+        )
+        .next("tidemark doctor")),
         Verdict::Ok | Verdict::Warning => Ok(()),
         Verdict::Error | Verdict::Unspecified => Err(Failure::new(
             Exit::Loss,
             format!("the cluster needs attention: {}", status.summary),
-        )),
+        )
+        .next("tidemark doctor")),
     }
 }
 
-fn document(status: &GetStatusResponse, rows: &[Row], age: Duration) -> serde_json::Value {
+fn document(status: &GetStatusResponse, rows: &[LineRow], age: Duration) -> serde_json::Value {
     serde_json::json!({
         "verdict": verdict(status.verdict()),
         "summary": status.summary,
@@ -94,7 +98,7 @@ fn document(status: &GetStatusResponse, rows: &[Row], age: Duration) -> serde_js
         "checked_ms_ago": u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
         "cluster": status.cluster,
         "asked_node": status.node_id,
-        "clock": words::local(status.clock_time.as_ref()),
+        "clock": wire::local(status.clock_time.as_ref()),
         "simulated_clock": status.simulated_clock,
         "business_day": status.business_day,
         "rules_version": status.rules_version,
@@ -117,21 +121,21 @@ fn session(session: &Session) -> serde_json::Value {
     serde_json::json!({
         "session": session.session,
         "centre": session.centre,
-        "opens": words::local(session.open_time.as_ref()),
-        "closes": words::local(session.close_time.as_ref()),
+        "opens": wire::local(session.open_time.as_ref()),
+        "closes": wire::local(session.close_time.as_ref()),
         "source": session.source,
-        "stage": words::stage(session.stage),
+        "stage": wire::stage(session.stage),
         "serving": session.serving,
-        "boundary": boundary.and_then(|boundary| boundary.log_id.as_ref()).map(words::log_id),
+        "boundary": boundary.and_then(|boundary| boundary.log_id.as_ref()).map(wire::log_id),
         "boundary_digest": digests.map(|digests| &digests.full),
     })
 }
 
-fn protection(protection: &ProtectionStatus, rows: &[Row]) -> serde_json::Value {
+fn protection(protection: &ProtectionStatus, rows: &[LineRow]) -> serde_json::Value {
     let degraded = protection.degraded_time.as_ref();
     serde_json::json!({
         "mode": mode(protection),
-        "degraded_since": degraded.map(|since| words::local(Some(since))),
+        "degraded_since": degraded.map(|since| wire::local(Some(since))),
         "degraded_count": protection.degraded_count,
         "degraded_ms": protection.degraded_ms,
         "unconfirmed": protection.unconfirmed_count,
@@ -139,26 +143,17 @@ fn protection(protection: &ProtectionStatus, rows: &[Row]) -> serde_json::Value 
     })
 }
 
-fn mode(protection: &ProtectionStatus) -> &'static str {
-    match protection.mode() {
-        ProtectionMode::Async => "async",
-        ProtectionMode::Sync => "sync",
-        ProtectionMode::Strict => "strict",
-        ProtectionMode::Unspecified => "unknown",
-    }
-}
-
 fn rollover(rollover: &RolloverStatus) -> serde_json::Value {
     serde_json::json!({
         "session": rollover.session,
-        "due": rollover.due_time.as_ref().map(|due| words::local(Some(due))),
+        "due": rollover.due_time.as_ref().map(|due| wire::local(Some(due))),
         "forgotten_changes": rollover.forgotten_count,
         "forgotten_accounts": rollover.forgotten_account_count,
         "to_repeat": rollover.must_repeat_count,
     })
 }
 
-fn text(status: &GetStatusResponse, rows: &[Row], age: Duration, each_node: bool) -> String {
+fn text(status: &GetStatusResponse, rows: &[LineRow], age: Duration, each_node: bool) -> String {
     let mut text = format!(
         "{}  {}   (checked {:.1} s ago at node {})",
         verdict(status.verdict()),
@@ -180,19 +175,31 @@ fn text(status: &GetStatusResponse, rows: &[Row], age: Duration, each_node: bool
             .as_ref()
             .filter(|rollover| rollover.session == session.session)
         {
-            text.push_str(&forgotten(session, rollover));
+            text.push_str(&rollover_text(session, rollover));
         }
     }
     if let Some(protection) = &status.protection {
         let degraded = protection.degraded_time.as_ref();
-        let since = degraded.map(|since| format!(", DEGRADED since {}", words::local(Some(since))));
+        let since = degraded.map(|since| format!(", DEGRADED since {}", wire::local(Some(since))));
         let since = since.unwrap_or_default();
-        let canary = lines::canary_age_ms(rows).map(canary).unwrap_or_default();
-        text.push_str(&format!("\nprotection {}{since}{canary}", mode(protection)));
+        let canary = lines::canary_age_ms(rows);
+        let canary = canary.map(|ms| {
+            format!(
+                ", newest heartbeat at the secondary is {} old",
+                duration(ms)
+            )
+        });
+        let canary = canary.unwrap_or_default();
+        text.push_str(&format!(
+            "\nreplication {}{since}{canary}",
+            mode(protection)
+        ));
     } else if let [only] = status.centres.as_slice() {
         let centre = &only.centre;
         text.push_str(&format!(
-            "\nprotection none: {centre} is the only centre, and a backup is what outlives it"
+            "\n\
+                 replication none: {centre} is the only centre; if it is lost, only a backup can \
+                 restore it"
         ));
     }
     if let Some(promotion) = &status.promotion {
@@ -200,7 +207,7 @@ fn text(status: &GetStatusResponse, rows: &[Row], age: Duration, each_node: bool
     }
     text.push_str(&format!(
         "\nclock {}{}, business day {}",
-        words::local(status.clock_time.as_ref()),
+        wire::local(status.clock_time.as_ref()),
         if status.simulated_clock {
             " (simulated)"
         } else {
@@ -215,25 +222,21 @@ fn text(status: &GetStatusResponse, rows: &[Row], age: Duration, each_node: bool
     text
 }
 
-/// How old what the secondary has is.
-fn canary(age_ms: u64) -> String {
-    let age = match age_ms {
-        0..120_000 => format!("{:.1} s", Duration::from_millis(age_ms).as_secs_f32()),
-        120_000.. => span(age_ms),
-    };
-    format!(", canary {age} old")
-}
-
 fn session_line(status: &GetStatusResponse, session: &Session) -> String {
     let source = if session.source.is_empty() {
         String::new()
     } else {
         format!("   ({})", session.source)
     };
-    let now = words::unix_ms(status.clock_time.as_ref());
+    let now = wire::unix_ms(status.clock_time.as_ref());
     let until = |word: &str, at: Option<&prost_types::Timestamp>| {
-        let left = words::unix_ms(at).since(now);
-        (left > 0).then(|| format!(", {word} in {}", span(left)))
+        let left = wire::unix_ms(at).since(now);
+        (left > 0).then(|| {
+            format!(
+                ", {word} in {}",
+                duration(left.div_ceil(60_000).saturating_mul(60_000))
+            )
+        })
     };
     let when = match session.stage() {
         PlanStage::Open | PlanStage::Opening => until("opens", session.open_time.as_ref())
@@ -245,24 +248,14 @@ fn session_line(status: &GetStatusResponse, session: &Session) -> String {
         "SESSION {}  {}  {} to {}, {}{}{source}",
         session.session,
         session.centre,
-        words::local(session.open_time.as_ref()),
-        words::local(session.close_time.as_ref()),
-        words::stage(session.stage),
+        wire::local(session.open_time.as_ref()),
+        wire::local(session.close_time.as_ref()),
+        wire::stage(session.stage),
         when.unwrap_or_default()
     )
 }
 
-/// Minutes, and hours or days where there are so many.
-fn span(ms: u64) -> String {
-    let minutes = ms.div_ceil(60_000);
-    match minutes {
-        0..120 => format!("{minutes} min"),
-        120..2_880 => format!("{} h {} min", minutes / 60, minutes % 60),
-        2_880.. => format!("{} days", minutes / 1_440),
-    }
-}
-
-fn forgotten(session: &Session, rollover: &RolloverStatus) -> String {
+fn rollover_text(session: &Session, rollover: &RolloverStatus) -> String {
     let mut text = String::new();
     if let Some(boundary) = &session.boundary {
         text.push_str(&format!(
@@ -270,7 +263,7 @@ fn forgotten(session: &Session, rollover: &RolloverStatus) -> String {
             boundary
                 .log_id
                 .as_ref()
-                .map(words::log_id)
+                .map(wire::log_id)
                 .unwrap_or_default(),
             boundary
                 .digests
@@ -285,31 +278,26 @@ fn forgotten(session: &Session, rollover: &RolloverStatus) -> String {
             counted(changes, "change"),
             counted(accounts, "account")
         )),
-        (_, _) => text.push_str("      branch: no node of it can be asked"),
+        (_, _) => text.push_str("      branch: unreachable"),
     }
     let what = match session.stage() {
-        PlanStage::Opening | PlanStage::Open => "What is changed now",
+        PlanStage::Opening | PlanStage::Open => "Changes made now",
         PlanStage::Unspecified
         | PlanStage::Closed
         | PlanStage::RolledOver
-        | PlanStage::Abandoned => "What was changed on it",
+        | PlanStage::Abandoned => "Changes made in this session",
     };
-    text.push_str(&format!("\n  {what} is FORGOTTEN at rollover"));
+    text.push_str(&format!("\n  {what} are DISCARDED at rollover"));
     if let Some(due) = &rollover.due_time {
-        text.push_str(&format!(", due before {}", words::local(Some(due))));
+        text.push_str(&format!(", due before {}", wire::local(Some(due))));
     }
     if let Some(items) = rollover.must_repeat_count.filter(|items| *items > 0) {
         text.push_str(&format!(
-            "\n  To repeat on the main line, or to waive: {}",
+            "\n  To repeat on the main line or waive: {}",
             counted(items, "change")
         ));
     }
     text
-}
-
-fn counted(count: u64, what: &str) -> String {
-    let plural = if count == 1 { "" } else { "s" };
-    format!("{count} {what}{plural}")
 }
 
 #[cfg(test)]
@@ -323,7 +311,7 @@ mod tests {
                 verdict: verdict.into(),
                 ..GetStatusResponse::default()
             };
-            ended(&status, flag).err().map(|failure| failure.exit)
+            exit_status(&status, flag).err().map(|failure| failure.exit)
         };
         assert_eq!(exit(Verdict::Ok, true), None);
         assert_eq!(exit(Verdict::Warning, false), None);
@@ -332,21 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_are_told_in_the_unit_that_fits() {
-        assert_eq!(span(31 * 60_000), "31 min");
-        assert_eq!(span(150 * 60_000), "2 h 30 min");
-        assert_eq!(span(3 * 1_440 * 60_000), "3 days");
-    }
-
-    #[test]
-    fn the_age_of_what_the_secondary_has_is_told_in_seconds_while_it_is_young() {
-        assert_eq!(canary(640), ", canary 0.6 s old");
-        assert_eq!(canary(119_900), ", canary 119.9 s old");
-        assert_eq!(canary(3 * 3_600_000), ", canary 3 h 0 min old");
-    }
-
-    #[test]
-    fn what_is_forgotten_and_when_it_is_due_is_said() {
+    fn a_branch_shows_its_discarded_changes_and_the_rollover_deadline() {
         let session = Session {
             stage: PlanStage::Open.into(),
             ..Session::default()
@@ -358,9 +332,9 @@ mod tests {
             due_time: Some(prost_types::Timestamp::default()),
             ..RolloverStatus::default()
         };
-        let text = forgotten(&session, &rollover);
+        let text = rollover_text(&session, &rollover);
         assert!(text.contains("57 changes, 12 accounts"), "{text}");
-        assert!(text.contains("FORGOTTEN at rollover, due before"), "{text}");
-        assert!(text.contains("to waive: 1 change"), "{text}");
+        assert!(text.contains("DISCARDED at rollover, due before"), "{text}");
+        assert!(text.contains("or waive: 1 change"), "{text}");
     }
 }

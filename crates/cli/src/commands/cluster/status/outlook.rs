@@ -1,8 +1,8 @@
-//! What a promotion would cost if the primary were lost now.
+//! Reports the data loss of a failover if the primary were lost now.
 
 use proto::operator::v1::PromotionOutlook;
 
-/// For scripts. `lost_changes` is 0 where that can be claimed, and null where nobody can know.
+/// `lost_changes` is 0 if no loss is guaranteed, and null if the loss is unknown.
 pub(super) fn document(of: &PromotionOutlook) -> serde_json::Value {
     let none = |claimed: bool| claimed.then_some(0);
     serde_json::json!({
@@ -24,12 +24,12 @@ pub(super) fn text(of: &PromotionOutlook) -> String {
         false => "NOT ready".to_owned(),
     };
     let loss = match (of.loses_nothing, of.loses_nothing_if_fenced) {
-        (true, _) => "would lose 0 changes".to_owned(),
+        (true, _) => "no data loss".to_owned(),
         (false, true) => format!(
-            "would lose 0 changes if {} acknowledges the fence, unknown otherwise",
+            "no data loss if {} acknowledges fencing, otherwise unknown",
             of.primary
         ),
-        (false, false) => "loss unknown".to_owned(),
+        (false, false) => "data loss unknown".to_owned(),
     };
     format!(
         "PROMOTION if {} is lost now: {} {ready} ({}/{} nodes), {loss}\n  {}",
@@ -64,17 +64,13 @@ mod tests {
             ..sync.clone()
         };
         for (of, wanted, claimed) in [
-            (
-                &strict,
-                "west ready (3/3 nodes), would lose 0 changes\n",
-                Some(0),
-            ),
+            (&strict, "west ready (3/3 nodes), no data loss\n", Some(0)),
             (
                 &sync,
-                "would lose 0 changes if east acknowledges the fence, unknown otherwise",
+                "no data loss if east acknowledges fencing, otherwise unknown",
                 None,
             ),
-            (&few, "west NOT ready (1/3 nodes), loss unknown", None),
+            (&few, "west NOT ready (1/3 nodes), data loss unknown", None),
         ] {
             assert!(text(of).contains(wanted), "{}", text(of));
             assert_eq!(document(of)["lost_changes"].as_u64(), claimed);

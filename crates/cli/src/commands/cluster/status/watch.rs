@@ -1,28 +1,29 @@
-//! `status --watch`: look after look, until somebody has seen enough.
+//! `status --watch`: refreshes the status at an interval.
 //!
-//! A node that goes away does not end the watch: the next look asks another one, and while none
-//! answers, what was seen last stays, with its age.
+//! If a node fails, the next refresh uses another. While none responds, the last status stays on
+//! screen with its age.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::MissedTickBehavior;
 
-use super::{Look, ended};
-use crate::args::cluster::Status;
+use super::args::Status;
+use super::{StatusReport, exit_status};
 use crate::exit::Failure;
 use crate::render::Output;
 
 pub(super) async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
-    let mut interrupt = signal(SignalKind::interrupt())
-        .map_err(|error| Failure::internal(format!("no signals: {error}")))?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(|error| {
+        Failure::internal(format!("cannot install the Ctrl-C handler: {error}"))
+    })?;
     let mut every = tokio::time::interval(flags.interval);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut left = flags.count.unwrap_or(u64::MAX);
-    let mut seen: Option<Look> = None;
+    let mut seen: Option<StatusReport> = None;
     let mut end = Ok(());
     while left > 0 {
         let looked = async {
             every.tick().await;
-            Look::at(&flags.connection).await
+            StatusReport::fetch(&flags.connection).await
         };
         let looked = tokio::select! {
             looked = looked => looked,
@@ -30,7 +31,7 @@ pub(super) async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
         };
         left -= 1;
         end = match &looked {
-            Ok(look) => ended(&look.status, flags.fail_on_warning),
+            Ok(look) => exit_status(&look.status, flags.fail_on_warning),
             Err(failure) => Err(failure.clone()),
         };
         let missed = looked.map(|look| seen = Some(look)).err();
@@ -42,7 +43,7 @@ pub(super) async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
 fn show(
     flags: &Status,
     output: Output,
-    seen: Option<&Look>,
+    seen: Option<&StatusReport>,
     missed: Option<&Failure>,
 ) -> Result<(), Failure> {
     if output.json() {
@@ -56,7 +57,7 @@ fn show(
     output.redraw(&match missed {
         None => before.unwrap_or_default(),
         Some(failure) => {
-            let before = before.map(|text| format!("\n\nas it was:\n{text}"));
+            let before = before.map(|text| format!("\n\nlast known status:\n{text}"));
             format!("ERROR  {failure}{}", before.unwrap_or_default())
         }
     });

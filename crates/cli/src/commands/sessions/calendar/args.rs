@@ -6,26 +6,39 @@ use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection, MaybeConnection};
 
-/// Acts on the calendar.
+/// Timetable and holiday commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Calendar {
-    /// Say what is wrong with the calendar in force, or with a timetable file.
+    /// Check the current calendar, or a timetable file, for problems.
+    #[command(
+        after_help = "Example:\n  tidemark calendar lint --offline --timetable timetable.toml"
+    )]
     Lint(Lint),
-    /// Show the days and sessions to come.
+    /// Show the business day and the upcoming sessions.
+    #[command(
+        after_help = "Example:\n  tidemark calendar show\n  tidemark calendar show --timetable"
+    )]
     Show(Show),
-    /// Set the timetable, the holidays or both from files.
+    /// Replace the timetable, the holidays or both from files.
+    #[command(
+        after_help = "Example:\n  tidemark calendar set timetable.toml --holidays holidays.txt --reason \
+             \"new year\""
+    )]
     Set(Set),
-    /// Move one centre's coming sessions to the other. An open session stays where it is.
+    /// Move one centre's upcoming sessions to the other centre. An open session is not moved.
+    #[command(
+        after_help = "Example:\n  tidemark calendar move --from east --to west --reason failover"
+    )]
     Move(Move),
 }
 
 /// Flags of `calendar lint`.
 #[derive(Debug, Clone, Args)]
 pub struct Lint {
-    /// A timetable file to check in place of the one in force.
+    /// Check this file instead of the current timetable.
     #[arg(long, value_name = "FILE")]
     pub timetable: Option<PathBuf>,
-    /// Check the file here, without asking a node; needs no profile.
+    /// Check the file without contacting a node. Needs no profile.
     #[arg(long, requires = "timetable")]
     pub offline: bool,
     #[command(flatten)]
@@ -35,7 +48,7 @@ pub struct Lint {
 /// Flags of `calendar show`.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
-    /// Prints the timetable as the file that would set it, to change and set again.
+    /// Print the timetable as a file for `calendar set`, or a template if there is none.
     #[arg(long)]
     pub timetable: bool,
     #[command(flatten)]
@@ -45,7 +58,7 @@ pub struct Show {
 /// Flags of `calendar set`.
 #[derive(Debug, Clone, Args)]
 pub struct Set {
-    /// The timetable file; the timetable stays as it is if not said.
+    /// The timetable file. Without it, the timetable is unchanged.
     #[arg(required_unless_present = "holidays")]
     pub timetable: Option<PathBuf>,
     /// The holidays file: one date a line, or iCalendar. Without it, the holidays stay as they are.
@@ -60,10 +73,10 @@ pub struct Set {
 /// Flags of `calendar move`.
 #[derive(Debug, Clone, Args)]
 pub struct Move {
-    /// The centre that the sessions are at.
+    /// The centre to move sessions from.
     #[arg(long, value_name = "CENTRE")]
     pub from: String,
-    /// The centre that they go to.
+    /// The centre to move sessions to.
     #[arg(long, value_name = "CENTRE")]
     pub to: String,
     #[command(flatten)]

@@ -3,8 +3,8 @@
 use proto::operator::v1::{Session, SessionChange};
 use serde::Serialize;
 
-use crate::drill::words;
 use crate::render::Table;
+use crate::wire;
 
 /// A changed weekly rule touches hundreds of sessions. The JSON output has them all.
 const SHOWN_OF_A_KIND: usize = 10;
@@ -32,8 +32,8 @@ impl SessionSlot {
     fn new(session: &Session) -> Self {
         Self {
             centre: session.centre.clone(),
-            opens: words::local(session.open_time.as_ref()),
-            closes: words::local(session.close_time.as_ref()),
+            opens: wire::local(session.open_time.as_ref()),
+            closes: wire::local(session.close_time.as_ref()),
         }
     }
 

@@ -1,4 +1,4 @@
-//! `calendar lint`, `calendar show`, `calendar set`, `calendar move`.
+//! `calendar`: checks, shows and sets the timetable and the holidays.
 
 use std::path::{Path, PathBuf};
 
@@ -9,28 +9,32 @@ use proto::operator::v1::{
 use serde::Serialize;
 use server::config::input_file::InputFile;
 
+use self::args::{Calendar, Lint, Move, Set, Show};
 use crate::args::{Change, Connection};
-use crate::commands::sessions::calendar::args::{Calendar, Lint, Move, Set, Show};
-use crate::drill::words;
+use crate::commands::cluster::format::counted;
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, told};
 use crate::render::{Output, Table};
+use crate::wire;
 
 pub mod args;
 mod changes;
 
 use changes::ChangeList;
 
+/// Printed instead of an empty timetable.
+const TEMPLATE: &str = include_str!("template.toml");
+
 /// Checks, shows or sets the calendar.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Calendar, output: Output) -> Result<(), Failure> {
     match flags {
         Calendar::Lint(flags) => lint(flags, output).await,
         Calendar::Show(flags) => show(flags, output).await,
         Calendar::Set(flags) => set(flags, output).await,
-        Calendar::Move(flags) => moved(flags, output).await,
+        Calendar::Move(flags) => move_sessions(flags, output).await,
     }
 }
 
@@ -41,7 +45,7 @@ fn read(path: &Path) -> Result<String, Failure> {
 }
 
 #[derive(Serialize)]
-struct Found {
+struct LintFinding {
     verdict: &'static str,
     text: String,
 }
@@ -53,7 +57,7 @@ async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
     } else {
         let connection = flags
             .connection
-            .get("check a file alone: --offline --timetable FILE")?;
+            .get("check a file offline: --offline --timetable FILE")?;
         ask(&connection, timetable.unwrap_or_default()).await?
     };
     let errors = found.iter().filter(|row| row.verdict == "ERROR").count();
@@ -64,7 +68,7 @@ async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
             .map(|row| format!("{:<8} {}", row.verdict, row.text))
             .collect();
         if lines.is_empty() {
-            lines.push("OK  nothing is wrong".to_owned());
+            lines.push("OK  no problems found".to_owned());
         }
         if flags.timetable.is_some() && !flags.offline && (errors == 0 || !changes.is_empty()) {
             lines.push(changes.text());
@@ -79,13 +83,14 @@ async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
     if errors == 0 {
         Ok(())
     } else {
-        Err(Failure::pre_check(format!(
-            "{errors} errors in the calendar"
-        )))
+        Err(
+            Failure::pre_check(format!("the calendar has {}", counted(errors, "error")))
+                .next("correct the timetable file, then run tidemark calendar set FILE"),
+        )
     }
 }
 
-fn findings_table(found: &[Found]) -> Table {
+fn findings_table(found: &[LintFinding]) -> Table {
     let mut table = Table::new(&["VERDICT", "FINDING"]);
     for row in found {
         table.row([row.verdict, &row.text]);
@@ -93,12 +98,12 @@ fn findings_table(found: &[Found]) -> Table {
     table
 }
 
-/// The findings of this program alone: what the file itself has wrong.
-fn check(timetable: &str) -> Vec<Found> {
+/// Checks a timetable file offline.
+fn check(timetable: &str) -> Vec<LintFinding> {
     let problems = Timetable::parse(timetable).err().unwrap_or_default();
     problems
         .iter()
-        .map(|problem| Found {
+        .map(|problem| LintFinding {
             verdict: "ERROR",
             text: problem.to_string(),
         })
@@ -108,19 +113,19 @@ fn check(timetable: &str) -> Vec<Found> {
 async fn ask(
     connection: &Connection,
     timetable_toml: String,
-) -> Result<(Vec<Found>, ChangeList), Failure> {
+) -> Result<(Vec<LintFinding>, ChangeList), Failure> {
     let node = Operator::connect(connection).await?;
     let request = node.request(LintCalendarRequest { timetable_toml }, None);
     let answer = told(node.calendar().lint_calendar(request).await)?;
-    let found = answer.findings.into_iter().map(|finding| Found {
+    let found = answer.findings.into_iter().map(|finding| LintFinding {
         verdict: verdict(finding.verdict()),
         text: finding.text,
     });
     Ok((found.collect(), ChangeList::new(&answer.changes)))
 }
 
-/// Tells what there is to know of the sessions to come, once a centre has another role.
-pub(crate) async fn after_the_role_moved(node: &Operator, output: Output) {
+/// Prints the calendar's lint findings after the primary has changed.
+pub(crate) async fn warn_after_role_change(node: &Operator, output: Output) {
     let request = node.request(LintCalendarRequest::default(), None);
     match told(node.calendar().lint_calendar(request).await) {
         Ok(answer) => {
@@ -129,7 +134,7 @@ pub(crate) async fn after_the_role_moved(node: &Operator, output: Output) {
                 output.talk(&format!("{verdict}  timetable: {}", finding.text));
             }
         }
-        Err(_) => output.talk("see that the sessions to come can open: tidemark calendar lint"),
+        Err(_) => output.talk("check that the upcoming sessions can open: tidemark calendar lint"),
     }
 }
 
@@ -143,7 +148,7 @@ pub(crate) fn verdict(verdict: Verdict) -> &'static str {
 }
 
 #[derive(Serialize)]
-struct Row {
+struct CalendarRow {
     session: String,
     centre: String,
     role: &'static str,
@@ -154,18 +159,18 @@ struct Row {
     stage: &'static str,
 }
 
-fn rows(sessions: &[Session]) -> Vec<Row> {
+fn rows(sessions: &[Session]) -> Vec<CalendarRow> {
     sessions
         .iter()
-        .map(|session| Row {
+        .map(|session| CalendarRow {
             session: session.session.clone(),
             centre: session.centre.clone(),
-            role: words::centre_role(session.centre_role),
+            role: wire::centre_role(session.centre_role),
             opens: moment(session.open_time.as_ref()),
             closes: moment(session.close_time.as_ref()),
             purpose: session.purpose.clone(),
             source: session.source.clone(),
-            stage: words::stage(session.stage),
+            stage: wire::stage(session.stage),
         })
         .collect()
 }
@@ -175,16 +180,16 @@ fn moment(at: Option<&prost_types::Timestamp>) -> String {
     let Some(at) = at else {
         return "-".to_owned();
     };
-    let minutes = words::unix_ms(Some(at)).0 / 60_000;
+    let minutes = wire::unix_ms(Some(at)).0 / 60_000;
     format!(
         "{} ({:02}:{:02}Z)",
-        words::local(Some(at)),
+        wire::local(Some(at)),
         minutes / 60 % 24,
         minutes % 60
     )
 }
 
-fn table(rows: &[Row]) -> Table {
+fn table(rows: &[CalendarRow]) -> Table {
     let mut table = Table::new(&[
         "SESSION", "CENTRE", "ROLE", "OPENS", "CLOSES", "PURPOSE", "STAGE", "SOURCE",
     ]);
@@ -221,10 +226,10 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     });
     output.data(&document, || {
         if flags.timetable {
-            return calendar.timetable_toml.clone();
+            return timetable_or_template(&calendar.timetable_toml).to_owned();
         }
         format!(
-            "business day {}, next {} ({}; {} holidays known)\n{}",
+            "business day {}, next {} ({}; {} holidays loaded)\n{}",
             calendar.business_day,
             calendar.next_business_day,
             calendar.zone,
@@ -234,7 +239,15 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     })
 }
 
-/// What is wrong with the files, all of it, before a node is asked.
+fn timetable_or_template(timetable: &str) -> &str {
+    if timetable.trim().is_empty() {
+        TEMPLATE
+    } else {
+        timetable
+    }
+}
+
+/// Every problem in the files that can be found offline.
 fn problems(flags: &Set, timetable: Option<&str>, holidays: Option<&str>) -> Vec<String> {
     let told = |path: &Option<PathBuf>, problems: Vec<domain::schedule::calendar::Problem>| {
         let path = path.as_deref().unwrap_or_else(|| Path::new("-"));
@@ -257,19 +270,20 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let problems = problems(flags, timetable.as_deref(), holidays.as_deref());
     if !problems.is_empty() {
         return Err(Failure::pre_check(format!(
-            "nothing was changed:\n  {}",
+            "invalid calendar; nothing was changed:\n  {}",
             problems.join("\n  ")
-        )));
+        ))
+        .next("correct the files, then run the command again"));
     }
     let message = SetTimetableRequest {
         timetable_toml: timetable.unwrap_or_default(),
         holidays,
         ..SetTimetableRequest::default()
     };
-    changed(&flags.connection, &flags.change, message, output).await
+    submit(&flags.connection, &flags.change, message, output).await
 }
 
-async fn moved(flags: &Move, output: Output) -> Result<(), Failure> {
+async fn move_sessions(flags: &Move, output: Output) -> Result<(), Failure> {
     let message = SetTimetableRequest {
         centre_move: Some(CentreMove {
             from: flags.from.clone(),
@@ -277,11 +291,11 @@ async fn moved(flags: &Move, output: Output) -> Result<(), Failure> {
         }),
         ..SetTimetableRequest::default()
     };
-    changed(&flags.connection, &flags.change, message, output).await
+    submit(&flags.connection, &flags.change, message, output).await
 }
 
 /// Asks for the change, and shows the sessions as they are with it.
-async fn changed(
+async fn submit(
     connection: &Connection,
     change: &Change,
     message: SetTimetableRequest,
@@ -316,4 +330,24 @@ async fn changed(
             changes.text()
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_timetable_is_shown_as_a_valid_template() {
+        let empty = domain::schedule::calendar::Calendar::default().timetable_file();
+        let template = timetable_or_template(&empty);
+        assert!(template.starts_with("# "), "{template}");
+        let parsed = |text: &str| {
+            Timetable::parse(text).map(|file| (file.weekly.len(), file.sessions.len()))
+        };
+        assert_eq!(parsed(template), Ok((1, 0)));
+        // Disabled settings have no space after the `#`.
+        let enabled = template.replace("\n# ", "\n## ").replace("\n#", "\n");
+        assert_eq!(parsed(&enabled), Ok((1, 1)));
+        assert_eq!(timetable_or_template("[[day]]"), "[[day]]");
+    }
 }

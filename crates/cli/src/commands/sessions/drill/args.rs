@@ -4,26 +4,32 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-/// Acts on drills.
+/// Drill commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Drill {
-    /// Play a drill against a test cluster, one with a simulated clock.
+    /// Run a drill file against a test cluster that has a simulated clock.
+    #[command(
+        after_help = "Example:\n  tidemark drill run annex-1.toml --profile cluster/profile.toml --report \
+             report"
+    )]
     Run(Run),
-    /// Read a drill and say what is wrong with it, without playing it.
+    /// Validate a drill file without running it.
+    #[command(after_help = "Example:\n  tidemark drill check annex-1.toml")]
     Check(Check),
-    /// Check that a report's proofs hold.
+    /// Verify the proofs in a drill report.
+    #[command(after_help = "Example:\n  tidemark drill verify report/report.json")]
     Verify(Verify),
 }
 
 /// Flags of `drill run`.
 #[derive(Debug, Clone, Args)]
 pub struct Run {
-    /// The drill.
+    /// The drill file.
     pub file: PathBuf,
     /// The profile file that `tidemark init` wrote, with front ends, back ends and operators.
     #[arg(long, env = "TIDEMARK_PROFILE", value_name = "FILE")]
     pub profile: PathBuf,
-    /// Where the evidence report goes.
+    /// Write the evidence report to this directory.
     #[arg(long, value_name = "DIR")]
     pub report: Option<PathBuf>,
 }
@@ -31,7 +37,7 @@ pub struct Run {
 /// Flags of `drill check`.
 #[derive(Debug, Clone, Args)]
 pub struct Check {
-    /// The drill.
+    /// The drill file.
     pub file: PathBuf,
 }
 

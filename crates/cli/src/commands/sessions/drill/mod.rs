@@ -1,10 +1,10 @@
-//! `drill run`, `drill check`, `drill verify`.
+//! `drill`: runs and validates drill files, and verifies their reports.
 
 pub mod args;
 
 use std::path::Path;
 
-use crate::commands::sessions::drill::args::{Check, Drill as Flags, Run, Verify};
+use self::args::{Check, Drill as Flags, Run, Verify};
 use crate::drill::{self, Drill, Report, Setting};
 use crate::exit::Failure;
 use crate::profile::Profile;
@@ -13,7 +13,7 @@ use crate::render::Output;
 /// Plays, checks or verifies.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Flags, output: Output) -> Result<(), Failure> {
     match flags {
         Flags::Run(flags) => play(flags, output).await,
@@ -33,8 +33,9 @@ pub(crate) fn setting(profile: Profile, file: &Path) -> Result<Setting, Failure>
     Ok(Setting {
         profile,
         folder: file.parent().unwrap_or_else(|| Path::new("")).to_path_buf(),
-        replayer: std::env::current_exe()
-            .map_err(|error| Failure::internal(format!("cannot find this program: {error}")))?,
+        replayer: std::env::current_exe().map_err(|error| {
+            Failure::internal(format!("cannot locate the tidemark binary: {error}"))
+        })?,
     })
 }
 
@@ -76,7 +77,11 @@ fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     let document = serde_json::json!({ "drill": report.drill, "contradictions": found });
     output.data(&document, || {
         if found.is_empty() {
-            format!("OK  {}: {} proofs hold", report.drill, report.proofs.len())
+            format!(
+                "OK  {}: {} proofs verified",
+                report.drill,
+                report.proofs.len()
+            )
         } else {
             format!("ERROR  {}:\n  {}", report.drill, found.join("\n  "))
         }
@@ -85,7 +90,8 @@ fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
         Ok(())
     } else {
         Err(Failure::mismatch(format!(
-            "the report does not hold in {} places",
+            "the report failed {} checks; do not use it as evidence, and repeat tidemark \
+                 drill run",
             found.len()
         )))
     }

@@ -1,14 +1,16 @@
-//! The answers to what must be repeated: one for each item, given by flags.
+//! Validates the `--repeat` and `--waive` decisions for must-repeat items.
 
 use proto::operator::v1::{Answer, MustRepeat, MustRepeatAnswer};
 
-use crate::drill::evidence::change;
+use super::reason_required;
 use crate::exit::Failure;
 use crate::render::Table;
+use crate::render::evidence::change;
+use crate::render::refusal::DECIDE_ITEMS;
 
 /// The flags that answer.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Given<'f> {
+pub(super) struct DecisionFlags<'f> {
     pub(super) repeat: &'f [String],
     pub(super) waive: &'f [String],
     pub(super) reason: Option<&'f str>,
@@ -16,18 +18,15 @@ pub(super) struct Given<'f> {
 
 /// The items as a table.
 pub(super) fn listed(items: &[MustRepeat]) -> String {
-    let mut table = Table::new(&["ITEM", "KIND", "ACCOUNT", "AT", "BY", "WHY"]);
+    let mut table = Table::new(&["ITEM", "KIND", "ACCOUNT", "AT", "BY", "REASON"]);
     for item in items {
-        let of = item.change.as_ref().map(change);
-        let cell = |pick: fn(&crate::drill::report::Change) -> &String| {
-            of.as_ref().map(|of| pick(of).clone()).unwrap_or_default()
-        };
+        let row = item.change.as_ref().map(change).unwrap_or_default();
         table.row([
             item.item.clone(),
-            cell(|of| &of.kind),
-            cell(|of| &of.account),
-            cell(|of| &of.at),
-            cell(|of| &of.by),
+            row.kind,
+            row.account,
+            row.at,
+            row.by,
             item.reason.clone(),
         ]);
     }
@@ -37,23 +36,23 @@ pub(super) fn listed(items: &[MustRepeat]) -> String {
 /// The answers of the flags: one for each item, and none for an item that is not there.
 pub(super) fn answers(
     of: &[MustRepeat],
-    flags: Given<'_>,
+    flags: DecisionFlags<'_>,
 ) -> Result<Vec<MustRepeatAnswer>, Failure> {
     let items: Vec<&str> = of.iter().map(|item| item.item.as_str()).collect();
     for given in flags.repeat.iter().chain(flags.waive) {
         if !items.contains(&given.as_str()) {
             return Err(Failure::usage(format!(
-                "there is no item {given} to answer"
+                "there is no pending item {given}; choose one from the ITEM column above"
             )));
         }
         if flags.repeat.contains(given) && flags.waive.contains(given) {
             return Err(Failure::usage(format!(
-                "item {given} cannot be both repeated and waived"
+                "item {given} cannot be both repeated and waived; remove one of the flags"
             )));
         }
     }
     if !flags.waive.is_empty() && flags.reason.is_none() {
-        return Err(Failure::usage("a waiver wants --reason, for the evidence"));
+        return Err(reason_required("--waive"));
     }
     let unanswered: Vec<&str> = items
         .iter()
@@ -65,12 +64,10 @@ pub(super) fn answers(
         .collect();
     if !unanswered.is_empty() {
         return Err(Failure::pre_check(format!(
-            "items without an answer: {}; nothing was changed",
+            "undecided items: {}; nothing was changed",
             unanswered.join(", ")
         ))
-        .next(
-            "answer each: --repeat ITEM does it again on the main line, --waive ITEM leaves it",
-        ));
+        .next(DECIDE_ITEMS));
     }
     let one = |item: &String, answer: Answer, reason: String| MustRepeatAnswer {
         item: item.clone(),
@@ -96,22 +93,23 @@ pub(super) fn answers(
 mod tests {
     use clap::Parser as _;
 
+    use super::args::Rollover;
     use super::*;
-    use crate::args::{Tidemark, Verb};
-    use crate::commands::sessions::session::args::{Rollover, Session};
     use crate::exit::Exit;
 
+    #[derive(clap::Parser)]
+    struct CommandLine {
+        #[command(flatten)]
+        rollover: Rollover,
+    }
+
     fn flags(more: &[&str]) -> Rollover {
-        let given = ["tidemark", "session", "rollover", "S2", "--profile", "p"];
-        let read = Tidemark::try_parse_from(given.iter().chain(more)).unwrap();
-        if let Verb::Session(Session::Rollover(flags)) = read.verb {
-            return flags;
-        }
-        unreachable!("the words are those of session rollover")
+        let given = ["rollover", "S2", "--profile", "p"];
+        CommandLine::parse_from(given.iter().chain(more)).rollover
     }
 
     fn answers(flags: &Rollover, of: &[MustRepeat]) -> Result<Vec<MustRepeatAnswer>, Failure> {
-        let given = Given {
+        let given = DecisionFlags {
             repeat: &flags.repeat,
             waive: &flags.waive,
             reason: flags.change.reason.as_deref(),
@@ -131,7 +129,7 @@ mod tests {
     fn each_item_wants_an_answer_or_it_is_exit_3() {
         let refused = answers(&flags(&["--repeat", "7"]), &preview()).unwrap_err();
         assert_eq!(refused.exit, Exit::PreCheck);
-        assert!(refused.what.contains("items without an answer: 9"));
+        assert!(refused.what.contains("undecided items: 9"));
     }
 
     #[test]

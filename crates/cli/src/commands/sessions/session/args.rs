@@ -6,60 +6,77 @@ use clap::{Args, Subcommand};
 
 use crate::args::{Change, Confirm, Connection};
 
-/// Acts on online sessions.
+/// Session commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Session {
-    /// Approve that a session be opened or given up; it takes two operators.
+    /// Approve opening or abandoning a session. Needs two operators.
+    #[command(after_help = "Example:\n  tidemark session approve S2-2023-06-10 --as alice")]
     Approve(Approve),
-    /// Open a session: at the secondary, take the boundary and start the branch.
+    /// Open a session. At the secondary, this records the boundary and starts a branch.
+    #[command(
+        after_help = "Example:\n  tidemark session open S2-2023-06-10\n  tidemark session open \
+             S2-2023-06-10 --unplanned --reason \"east is down\""
+    )]
     Open(Open),
-    /// Close a session and end its tokens.
+    /// Close a session and log out its users.
+    #[command(after_help = "Example:\n  tidemark session close S2-2023-06-10")]
     Close(Close),
-    /// Throw the branch away, seal its evidence, and go to the next business day.
+    /// Discard a session's branch, finalise its evidence, and start the next business day.
+    #[command(
+        after_help = "Example:\n  tidemark session rollover S2-2023-06-10 --dry-run\n  tidemark session \
+             rollover S2-2023-06-10 --repeat 7 --waive 9 --reason \"test account\""
+    )]
     Rollover(Rollover),
-    /// Give up a session whose branch is lost, so that the next day opens.
+    /// Abandon a session whose branch is lost, so that the next business day can start.
+    #[command(
+        after_help = "Example:\n  tidemark session abandon S2-2023-06-10 --reason \"west is lost\""
+    )]
     Abandon(Abandon),
-    /// Answer items that a rollover which ran by itself had to hold.
+    /// Repeat or waive the changes that an automatic rollover put on hold.
+    #[command(after_help = "Example:\n  tidemark session answer-holds S2-2023-06-10 --repeat 7")]
     AnswerHolds(AnswerHolds),
-    /// Show the evidence of a session.
+    /// Show a session's evidence: its boundary, audit head and discarded changes.
+    #[command(after_help = "Example:\n  tidemark session report S2-2023-06-10 --dir evidence")]
     Report(Report),
-    /// List the sessions that were opened, and the next ones.
+    /// List past, open and upcoming sessions.
+    #[command(after_help = "Example:\n  tidemark session list --all")]
     List(List),
-    /// Show one session as it stands, with the digest of its plan.
+    /// Show a session's state, approvals and plan digest.
+    #[command(after_help = "Example:\n  tidemark session show S2-2023-06-10")]
     Show(Show),
 }
 
 /// Flags of `session approve`.
 #[derive(Debug, Clone, Args)]
 pub struct Approve {
-    /// The session.
+    /// The session id, as shown by `session list`.
     pub session: String,
-    /// What is approved.
+    /// The operation to approve.
     #[arg(long, value_enum, default_value_t)]
-    pub act: Act,
+    pub act: ApprovedOperation,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]
     pub change: Change,
 }
 
-/// What is approved.
+/// The operation to approve.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Act {
-    /// Opening it.
+pub enum ApprovedOperation {
+    /// Open the session.
     #[default]
     Open,
-    /// Giving it up.
+    /// Abandon the session.
     Abandon,
 }
 
 /// Flags of `session open`.
 #[derive(Debug, Clone, Args)]
 pub struct Open {
-    /// The session.
+    /// The session id, as shown by `session list`.
     pub session: String,
-    /// Open it at the secondary although the primary cannot be asked; wants --reason, and the
-    /// centre's name as its confirmation.
+    /// Open at the secondary while the primary is unreachable. Requires --reason; confirm with the
+    /// centre's name.
     #[arg(long)]
     pub unplanned: bool,
     #[command(flatten)]
@@ -73,7 +90,7 @@ pub struct Open {
 /// Flags of `session close`.
 #[derive(Debug, Clone, Args)]
 pub struct Close {
-    /// The session.
+    /// The session id, as shown by `session list`.
     pub session: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -86,15 +103,15 @@ pub struct Close {
 /// Flags of `session rollover`.
 #[derive(Debug, Clone, Args)]
 pub struct Rollover {
-    /// The session.
+    /// The session id, as shown by `session list`.
     pub session: String,
-    /// An item of the must-repeat list to do again on the main line; can be given more than once.
+    /// Apply this must-repeat item to the main line. Repeatable.
     #[arg(long, value_name = "ITEM")]
     pub repeat: Vec<String>,
-    /// An item of the must-repeat list to leave forgotten; can be given more than once.
+    /// Discard this must-repeat item; requires --reason. Repeatable.
     #[arg(long, value_name = "ITEM")]
     pub waive: Vec<String>,
-    /// Go on without the branch's audit records in both centres, and say why.
+    /// Continue although the branch's audit records are not stored in both centres.
     #[arg(long, value_name = "REASON")]
     pub accept_gap: Option<String>,
     #[command(flatten)]
@@ -108,12 +125,12 @@ pub struct Rollover {
 /// Flags of `session answer-holds`.
 #[derive(Debug, Clone, Args)]
 pub struct AnswerHolds {
-    /// The session.
+    /// The session id, as shown by `session list`.
     pub session: String,
-    /// A held item to do again on the main line; can be given more than once.
+    /// Apply this held item to the main line. Repeatable.
     #[arg(long, value_name = "ITEM")]
     pub repeat: Vec<String>,
-    /// A held item to leave forgotten; can be given more than once.
+    /// Discard this held item; requires --reason. Repeatable.
     #[arg(long, value_name = "ITEM")]
     pub waive: Vec<String>,
     #[command(flatten)]
@@ -125,7 +142,7 @@ pub struct AnswerHolds {
 /// Flags of `session abandon`.
 #[derive(Debug, Clone, Args)]
 pub struct Abandon {
-    /// The session.
+    /// The session id, as shown by `session list`.
     pub session: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -138,7 +155,7 @@ pub struct Abandon {
 /// Flags of `session report`.
 #[derive(Debug, Clone, Args)]
 pub struct Report {
-    /// The session.
+    /// The session id, as shown by `session list`.
     pub session: String,
     /// Also write report.json and report.md into this folder.
     #[arg(long, value_name = "DIR")]
@@ -150,7 +167,7 @@ pub struct Report {
 /// Flags of `session show`.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
-    /// The session.
+    /// The session id, as shown by `session list`.
     pub session: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -159,7 +176,7 @@ pub struct Show {
 /// Flags of `session list`.
 #[derive(Debug, Clone, Args)]
 pub struct List {
-    /// Also those that are long past or far ahead.
+    /// Include sessions that are long past or far ahead.
     #[arg(long)]
     pub all: bool,
     #[command(flatten)]

@@ -1,13 +1,13 @@
-//! `session answer-holds`: a rollover that ran by itself held the accounts of unanswered items;
-//! here an operator answers them.
+//! `session answer-holds`: decides the items whose accounts an automatic rollover put on hold.
 
 use proto::operator::v1::{AnswerHoldsRequest, GetEvidenceRequest, MustRepeat};
 
-use super::answers::{Given, answers, listed};
-use crate::commands::sessions::session::args::AnswerHolds;
+use super::answers::{DecisionFlags, answers, listed};
+use super::args::AnswerHolds;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, told};
 use crate::render::Output;
+use crate::render::refusal::DECIDE_ITEMS;
 
 pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
@@ -16,18 +16,18 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
         return Err(Failure::new(
             Exit::Already,
             format!(
-                "nothing of {} waits for an answer; nothing was changed",
+                "{} has no items on hold; nothing was changed",
                 flags.session
             ),
         ));
     }
-    output.talk(&format!("held since the rollover:\n{}", listed(&held)));
-    let given = Given {
+    output.talk(&format!("on hold since the rollover:\n{}", listed(&held)));
+    let given = DecisionFlags {
         repeat: &flags.repeat,
         waive: &flags.waive,
         reason: flags.change.reason.as_deref(),
     };
-    // Holds are answered as answers are known: the others stay.
+    // Items can be decided a few at a time; the others stay on hold.
     let of: Vec<MustRepeat> = held
         .iter()
         .filter(|item| flags.repeat.contains(&item.item) || flags.waive.contains(&item.item))
@@ -35,9 +35,8 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
         .collect();
     if of.is_empty() && flags.repeat.is_empty() && flags.waive.is_empty() {
         return Err(
-            Failure::pre_check("no item was answered; nothing was changed").next(
-                "--repeat ITEM does it again on the main line, --waive ITEM leaves it forgotten",
-            ),
+            Failure::pre_check("no item was repeated or waived; nothing was changed")
+                .next(DECIDE_ITEMS),
         );
     }
     let answers = answers(&of, given)?;
@@ -56,7 +55,7 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
     node.change(id, &flags.change, message, ask).await?;
     if flags.change.dry_run {
         let act = format!(
-            "answer {} items of {}, {left} still held",
+            "decide {} items of {}, leaving {left} on hold",
             of.len(),
             flags.session
         );
@@ -66,7 +65,7 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
         "session": flags.session, "answered": of.len(), "held": left,
     });
     output.data(&document, || {
-        format!("{} answered, {left} still held", of.len())
+        format!("{} decided, {left} still on hold", of.len())
     })
 }
 
@@ -85,9 +84,9 @@ async fn held(node: &Operator, session: &str) -> Result<Vec<MustRepeat>, Failure
     if evidence.rolled_over_time.is_none() {
         return Err(Failure::new(
             Exit::Refused,
-            format!("{session} was not rolled over; nothing is held"),
+            format!("{session} has not been rolled over, so nothing is on hold"),
         )
-        .next("answer its items with the rollover: tidemark session rollover"));
+        .next(format!("tidemark session rollover {session}")));
     }
     Ok(evidence
         .answered

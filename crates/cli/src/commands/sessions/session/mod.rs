@@ -1,19 +1,21 @@
-//! `session`: the plan of an online session, from approval to rollover. What it will do is shown
-//! before it is asked for; the acts that cannot be taken back want the session's id again.
+//! `session`: approves, opens, closes, abandons and lists sessions. Irreversible operations ask for
+//! the session id as confirmation.
 
 use proto::operator::v1::{
     AbandonSessionRequest, ApprovePlanRequest, CloseSessionRequest, ListSessionsRequest,
     OpenSessionRequest, PlanAct, PlanStage, SessionEntry,
 };
 
+use self::args::{Abandon, Approve, ApprovedOperation, Close, List, Open, Session};
 use crate::args::Connection;
-use crate::commands::sessions::session::args::{Abandon, Act, Approve, Close, List, Open, Session};
+use crate::commands::cluster::format::listed;
 use crate::commands::{already, confirmed, would};
-use crate::drill::evidence::session_row;
-use crate::drill::words;
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
+use crate::render::evidence::session_row;
+use crate::render::refusal::malformed;
 use crate::render::{Output, Table};
+use crate::wire;
 
 mod answers;
 pub mod args;
@@ -26,10 +28,10 @@ mod unplanned;
 /// Sessions to come that a list shows.
 const NEXT_SHOWN: usize = 5;
 
-/// Approves, opens, closes, rolls over, gives up, reports or lists.
+/// Runs a session command.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Session, output: Output) -> Result<(), Failure> {
     match flags {
         Session::Approve(flags) => already(&flags.change, approve(flags, output).await, output),
@@ -46,6 +48,11 @@ pub async fn run(flags: &Session, output: Output) -> Result<(), Failure> {
         Session::List(flags) => list(flags, output).await,
         Session::Show(flags) => show::run(flags, output).await,
     }
+}
+
+fn reason_required(operation: &str) -> Failure {
+    Failure::usage(format!("{operation} requires a reason for the evidence"))
+        .next("add --reason TEXT")
 }
 
 /// Every session that the node lists.
@@ -74,7 +81,7 @@ pub(crate) async fn entry(node: &Operator, session: &str) -> Result<SessionEntry
     });
     found.ok_or_else(|| {
         Failure::pre_check(format!("the calendar has no session {session}"))
-            .next("see them all: tidemark session list")
+            .next("tidemark session list")
     })
 }
 
@@ -105,7 +112,9 @@ pub(super) async fn holder(connection: &Connection, centre: &str) -> Result<Oper
         .nodes()
         .iter()
         .filter(|node| node.centre.as_str() == centre);
-    let mut last = Failure::usage(format!("the profile has no node in {centre}"));
+    let mut last = Failure::usage(format!(
+        "the profile has no node in {centre}; add one, or use another --profile"
+    ));
     for node in there {
         let mut only = connection.clone();
         only.node = connection.node.or(Some(node.id));
@@ -128,8 +137,8 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
         .parse()
         .map_err(|wrong: domain::primitives::id::Malformed| Failure::usage(wrong.to_string()))?;
     let (act, approved) = match flags.act {
-        Act::Open => (PlanAct::Open, domain::schedule::session::Act::Open(session)),
-        Act::Abandon => (
+        ApprovedOperation::Open => (PlanAct::Open, domain::schedule::session::Act::Open(session)),
+        ApprovedOperation::Abandon => (
             PlanAct::Abandon,
             domain::schedule::session::Act::Abandon(session),
         ),
@@ -137,7 +146,7 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
     let plan = entry
         .plan_digest
         .parse()
-        .map_err(|_| Failure::internal("the node shows no digest of the plan"))?;
+        .map_err(|_| malformed("plan digest"))?;
     let signed = domain::access::approval::Act::Session(approved, plan);
     let message = ApprovePlanRequest {
         request_id: id.to_string(),
@@ -180,7 +189,7 @@ async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
         confirmed(
             &flags.confirm,
             &flags.session,
-            "Opening takes the boundary, ends every token and fences the primary.",
+            "Opening records the boundary, logs out all users, and pauses the main line.",
             output,
         )?;
     }
@@ -197,15 +206,15 @@ async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
     let answer = node.change(id, &flags.change, message, ask).await;
     let answer = answer.map_err(|failure| match failure.reason.as_deref() {
         Some("NO_LEADER") => failure.next(format!(
-            "if the primary cannot be brought back in time: tidemark session open {} --unplanned \
-             --reason WHY",
+            "if the primary cannot be restored in time: tidemark session open {} --unplanned \
+                 --reason TEXT",
             flags.session
         )),
         Some(_) | None => failure,
     })?;
     if flags.change.dry_run {
         let act = format!(
-            "take the boundary for {}, and fence the primary",
+            "record the boundary for {}, and pause the main line",
             flags.session
         );
         return would(output, &act);
@@ -214,7 +223,7 @@ async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
     let place = boundary
         .log_id
         .as_ref()
-        .map(words::log_id)
+        .map(wire::log_id)
         .unwrap_or_default();
     let epoch = boundary.line.as_ref().map_or(0, |line| line.epoch);
     let digests = boundary.digests.unwrap_or_default();
@@ -241,7 +250,7 @@ async fn close(flags: &Close, output: Output) -> Result<(), Failure> {
         confirmed(
             &flags.confirm,
             &flags.session,
-            "Closing ends every token of the session.",
+            "Closing logs out all users of the session.",
             output,
         )?;
     }
@@ -262,10 +271,10 @@ async fn close(flags: &Close, output: Output) -> Result<(), Failure> {
     };
     let answer = node.change(id, &flags.change, message, ask).await?;
     if flags.change.dry_run {
-        let act = format!("close {}, and end its tokens", flags.session);
+        let act = format!("close {}, and log out its users", flags.session);
         return would(output, &act);
     }
-    let place = answer.closed_log_id.as_ref().map(words::log_id);
+    let place = answer.closed_log_id.as_ref().map(wire::log_id);
     let document = serde_json::json!({ "session": flags.session, "closed_log_id": place });
     output.data(&document, || {
         format!(
@@ -278,9 +287,7 @@ async fn close(flags: &Close, output: Output) -> Result<(), Failure> {
 
 async fn abandon(flags: &Abandon, output: Output) -> Result<(), Failure> {
     let Some(reason) = flags.change.reason.clone() else {
-        return Err(Failure::usage(
-            "giving a session up wants --reason, for the evidence",
-        ));
+        return Err(reason_required("abandoning a session"));
     };
     let node = Operator::connect(&flags.connection).await?;
     show(&entry(&node, &flags.session).await?, output);
@@ -288,7 +295,8 @@ async fn abandon(flags: &Abandon, output: Output) -> Result<(), Failure> {
         confirmed(
             &flags.confirm,
             &flags.session,
-            "Giving up loses the branch for good, its evidence too if nobody finds it later.",
+            "Abandoning discards the branch permanently. Its evidence is lost too, unless it \
+                 is recovered later.",
             output,
         )?;
     }
@@ -305,18 +313,17 @@ async fn abandon(flags: &Abandon, output: Output) -> Result<(), Failure> {
     };
     let answer = node.change(id, &flags.change, message, ask).await?;
     if flags.change.dry_run {
-        return would(output, &format!("give {} up", flags.session));
+        return would(output, &format!("abandon {}", flags.session));
     }
     let document = serde_json::json!({
         "session": flags.session, "stage": "abandoned", "refused_by": answer.refused_node_ids,
     });
     output.data(&document, || {
-        let mut text = format!("{} is given up", flags.session);
+        let mut text = format!("{} is abandoned", flags.session);
         if !answer.refused_node_ids.is_empty() {
-            let nodes: Vec<String> = answer.refused_node_ids.iter().map(u64::to_string).collect();
             text.push_str(&format!(
                 "; its branch will never start at node {}",
-                nodes.join(", ")
+                listed(&answer.refused_node_ids)
             ));
         }
         text
@@ -333,7 +340,7 @@ fn shorten(entries: &mut Vec<SessionEntry>, now: domain::UnixMs) {
         if session.stage() != PlanStage::Unspecified {
             return true;
         }
-        let coming = words::unix_ms(session.close_time.as_ref()) > now;
+        let coming = wire::unix_ms(session.close_time.as_ref()) > now;
         ahead += usize::from(coming);
         coming && ahead <= NEXT_SHOWN
     });

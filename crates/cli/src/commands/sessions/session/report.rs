@@ -1,19 +1,19 @@
-//! `session report`: what is kept of a session, as the main line sealed it.
+//! `session report`: prints a session's finalised evidence.
 
-use proto::operator::v1::{Evidence, GetEvidenceRequest, PlanStage, Session};
+use proto::operator::v1::{Change, Evidence, GetEvidenceRequest, PlanStage, Session};
 use serde_json::json;
 
+use super::args::Report;
 use super::unplanned;
-use crate::commands::sessions::session::args::Report;
-use crate::drill::evidence::{answered, change};
-use crate::drill::words;
 use crate::exit::{Exit, Failure, file_failure};
 use crate::operator::{Operator, told};
+use crate::render::evidence::{answered, change};
 use crate::render::{Output, Table};
+use crate::wire;
 
 pub(super) async fn run(flags: &Report, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let evidence = whole(&node, &flags.session).await?;
+    let evidence = fetch_evidence(&node, &flags.session).await?;
     let document = document(&flags.session, &evidence);
     let text = text(&flags.session, &evidence);
     if let Some(folder) = &flags.dir {
@@ -38,7 +38,8 @@ pub(super) async fn run(flags: &Report, output: Output) -> Result<(), Failure> {
         return Err(Failure::new(
             Exit::Loss,
             format!(
-                "{}: boundary not on the main line, {} changes that it used are lost",
+                "{}: the session used {} changes that are not on the main line and are lost; \
+                     the report lists them",
                 flags.session,
                 evidence.lost.len()
             ),
@@ -48,7 +49,7 @@ pub(super) async fn run(flags: &Report, output: Output) -> Result<(), Failure> {
 }
 
 /// The evidence with all pages of what was forgotten.
-async fn whole(node: &Operator, session: &str) -> Result<Evidence, Failure> {
+async fn fetch_evidence(node: &Operator, session: &str) -> Result<Evidence, Failure> {
     let mut message = GetEvidenceRequest {
         session: session.to_owned(),
         ..GetEvidenceRequest::default()
@@ -59,7 +60,7 @@ async fn whole(node: &Operator, session: &str) -> Result<Evidence, Failure> {
         let answer = told(node.session().get_evidence(request).await)?;
         let mut evidence = answer
             .evidence
-            .ok_or_else(|| Failure::pre_check(format!("there is no evidence of {session} yet")))?;
+            .ok_or_else(|| Failure::pre_check(format!("{session} has no evidence yet; check its stage with tidemark session show {session}")))?;
         forgotten.append(&mut evidence.forgotten);
         message.page_token = std::mem::take(&mut evidence.next_page_token);
         if message.page_token.is_empty() {
@@ -76,18 +77,18 @@ fn document(session: &str, evidence: &Evidence) -> serde_json::Value {
         "schema": "tidemark.session-report/1",
         "session": session,
         "boundary": {
-            "log_id": boundary.log_id.as_ref().map(words::log_id),
+            "log_id": boundary.log_id.as_ref().map(wire::log_id),
             "epoch": boundary.line.as_ref().map(|line| line.epoch),
             "full_digest": boundary.digests.map(|digests| digests.full),
         },
         "closed": {
-            "log_id": evidence.closed_log_id.as_ref().map(words::log_id),
-            "at": words::local(evidence.closed_time.as_ref()),
+            "log_id": evidence.closed_log_id.as_ref().map(wire::log_id),
+            "at": wire::local(evidence.closed_time.as_ref()),
             "account_digest": closed.account,
             "full_digest": closed.full,
         },
         "audit": { "head": evidence.audit_head, "count": evidence.audit_count },
-        "rolled_over_at": words::local(evidence.rolled_over_time.as_ref()),
+        "rolled_over_at": wire::local(evidence.rolled_over_time.as_ref()),
         "gap_accepted": evidence.gap_accepted,
         "not_available": evidence.not_available,
         "forgotten": evidence.forgotten.iter().map(change).collect::<Vec<_>>(),
@@ -111,40 +112,54 @@ fn text(session: &str, evidence: &Evidence) -> String {
         boundary
             .log_id
             .as_ref()
-            .map(words::log_id)
+            .map(wire::log_id)
             .unwrap_or_default(),
         boundary
             .digests
             .map(|digests| digests.full)
             .unwrap_or_default(),
-        words::local(evidence.closed_time.as_ref()),
-        words::local(evidence.rolled_over_time.as_ref()),
+        wire::local(evidence.closed_time.as_ref()),
+        wire::local(evidence.rolled_over_time.as_ref()),
         evidence.audit_count,
         evidence.audit_head,
     );
     if !evidence.gap_accepted.is_empty() {
-        text.push_str(&format!("Accepted by name: {}\n\n", evidence.gap_accepted));
+        text.push_str(&format!(
+            "Audit gap accepted: {}\n\n",
+            evidence.gap_accepted
+        ));
     }
     if evidence.not_available.is_empty() {
-        text.push_str(&done_there(evidence));
+        text.push_str(&discarded_changes(evidence));
     } else {
         let why = &evidence.not_available;
-        text.push_str(&format!("What was done there is not available: {why}"));
+        text.push_str(&format!("The session's changes are not available: {why}"));
     }
     let opened = evidence.session.as_ref();
     if let Some(how) = opened.and_then(|session| session.unplanned.as_ref()) {
         text.push_str(&format!(
-            "\n\n## Opening\n\n{}\n\nUsed, and not on the main line: {}\n\n",
+            "\n\
+                 \n\
+                 ## Opening\n\
+                 \n\
+                 {}\n\
+                 \n\
+                 Changes used by the session but missing from the main line: {}\n\
+                 \n",
             unplanned::text(how),
             evidence.lost.len()
         ));
-        let mut table = Table::new(&["KIND", "ACCOUNT", "AT", "BY"]);
-        for row in evidence.lost.iter().map(change) {
-            table.row([row.kind, row.account, row.at, row.by]);
-        }
-        text.push_str(&table.text());
+        text.push_str(&changes_table(&evidence.lost));
     }
     text
+}
+
+fn changes_table(changes: &[Change]) -> String {
+    let mut table = Table::new(&["KIND", "ACCOUNT", "AT", "BY"]);
+    for row in changes.iter().map(change) {
+        table.row([row.kind, row.account, row.at, row.by]);
+    }
+    table.text()
 }
 
 fn is_partial(evidence: &Evidence) -> bool {
@@ -152,22 +167,18 @@ fn is_partial(evidence: &Evidence) -> bool {
 }
 
 /// What was forgotten, and what had to be repeated.
-fn done_there(evidence: &Evidence) -> String {
-    let mut text = format!("## Forgotten: {}\n\n", evidence.forgotten_count);
+fn discarded_changes(evidence: &Evidence) -> String {
+    let mut text = format!("## Discarded changes: {}\n\n", evidence.forgotten_count);
     if is_partial(evidence) {
         text.push_str(&format!(
             "PARTIAL: {} are listed. No reachable node has all of the branch's audit records.\n\n",
             evidence.forgotten.len()
         ));
     }
-    let mut table = Table::new(&["KIND", "ACCOUNT", "AT", "BY"]);
-    for row in evidence.forgotten.iter().map(change) {
-        table.row([row.kind, row.account, row.at, row.by]);
-    }
-    text.push_str(&table.text());
+    text.push_str(&changes_table(&evidence.forgotten));
     let answered = answered(evidence);
     text.push_str(&format!("\n\n## To repeat: {}\n\n", answered.len()));
-    let mut table = Table::new(&["ITEM", "KIND", "ACCOUNT", "ANSWER", "WHY"]);
+    let mut table = Table::new(&["ITEM", "KIND", "ACCOUNT", "DECISION", "REASON"]);
     for row in answered {
         table.row([
             row.item,

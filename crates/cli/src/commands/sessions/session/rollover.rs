@@ -1,13 +1,13 @@
-//! `session rollover`: what is forgotten, what must be repeated, and the entry that does it.
+//! `session rollover`: previews the discarded and must-repeat changes, then rolls the session over.
 
 use proto::operator::v1::{
     PlanStage, PreviewRolloverRequest, PreviewRolloverResponse, RollOverRequest,
 };
 use serde_json::json;
 
-use super::answers::{Given, answers, listed};
+use super::answers::{DecisionFlags, answers, listed};
+use super::args::Rollover;
 use super::{confirmed, unplanned};
-use crate::commands::sessions::session::args::Rollover;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, told};
 use crate::render::Output;
@@ -32,7 +32,7 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
             Exit::Refused,
             format!("{} has not been opened; nothing was changed", flags.session),
         )
-        .next("see where the sessions stand: tidemark session list"));
+        .next("tidemark session list"));
     }
     let message = PreviewRolloverRequest {
         session: flags.session.clone(),
@@ -40,13 +40,13 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
     };
     let request = node.request(message, None);
     let preview = told(node.session().preview_rollover(request).await)?;
-    output.talk(&foretold(&preview));
+    output.talk(&preview_text(&preview));
     let answers = answers(&preview.must_repeat, given(flags))?;
     if !flags.change.dry_run {
         confirmed(
             &flags.confirm,
             &flags.session,
-            "Rolling over throws the branch away for good.",
+            "Rollover permanently discards the changes made in this session.",
             output,
         )?;
     }
@@ -86,7 +86,7 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
     if answer.already_done {
         return Err(Failure::new(
             Exit::Already,
-            "it had been rolled over before; nothing was changed",
+            "the session was already rolled over; nothing was changed",
         ));
     }
     let session = answer.evidence.and_then(|evidence| evidence.session);
@@ -94,20 +94,20 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         return Err(Failure::new(
             Exit::Loss,
             format!(
-                "{} is rolled over; boundary not on the main line",
+                "{} is rolled over, but it used changes that are not on the main line",
                 flags.session
             ),
         )
         .next(format!(
-            "see what is lost: tidemark session report {}",
+            "list the lost changes: tidemark session report {}",
             flags.session
         )));
     }
     Ok(())
 }
 
-fn given(flags: &Rollover) -> Given<'_> {
-    Given {
+fn given(flags: &Rollover) -> DecisionFlags<'_> {
+    DecisionFlags {
         repeat: &flags.repeat,
         waive: &flags.waive,
         reason: flags.change.reason.as_deref(),
@@ -115,13 +115,13 @@ fn given(flags: &Rollover) -> Given<'_> {
 }
 
 /// What the rollover would do, for whoever decides.
-fn foretold(preview: &PreviewRolloverResponse) -> String {
+fn preview_text(preview: &PreviewRolloverResponse) -> String {
     let mut text = format!(
-        "{} changes will be FORGOTTEN; next business day {}",
+        "{} changes will be DISCARDED; next business day {}",
         preview.forgotten_count, preview.next_business_day
     );
     if !preview.must_repeat.is_empty() {
-        text.push_str("\nTo repeat or to waive, each by --repeat ITEM or --waive ITEM:\n");
+        text.push_str("\nEach of these needs --repeat ITEM or --waive ITEM:\n");
         text.push_str(&listed(&preview.must_repeat));
     }
     text

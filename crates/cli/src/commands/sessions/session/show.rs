@@ -1,16 +1,16 @@
-//! `session show`: one session as it stands. A node of the centre that holds it is asked, which
-//! knows of an opening without the primary first, and of the branch's close.
+//! `session show`: shows one session. It prefers a node of the session's centre, which is the first
+//! to know of an unplanned opening or a close.
 
 use proto::operator::v1::SessionEntry;
 use serde_json::json;
 
+use super::args::Show;
 use super::{entry, holder, unplanned};
-use crate::commands::sessions::session::args::Show;
-use crate::drill::evidence::session_row;
-use crate::drill::words;
 use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::Output;
+use crate::render::evidence::session_row;
+use crate::wire;
 
 pub(super) async fn run(flags: &Show, output: Output) -> Result<(), Failure> {
     let any = Operator::connect(&flags.connection).await?;
@@ -33,14 +33,14 @@ fn document(of: &SessionEntry) -> serde_json::Value {
     json!({
         "session": session.session,
         "centre": session.centre,
-        "role": words::centre_role(session.centre_role),
+        "role": wire::centre_role(session.centre_role),
         "opens": row.as_ref().map(|row| &row.opens),
         "closes": row.as_ref().map(|row| &row.closes),
-        "stage": words::stage(session.stage),
+        "stage": wire::stage(session.stage),
         "serving": session.serving,
         "plan_digest": of.plan_digest,
         "approvers": of.approvers,
-        "boundary": boundary.and_then(|boundary| boundary.log_id.as_ref()).map(words::log_id),
+        "boundary": boundary.and_then(|boundary| boundary.log_id.as_ref()).map(wire::log_id),
         "unplanned": session.unplanned.as_ref().map(unplanned::document),
         "source": session.source,
     })
@@ -56,10 +56,10 @@ fn text(of: &SessionEntry) -> String {
         "{} at {} ({}), {}\nopens     {}\ncloses    {}\nplan      {}\napproved  by {by}",
         session.session,
         session.centre,
-        words::centre_role(session.centre_role),
-        words::stage(session.stage),
-        words::local(session.open_time.as_ref()),
-        words::local(session.close_time.as_ref()),
+        wire::centre_role(session.centre_role),
+        wire::stage(session.stage),
+        wire::local(session.open_time.as_ref()),
+        wire::local(session.close_time.as_ref()),
         of.plan_digest,
     );
     if let Some(how) = &session.unplanned {

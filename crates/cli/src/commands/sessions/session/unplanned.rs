@@ -1,20 +1,17 @@
-//! `session open --unplanned`: the session opens at the secondary although the primary cannot be
-//! asked. What is known of the main line there is shown; the centre's name is typed.
+//! `session open --unplanned`: opens a session at the secondary while the primary is unreachable.
 
 use proto::operator::v1::{BoundaryFinding, OpenUnplannedRequest, UnplannedOpening};
 
+use super::args::Open;
 use super::{confirmed, entry, holder, show, would};
-use crate::commands::sessions::session::args::Open;
-use crate::drill::words;
 use crate::exit::Failure;
 use crate::operator::{Operator, acted};
 use crate::render::Output;
+use crate::wire;
 
 pub(super) async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
     let Some(reason) = flags.change.reason.clone() else {
-        return Err(Failure::usage(
-            "opening without the primary wants --reason, for the evidence",
-        ));
+        return Err(super::reason_required("--unplanned"));
     };
     let any = Operator::connect(&flags.connection).await?;
     let entry = entry(&any, &flags.session).await?;
@@ -27,7 +24,8 @@ pub(super) async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
         confirmed(
             &flags.confirm,
             &centre,
-            "Without the primary, what it answered and did not send here is missing in the session.",
+            "Writes that the primary acknowledged but did not replicate will be missing from \
+                 this session.",
             output,
         )?;
     }
@@ -40,7 +38,8 @@ pub(super) async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
     let request = node.request(message, None);
     let answer = acted(node.session().open_unplanned(request).await)?;
     if flags.change.dry_run {
-        let act = format!("begin the branch at {centre} from the best node's last entry");
+        let act =
+            format!("start the branch at {centre} from the most up-to-date node's last entry");
         return would(output, &act);
     }
     let session = answer.session.unwrap_or_default();
@@ -48,7 +47,7 @@ pub(super) async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
     let place = boundary
         .log_id
         .as_ref()
-        .map(words::log_id)
+        .map(wire::log_id)
         .unwrap_or_default();
     let digest = boundary.digests.unwrap_or_default().full;
     let unplanned = session.unplanned.unwrap_or_default();
@@ -73,10 +72,10 @@ pub(super) fn document(of: &UnplannedOpening) -> serde_json::Value {
     serde_json::json!({
         "by": of.actor,
         "reason": of.reason,
-        "at": words::local(of.order_time.as_ref()),
-        "known_committed": of.committed_log_id.as_ref().map(words::log_id),
+        "at": wire::local(of.order_time.as_ref()),
+        "known_committed": of.committed_log_id.as_ref().map(wire::log_id),
         "used_beyond": of.used_count,
-        "given_up_since": of.degraded_time.as_ref().map(|time| words::local(Some(time))),
+        "given_up_since": of.degraded_time.as_ref().map(|time| wire::local(Some(time))),
         "boundary": finding(of.finding()),
     })
 }
@@ -84,27 +83,31 @@ pub(super) fn document(of: &UnplannedOpening) -> serde_json::Value {
 /// How it was opened, for people.
 pub(super) fn text(of: &UnplannedOpening) -> String {
     let mut text = format!(
-        "Opened without the primary by {} at {}: {}\nknown to be committed up to {}; {} changes \
-         used beyond\n{}",
+        "Opened without the primary by {} at {}: {}\n\
+             last entry known to be committed: {}; later changes used: {}\n\
+             {}",
         of.actor,
-        words::local(of.order_time.as_ref()),
+        wire::local(of.order_time.as_ref()),
         of.reason,
         of.committed_log_id
             .as_ref()
-            .map(words::log_id)
+            .map(wire::log_id)
             .unwrap_or_default(),
         of.used_count,
         finding(of.finding()),
     );
     if of.degraded_time.is_some() {
         text.push_str(&format!(
-            "\nwhat the primary answered since {} is missing in it",
-            words::local(of.degraded_time.as_ref())
+            "\n\
+                 replication was degraded: writes acknowledged since {} are missing from this \
+                 session",
+            wire::local(of.degraded_time.as_ref())
         ));
     }
     text
 }
 
+/// Scripts match on these values.
 fn finding(of: BoundaryFinding) -> &'static str {
     match of {
         BoundaryFinding::Unspecified => "the main line does not know of it yet",
