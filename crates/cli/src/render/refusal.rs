@@ -119,202 +119,137 @@ fn with_violations(said: String, violations: impl Iterator<Item = (String, Strin
 
 /// The exit code and the advice for a known reason.
 fn known(reason: &str) -> Option<(Exit, &'static str)> {
+    let refused = |next| (Exit::Refused, next);
+    let pre_check = |next| (Exit::PreCheck, next);
     Some(match reason {
-        "UNANSWERED" | "MUST_REPEAT_UNANSWERED" => (Exit::PreCheck, DECIDE_ITEMS),
-        "NOT_REPEATED" => (
-            Exit::PreCheck,
-            "repeat the change on the main line first, or --waive the item",
-        ),
-        "BAD_VALUES" | "BAD_TIMETABLE" | "BAD_ROWS" | "IMPORT_CONFLICTS" => (
-            Exit::PreCheck,
-            "correct the values above, then run the command again",
-        ),
-        "SESSION_NOT_CLOSED" => (
-            Exit::Refused,
-            "close the session first: tidemark session close",
-        ),
-        "NO_EVIDENCE" => (
-            Exit::PreCheck,
+        "UNANSWERED" | "MUST_REPEAT_UNANSWERED" => pre_check(DECIDE_ITEMS),
+        "NOT_REPEATED" => {
+            pre_check("repeat the change on the main line first, or --waive the item")
+        }
+        "BAD_VALUES" | "BAD_TIMETABLE" | "BAD_ROWS" | "IMPORT_CONFLICTS" => {
+            pre_check("correct the values above, then run the command again")
+        }
+        "SESSION_NOT_CLOSED" => refused("close the session first: tidemark session close"),
+        "NO_EVIDENCE" => pre_check(
             "start the unreachable nodes (tidemark status) and try again, or continue \
                  without the audit records with --accept-gap REASON",
         ),
-        "WRONG_PHASE" => (
-            Exit::Refused,
-            "check the session's stage: tidemark session list",
-        ),
+        "WRONG_PHASE" => refused("check the session's stage: tidemark session list"),
         "ALREADY_SO" | "ALREADY_OPEN" | "ALREADY_CLOSED" | "ALREADY_DONE" | "ALREADY_FOUNDED" => {
             (Exit::Already, "")
         }
-        "NOT_APPROVED" => (
-            Exit::Refused,
+        "NOT_APPROVED" => refused(
             "two operators must first run tidemark session approve SESSION --as OPERATOR; \
                  for an import, both run the import command",
         ),
-        "APPROVAL_EXPIRED" | "APPROVAL_DIFFERS" => (
-            Exit::Refused,
+        "APPROVAL_EXPIRED" | "APPROVAL_DIFFERS" => refused(
             "the approval expired or its subject changed; review it, then run the command again",
         ),
-        "APPROVAL_OTHER_KEY" => (
-            Exit::Refused,
-            "see which key is registered: tidemark caller list",
-        ),
-        "KEY_PINNED" => (
-            Exit::Refused,
-            "issue a certificate with a new key: tidemark certificate issue",
-        ),
-        "LAST_OPERATORS" => (
-            Exit::Refused,
-            "register another operator first: tidemark caller register",
-        ),
-        "CALLER_ID_USED" | "RETIRED_WITH_ANOTHER_KEY" => (
-            Exit::Refused,
-            "issue a certificate with another id: tidemark certificate issue",
-        ),
-        "CALLER_NOT_RETIRED" => (
-            Exit::Refused,
-            "retire the caller first: tidemark caller retire",
-        ),
-        "NOT_GRANTED" | "OUTSIDE_WINDOW" | "RUNS_USED" => (
-            Exit::Refused,
-            "check the script's grants: tidemark script list",
-        ),
-        "SCRIPT_MAY_NOT" => (Exit::Refused, "run this as an operator: --as OPERATOR"),
-        "PLAN_DIFFERS" => (
-            Exit::Refused,
+        "APPROVAL_OTHER_KEY" => refused("see which key is registered: tidemark caller list"),
+        "KEY_PINNED" => refused("issue a certificate with a new key: tidemark certificate issue"),
+        "LAST_OPERATORS" => refused("register another operator first: tidemark caller register"),
+        "CALLER_ID_USED" | "RETIRED_WITH_ANOTHER_KEY" => {
+            refused("issue a certificate with another id: tidemark certificate issue")
+        }
+        "CALLER_NOT_RETIRED" => refused("retire the caller first: tidemark caller retire"),
+        "NOT_GRANTED" | "OUTSIDE_WINDOW" | "RUNS_USED" => {
+            refused("check the script's grants: tidemark script list")
+        }
+        "SCRIPT_MAY_NOT" => refused("run this as an operator: --as OPERATOR"),
+        "PLAN_DIFFERS" => refused(
             "the plan changed after approval; check tidemark session show SESSION, then run \
                  tidemark session approve SESSION",
         ),
-        "EARLIER_SESSION_OPEN" => (
-            Exit::Refused,
-            "close the earlier session first: tidemark session close SESSION",
-        ),
-        "ROLLOVER_PENDING" => (
-            Exit::Refused,
-            "roll the earlier session over first: tidemark session rollover",
-        ),
-        "BRANCH_OPEN" => (
-            Exit::Refused,
-            "wait for the session's rollover; tidemark status shows when it is due",
-        ),
-        "BRANCH_RUNS" => (
-            Exit::Refused,
-            "close the session: tidemark session close SESSION",
-        ),
-        "NO_GO_LIVE" => (
-            Exit::Refused,
-            "schedule a go-live first: tidemark method go-live schedule DAY",
-        ),
-        "GO_LIVE_SCHEDULED" => (
-            Exit::Refused,
+        "EARLIER_SESSION_OPEN" => {
+            refused("close the earlier session first: tidemark session close SESSION")
+        }
+        "ROLLOVER_PENDING" => {
+            refused("roll the earlier session over first: tidemark session rollover")
+        }
+        "BRANCH_OPEN" => {
+            refused("wait for the session's rollover; tidemark status shows when it is due")
+        }
+        "BRANCH_RUNS" => refused("close the session: tidemark session close SESSION"),
+        "NO_GO_LIVE" => refused("schedule a go-live first: tidemark method go-live schedule DAY"),
+        "GO_LIVE_SCHEDULED" => refused(
             "check the scheduled go-live with tidemark method show, then postpone or withdraw it",
         ),
-        "ENROLMENT_CLOSED" => (
-            Exit::Refused,
-            "give the session a later enrol_by first: tidemark calendar set",
-        ),
-        "REVOCATION_LIST_OLDER" => (
-            Exit::Refused,
-            "check the loaded list: tidemark revocation show",
-        ),
-        "NO_SUCH_KEY" => (
-            Exit::PreCheck,
-            "announce it first: tidemark key announce ID",
-        ),
-        "KEY_NOT_PROVED" => (
-            Exit::PreCheck,
+        "ENROLMENT_CLOSED" => {
+            refused("give the session a later enrol_by first: tidemark calendar set")
+        }
+        "REVOCATION_LIST_OLDER" => refused("check the loaded list: tidemark revocation show"),
+        "NO_SUCH_KEY" => pre_check("announce it first: tidemark key announce ID"),
+        "KEY_NOT_PROVED" => pre_check(
             "copy the key file to the nodes that lack the key; tidemark key list names them",
         ),
-        "PARTICIPANT_ID_USED" => (
-            Exit::Refused,
-            "choose another id; a deleted participant's id is never used again",
-        ),
+        "PARTICIPANT_ID_USED" => {
+            refused("choose another id; a deleted participant's id is never used again")
+        }
         // The id belonged to another account, so this is not a repeat.
-        "ID_USED_BEFORE" => (
-            Exit::Refused,
-            "choose another id; a deleted account's id is never used again",
-        ),
-        "CHANGE_REQUEST_OUTDATED" => (
-            Exit::Refused,
-            "check the account with tidemark account show, then submit a new request",
-        ),
-        "ISSUER_CHOSE_EMAIL" => (
-            Exit::Refused,
+        "ID_USED_BEFORE" => {
+            refused("choose another id; a deleted account's id is never used again")
+        }
+        "CHANGE_REQUEST_OUTDATED" => {
+            refused("check the account with tidemark account show, then submit a new request")
+        }
+        "ISSUER_CHOSE_EMAIL" => refused(
             "another operator must issue it (--as OPERATOR); if there is none, run tidemark \
                  caller register",
         ),
-        "CARD_IN_USE" => (
-            Exit::Refused,
-            "check the card number; a card can belong to only one account",
-        ),
-        "KEY_ID_USED" => (
-            Exit::Refused,
-            "add a key with an id that was never used: tidemark key add --id ID",
-        ),
-        "KEY_IN_USE" => (
-            Exit::Refused,
-            "check its use with tidemark key list, and wait for tidemark key reseal",
-        ),
-        "KEY_RETIRED" => (Exit::Refused, "create a new key: tidemark key add FILE"),
-        "BAD_REVOCATION_LIST" => (
-            Exit::PreCheck,
+        "CARD_IN_USE" => refused("check the card number; a card can belong to only one account"),
+        "KEY_ID_USED" => {
+            refused("add a key with an id that was never used: tidemark key add --id ID")
+        }
+        "KEY_IN_USE" => {
+            refused("check its use with tidemark key list, and wait for tidemark key reseal")
+        }
+        "KEY_RETIRED" => refused("create a new key: tidemark key add FILE"),
+        "BAD_REVOCATION_LIST" => pre_check(
             "download the complete, signed CRL from the card issuer, then run tidemark \
                  revocation set",
         ),
-        "SESSION_CLOSED" | "OUTSIDE_SESSION" => (
-            Exit::Refused,
-            "see when a session opens: tidemark calendar show",
-        ),
-        "CENTRE_NOT_SERVING" => (
-            Exit::Refused,
+        "SESSION_CLOSED" | "OUTSIDE_SESSION" => {
+            refused("see when a session opens: tidemark calendar show")
+        }
+        "CENTRE_NOT_SERVING" => refused(
             "find the serving centre with tidemark status, and choose one of its nodes with --node",
         ),
-        "NO_LEADER" | "CENTRE_CHANGING" | "CLOCK_OFF" | "NODE_STOPPING" => (
-            Exit::PreCheck,
-            "try again shortly; if this persists, run tidemark status",
-        ),
-        "SECONDARY_UNREACHABLE" => (
-            Exit::PreCheck,
-            "restore the secondary's nodes or the link to them; see tidemark status",
-        ),
-        "CHECK_FAILED" | "SWITCHOVER_GIVEN_UP" | "DEGRADED" => (
-            Exit::PreCheck,
-            "list the checks: tidemark centre switchover --to CENTRE --dry-run",
-        ),
-        "NOT_PROMOTED" => (
-            Exit::PreCheck,
+        "NO_LEADER" | "CENTRE_CHANGING" | "CLOCK_OFF" | "NODE_STOPPING" => {
+            pre_check("try again shortly; if this persists, run tidemark status")
+        }
+        "SECONDARY_UNREACHABLE" => {
+            pre_check("restore the secondary's nodes or the link to them; see tidemark status")
+        }
+        "CHECK_FAILED" | "SWITCHOVER_GIVEN_UP" | "DEGRADED" => {
+            pre_check("list the checks: tidemark centre switchover --to CENTRE --dry-run")
+        }
+        "NOT_PROMOTED" => pre_check(
             "run tidemark centre promote again, or unfreeze the nodes: tidemark centre \
                  release --centre CENTRE",
         ),
-        "NOT_REINSTATED" => (
-            Exit::PreCheck,
+        "NOT_REINSTATED" => pre_check(
             "start the old primary's nodes and try again, or replace them: tidemark node add",
         ),
-        "NOT_OPENED" => (
-            Exit::PreCheck,
-            "check which nodes are reachable with tidemark status, then try again",
-        ),
-        "PRIMARY_ANSWERS" => (
-            Exit::PreCheck,
-            "open it without --unplanned: tidemark session open SESSION",
-        ),
-        "NOT_FENCED" => (
-            Exit::Refused,
+        "NOT_OPENED" => {
+            pre_check("check which nodes are reachable with tidemark status, then try again")
+        }
+        "PRIMARY_ANSWERS" => {
+            pre_check("open it without --unplanned: tidemark session open SESSION")
+        }
+        "NOT_FENCED" => refused(
             "stop the old primary's nodes, then add --accept-split-brain; or configure \
                  fence_hook and try again",
         ),
-        "CENTRE_WITHOUT_NODES" => (
-            Exit::PreCheck,
+        "CENTRE_WITHOUT_NODES" => pre_check(
             "move the sessions with tidemark calendar move, or add nodes with tidemark node add",
         ),
         "NO_SUCH_CENTRE" => (Exit::Usage, "see the centres: tidemark status"),
         "OUTCOME_UNKNOWN" => (Exit::Unknown, ""),
-        "LINE_CHANGED" => (
-            Exit::Refused,
+        "LINE_CHANGED" => refused(
             "nothing was changed; check tidemark status, then run the command with a new \
                  request id",
         ),
-        "REQUEST_TOO_OLD" => (
-            Exit::Refused,
+        "REQUEST_TOO_OLD" => refused(
             "check whether the change took effect (tidemark audit list); if not, run the \
                  command without --request-id",
         ),

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::{Span, SpanRound, Unit};
+use proto::line::v1::LogId;
 use proto::operator::v1::{ProtectionMode, ProtectionStatus};
 
 /// The next step when replicas disagree.
@@ -29,6 +30,11 @@ pub(crate) fn duration(ms: u64) -> String {
     let span = Span::new().try_milliseconds(i64::try_from(ms).unwrap_or(i64::MAX));
     span.and_then(|span| span.round(balanced))
         .map_or_else(|_| format!("{ms}ms"), |span| format!("{span:#}"))
+}
+
+/// A log id, or nothing if there is none.
+pub(crate) fn log_position(id: Option<LogId>) -> String {
+    id.as_ref().map(crate::wire::log_id).unwrap_or_default()
 }
 
 /// A duration of the API in milliseconds.

@@ -16,9 +16,8 @@ pub enum Centre {
     /// Freezes the secondary's nodes and shows the possible data loss before it prompts. Both
     /// operators run the same command against the same node.
     #[command(
-        after_help = "Example:\n  tidemark centre promote --to west --reason \"east is down\" \
-             --dry-run\n  tidemark centre promote --to west --reason \"east is down\" \
-             --accept-loss unknown --as alice"
+        after_help = "Examples:\n  tidemark centre promote --to west --reason \"east is down\" --dry-run\n  \
+        tidemark centre promote --to west --reason \"east is down\" --accept-loss unknown --as alice"
     )]
     Promote(Promote),
     /// Unfreeze a centre's nodes after a promotion that was not completed.

@@ -1,7 +1,7 @@
 //! `centre`: moves the primary role between the centres.
 
 use proto::operator::v1::{
-    CentreRole, Check, CheckSwitchoverRequest, GetStatusResponse, SwitchoverRequest, Verdict,
+    Check, CheckSwitchoverRequest, GetStatusResponse, SwitchoverRequest, Verdict,
 };
 
 use self::args::{Centre, Switchover};
@@ -39,22 +39,13 @@ pub async fn run(flags: &Centre, output: Output) -> Result<(), Failure> {
     }
 }
 
-fn word(verdict: Verdict) -> &'static str {
-    match verdict {
-        Verdict::Ok => "OK",
-        Verdict::Warning => "WARNING",
-        Verdict::Error => "ERROR",
-        Verdict::Unspecified => "-",
-    }
-}
-
 fn checks_table(checks: &[Check]) -> String {
     let mut table = Table::new(&["CHECK", "VERDICT", "FOUND"]);
     for check in checks {
         table.row([
-            check.check.clone(),
-            word(check.verdict()).to_owned(),
-            check.text.clone(),
+            check.check.as_str(),
+            calendar::verdict(check.verdict()),
+            &check.text,
         ]);
     }
     table.text()
@@ -65,7 +56,7 @@ fn documents(checks: &[Check]) -> Vec<serde_json::Value> {
         .iter()
         .map(|check| {
             serde_json::json!({
-                "check": check.check, "verdict": word(check.verdict()), "found": check.text,
+                "check": check.check, "verdict": calendar::verdict(check.verdict()), "found": check.text,
             })
         })
         .collect()
@@ -75,25 +66,14 @@ fn documents(checks: &[Check]) -> Vec<serde_json::Value> {
 fn topology(status: &GetStatusResponse) -> String {
     let mut table = Table::new(&["CENTRE", "ROLE", "NODES"]);
     for centre in &status.centres {
-        let nodes = || {
-            status
-                .nodes
-                .iter()
-                .filter(|node| node.centre == centre.centre)
-        };
-        let role = match centre.role() {
-            CentreRole::Primary => "primary",
-            CentreRole::Secondary => "secondary",
-            CentreRole::Unspecified => "-",
-        };
+        let nodes = status.nodes.iter();
+        let nodes = nodes.filter(|node| node.centre == centre.centre);
+        let reachable = nodes.clone().filter(|node| node.reachable).count();
+        let role = crate::wire::centre_role(centre.role);
         table.row([
-            centre.centre.clone(),
-            role.to_owned(),
-            format!(
-                "{}/{}",
-                nodes().filter(|node| node.reachable).count(),
-                nodes().count()
-            ),
+            centre.centre.as_str(),
+            role,
+            &format!("{reachable}/{}", nodes.count()),
         ]);
     }
     table.text()
@@ -132,10 +112,8 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
     // A retry with the original request id must get the original result.
     if let ([first, ..], None) = (failed.as_slice(), flags.change.request_id) {
         if found.primary == flags.to {
-            return Err(Failure::new(
-                Exit::Already,
-                format!("{} is the primary", flags.to),
-            ));
+            let what = format!("{} is the primary", flags.to);
+            return Err(Failure::new(Exit::Already, what));
         }
         return Err(
             Failure::pre_check(format!("{}; nothing was changed", first.text)).next(format!(
@@ -144,25 +122,18 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
             )),
         );
     }
-    confirmed(
-        &flags.confirm,
-        &flags.to,
-        &format!(
-            "{} will replace {} as the primary. Logins fail briefly; no data is lost.",
-            flags.to, found.primary
-        ),
-        output,
-    )?;
+    let warning = format!(
+        "{} will replace {} as the primary. Logins fail briefly; no data is lost.",
+        flags.to, found.primary
+    );
+    confirmed(&flags.confirm, &flags.to, &warning, output)?;
     let id = node.request_id(&flags.change);
     let message = SwitchoverRequest {
         request_id: id.to_string(),
         centre: flags.to.clone(),
         reason: flags.change.reason.clone().unwrap_or_default(),
     };
-    let ask = |request| {
-        let mut client = node.centre();
-        async move { client.switchover(request).await }
-    };
+    let ask = |request| async { node.centre().switchover(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
     output.talk(&topology(&node.status().await?));
     calendar::warn_after_role_change(&node, output).await;

@@ -174,7 +174,7 @@ fn check_dead_nodes(flags: &Promote, terms: &PromotionTerms) -> Result<(), Failu
     )))
 }
 
-/// Tells what was found.
+/// Prints each node's log position and the possible data loss.
 fn print_assessment(found: &AssessPromotionResponse, terms: &PromotionTerms, output: Output) {
     output.talk(&evidence(found));
     if found.uncommitted_count > 0 {
@@ -248,7 +248,7 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
             let found = former_primary::already_primary(&flags.connection, &status, &flags.to);
             return Err(found.await);
         }
-        // It may have sealed some before it was given up.
+        // Some nodes may have been frozen before the request failed.
         Err(failure) if failure.exit == Exit::Unknown => {
             return Err(failure.next(format!(
                 "run the command again, or unfreeze the nodes: {}",
@@ -279,7 +279,7 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
     let promoted = client.promote(node.request(message, None));
     let answer = tokio::select! {
         answer = promoted => acted(answer)?,
-        // It was asked for, and goes on there or does not.
+        // The request was sent, and may still complete.
         () = interrupts.recv() => return Err(interrupted_after_approval(&flags.to, node.node())),
     };
     if !answer.primary.is_empty() {
@@ -315,7 +315,7 @@ fn interrupted_after_approval(centre: &str, node: u64) -> Failure {
     ))
 }
 
-/// What the operator decides and signs; nothing in a dry run. An interrupt is a no.
+/// Prompts and signs; returns nothing in a dry run. An interrupt cancels.
 async fn signed(
     flags: &Promote,
     node: &Operator,
@@ -411,16 +411,12 @@ fn decided(
             waiting.reason
         ));
     }
-    confirmed(
-        &flags.confirm,
-        &flags.to,
-        &format!(
-            "{} will replace {} as the primary. All users are logged out, and {} must be \
+    let warning = format!(
+        "{} will replace {} as the primary. All users are logged out, and {} must be \
                  wiped before it rejoins.",
-            flags.to, found.primary, found.primary
-        ),
-        output,
-    )?;
+        flags.to, found.primary, found.primary
+    );
+    confirmed(&flags.confirm, &flags.to, &warning, output)?;
     Ok(Some(terms))
 }
 

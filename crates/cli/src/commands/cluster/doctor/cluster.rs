@@ -6,7 +6,7 @@ use super::{Check, Level};
 use crate::commands::cluster::format::{ESCALATE, duration, mode};
 use crate::wire;
 
-/// Entries that a node may trail without being told of.
+/// A larger lag, in log entries, is a warning.
 const TRAILS_MAX: u64 = 1_000;
 /// How long a notice may wait for its mail.
 const MAIL_LATE_MS: u64 = 10 * 60_000;

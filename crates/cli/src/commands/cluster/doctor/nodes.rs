@@ -7,7 +7,7 @@ use proto::operator::v1::{GetStatusResponse, NodeStatus};
 use super::{Check, Level, NodeProbe, certificates, faults};
 use bytesize::ByteSize;
 
-/// A clock that is further off is told of; past two seconds a node does not serve.
+/// A larger offset is a warning. Above two seconds, a node stops serving.
 const OFFSET_MS: u64 = 500;
 const OFFSET_MS_MAX: u64 = 2_000;
 /// Too little room on a disk.
@@ -194,8 +194,7 @@ fn key_files(nodes: &[&NodeStatus]) -> Vec<Check> {
     wrong
 }
 
-/// Whether a promotion can run the program that stops the other centre, whichever node it is asked
-/// of.
+/// Whether every node can run the fence hook, since any of them may coordinate a promotion.
 fn fence(nodes: &[&NodeStatus]) -> Vec<Check> {
     const NAME: &str = "fence";
     let broken = nodes

@@ -22,9 +22,9 @@ use crate::operator::{Operator, told};
 use crate::wire;
 
 const DAY_MS: u64 = 86_400_000;
-/// How long before its end a change request is told of.
+/// A change request that expires within this time is a warning.
 const REQUEST_SOON_MS: u64 = DAY_MS;
-/// How long before a newer revocation list is due it is told of.
+/// A revocation list update that is due within this time is a warning.
 const REVOCATIONS_SOON_MS: u64 = DAY_MS;
 /// For how long ahead holidays should be known.
 const HOLIDAYS_AHEAD_MS: u64 = 30 * DAY_MS;
@@ -95,7 +95,7 @@ async fn revocations(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure
     let answer = told(node.revocation_list().get_revocation_list(request).await)?;
     let set = "load a newer list: tidemark revocation set";
     let mut checks = Vec::new();
-    // Of an authority that is believed no more, nothing is relied on anyway.
+    // Lists of issuers that are no longer trusted do not matter.
     for list in answer
         .revocation_lists
         .iter()
@@ -252,8 +252,7 @@ fn of_reviews(made: &[UnixMs], more: bool, now: UnixMs) -> Check {
     }
 }
 
-/// Whether every node has the same trail of the main line, as far as two of them have as many
-/// events, and signs its end.
+/// Whether every node signs its audit head, and nodes with equal event counts have equal heads.
 pub(super) async fn audit(found: &[NodeProbe<'_>]) -> Check {
     const NAME: &str = "audit";
     let mut heads: BTreeMap<u64, BTreeMap<String, Vec<u64>>> = BTreeMap::new();

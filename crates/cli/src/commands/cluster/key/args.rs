@@ -11,7 +11,8 @@ use crate::args::{Change, Confirm, Connection, MaybeConnection, duration};
 #[derive(Debug, Clone, Subcommand)]
 pub enum Key {
     /// List the cluster's keys and their use, or the keys in a key file.
-    #[command(after_help = "Example:\n  tidemark key list\n  tidemark key list --file keys.toml")]
+    #[command(after_help = "Examples:\n  tidemark key list\n  \
+        tidemark key list --file keys.toml")]
     List(List),
     /// Generate a key and add it to a key file (offline). Step 1 of a rotation.
     #[command(after_help = "Example:\n  tidemark key add keys.toml --purpose seal")]

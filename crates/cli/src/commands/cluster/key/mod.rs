@@ -23,7 +23,7 @@ pub(super) mod file;
 /// How often the progress is asked for.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Acts on key files and keys.
+/// Runs a key command.
 ///
 /// # Errors
 /// The failure, with its exit code.
@@ -56,7 +56,7 @@ fn stage(key: &KeyInfo) -> &'static str {
     }
 }
 
-/// Who proved the key, and who did not: `4 of 6, not 5, 6`.
+/// Which nodes have proved the key: `4 of 6, missing on 5, 6`.
 fn proved(key: &KeyInfo) -> String {
     let (have, lack) = (key.proved_node_ids.len(), key.missing_node_ids.len());
     if key.stage() == KeyStage::Retired {
@@ -175,10 +175,7 @@ async fn announce(flags: &KeyChange, output: Output) -> Result<(), Failure> {
         key_id: flags.key,
         dry_run: flags.change.dry_run,
     };
-    let ask = |request| {
-        let mut client = node.keys();
-        async move { client.announce_key(request).await }
-    };
+    let ask = |request| async { node.keys().announce_key(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
     if !flags.change.dry_run {
         output.talk("next: when tidemark key list shows that every node has the key, run tidemark key use ID");
@@ -194,10 +191,7 @@ async fn use_key(flags: &KeyChange, output: Output) -> Result<(), Failure> {
         key_id: flags.key,
         dry_run: flags.change.dry_run,
     };
-    let ask = |request| {
-        let mut client = node.keys();
-        async move { client.use_key(request).await }
-    };
+    let ask = |request| async { node.keys().use_key(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
     print_key(output, flags.change.dry_run, flags.key, answer.key.as_ref())
 }
@@ -217,10 +211,7 @@ async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
         key_id: flags.key,
         dry_run: flags.change.dry_run,
     };
-    let ask = |request| {
-        let mut client = node.keys();
-        async move { client.retire_key(request).await }
-    };
+    let ask = |request| async { node.keys().retire_key(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
     print_key(output, flags.change.dry_run, flags.key, answer.key.as_ref())
 }

@@ -48,16 +48,16 @@ pub struct Prepare {
     /// A node number that has never been used.
     #[arg(long, value_name = "N")]
     pub node: u64,
-    /// Its centre.
+    /// The centre that the node joins.
     #[arg(long, value_name = "CENTRE")]
     pub centre: CentreName,
-    /// Its address.
+    /// The node's IP address.
     #[arg(long, value_name = "IP")]
     pub host: IpAddr,
-    /// The first of its four ports.
+    /// The first of the node's four consecutive ports.
     #[arg(long, value_name = "PORT", default_value_t = 7443)]
     pub port: u16,
-    /// How long its certificate is valid.
+    /// Validity of the node's certificate.
     #[arg(long, value_name = "DAYS", default_value_t = 730)]
     pub days: u32,
 }
@@ -68,7 +68,7 @@ pub struct Add {
     /// The node's number, as in its configuration.
     #[arg(value_name = "NODE")]
     pub number: u64,
-    /// Its centre.
+    /// The centre that the node joins.
     #[arg(long, value_name = "CENTRE")]
     pub centre: String,
     /// Host and port of its peer listener.
@@ -83,7 +83,7 @@ pub struct Add {
 /// Flags of `node remove`.
 #[derive(Debug, Clone, Args)]
 pub struct Remove {
-    /// The node.
+    /// The node's number, as shown by `node list`.
     #[arg(value_name = "NODE")]
     pub number: u64,
     #[command(flatten)]
@@ -97,7 +97,7 @@ pub struct Remove {
 /// Flags of `node replace`.
 #[derive(Debug, Clone, Args)]
 pub struct Replace {
-    /// The node.
+    /// The node's number, as shown by `node list`.
     #[arg(value_name = "NODE")]
     pub number: u64,
     /// Host and port of the new node's peer listener. Default: unchanged.

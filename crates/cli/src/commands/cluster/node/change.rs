@@ -82,10 +82,7 @@ pub(in crate::commands) async fn submit(
         dry_run: flags.dry_run,
         approval,
     };
-    let ask = |request| {
-        let mut client = node.nodes();
-        async move { client.change_nodes(request).await }
-    };
+    let ask = |request| async { node.nodes().change_nodes(request).await };
     let answer = node.change(id, flags, message, ask).await?;
     let (have, need) = (answer.approval_count, answer.needed_count);
     let done = !flags.dry_run && have >= need;

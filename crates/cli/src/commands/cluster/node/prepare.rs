@@ -111,7 +111,7 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
         .map_err(certificate::not_made)?;
     let written = fill(&folder, &like, &node, &issued);
     if written.is_err() {
-        // What was begun holds a key, and would be in the way of the next try.
+        // A partial directory contains a private key, and would block the next attempt.
         let _gone = fs::remove_dir_all(&folder);
     }
     written?;

@@ -9,7 +9,7 @@ use proto::operator::v1::{
 
 use self::args::Status;
 use self::lines::{LineRow, grouped, short};
-use super::format::{ESCALATE, counted, duration, mode};
+use super::format::{ESCALATE, counted, duration, log_position, mode};
 use crate::args::Connection;
 use crate::commands::sessions::calendar::verdict;
 use crate::exit::{Exit, Failure};
@@ -25,8 +25,7 @@ mod watch;
 /// Shows the status. An error verdict is an exit code too, so that a monitor can use it.
 ///
 /// # Errors
-/// Exit code 6 if the cluster needs attention now, 7 if nodes have
-/// different digests at one entry.
+/// Exit code 6 if the cluster needs attention, 7 if replicas have diverged.
 pub async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
     if flags.watch {
         return watch::run(flags, output).await;
@@ -205,21 +204,17 @@ fn text(status: &GetStatusResponse, rows: &[LineRow], age: Duration, each_node: 
     if let Some(promotion) = &status.promotion {
         text.push_str(&format!("\n{}", outlook::text(promotion)));
     }
-    text.push_str(&format!(
-        "\nclock {}{}, business day {}",
-        wire::local(status.clock_time.as_ref()),
-        if status.simulated_clock {
-            " (simulated)"
-        } else {
-            ""
-        },
-        if status.business_day.is_empty() {
-            "not set yet"
-        } else {
-            &status.business_day
-        }
-    ));
-    text
+    let clock = wire::local(status.clock_time.as_ref());
+    let simulated = if status.simulated_clock {
+        " (simulated)"
+    } else {
+        ""
+    };
+    let day = match status.business_day.as_str() {
+        "" => "not set yet",
+        day => day,
+    };
+    format!("{text}\nclock {clock}{simulated}, business day {day}")
 }
 
 fn session_line(status: &GetStatusResponse, session: &Session) -> String {
@@ -258,19 +253,12 @@ fn session_line(status: &GetStatusResponse, session: &Session) -> String {
 fn rollover_text(session: &Session, rollover: &RolloverStatus) -> String {
     let mut text = String::new();
     if let Some(boundary) = &session.boundary {
-        text.push_str(&format!(
-            "\n  boundary {}  {}",
-            boundary
-                .log_id
-                .as_ref()
-                .map(wire::log_id)
-                .unwrap_or_default(),
-            boundary
-                .digests
-                .as_ref()
-                .map(|digests| short(&digests.full))
-                .unwrap_or_default()
-        ));
+        let digest = boundary
+            .digests
+            .as_ref()
+            .map_or("", |digests| &digests.full);
+        let position = log_position(boundary.log_id);
+        text = format!("\n  boundary {position}  {}", short(digest));
     }
     match (rollover.forgotten_count, rollover.forgotten_account_count) {
         (Some(changes), Some(accounts)) => text.push_str(&format!(

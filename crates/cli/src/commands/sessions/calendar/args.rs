@@ -15,9 +15,8 @@ pub enum Calendar {
     )]
     Lint(Lint),
     /// Show the business day and the upcoming sessions.
-    #[command(
-        after_help = "Example:\n  tidemark calendar show\n  tidemark calendar show --timetable"
-    )]
+    #[command(after_help = "Examples:\n  tidemark calendar show\n  \
+        tidemark calendar show --timetable")]
     Show(Show),
     /// Replace the timetable, the holidays or both from files.
     #[command(

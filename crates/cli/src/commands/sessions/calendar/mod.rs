@@ -308,10 +308,7 @@ async fn submit(
         dry_run: change.dry_run,
         ..message
     };
-    let ask = |request| {
-        let mut client = node.calendar();
-        async move { client.set_timetable(request).await }
-    };
+    let ask = |request| async { node.calendar().set_timetable(request).await };
     let answer = node.change(id, change, message, ask).await?;
     let sessions = rows(&answer.sessions);
     let changes = ChangeList::new(&answer.changes);

@@ -13,18 +13,16 @@ pub enum Session {
     #[command(after_help = "Example:\n  tidemark session approve S2-2023-06-10 --as alice")]
     Approve(Approve),
     /// Open a session. At the secondary, this records the boundary and starts a branch.
-    #[command(
-        after_help = "Example:\n  tidemark session open S2-2023-06-10\n  tidemark session open \
-             S2-2023-06-10 --unplanned --reason \"east is down\""
-    )]
+    #[command(after_help = "Examples:\n  tidemark session open S2-2023-06-10\n  \
+        tidemark session open S2-2023-06-10 --unplanned --reason \"east is down\"")]
     Open(Open),
     /// Close a session and log out its users.
     #[command(after_help = "Example:\n  tidemark session close S2-2023-06-10")]
     Close(Close),
     /// Discard a session's branch, finalise its evidence, and start the next business day.
     #[command(
-        after_help = "Example:\n  tidemark session rollover S2-2023-06-10 --dry-run\n  tidemark session \
-             rollover S2-2023-06-10 --repeat 7 --waive 9 --reason \"test account\""
+        after_help = "Examples:\n  tidemark session rollover S2-2023-06-10 --dry-run\n  \
+        tidemark session rollover S2-2023-06-10 --repeat 7 --waive 9 --reason \"test account\""
     )]
     Rollover(Rollover),
     /// Abandon a session whose branch is lost, so that the next business day can start.

@@ -13,13 +13,11 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
     let node = Operator::connect(&flags.connection).await?;
     let held = held(&node, &flags.session).await?;
     if held.is_empty() {
-        return Err(Failure::new(
-            Exit::Already,
-            format!(
-                "{} has no items on hold; nothing was changed",
-                flags.session
-            ),
-        ));
+        let what = format!(
+            "{} has no items on hold; nothing was changed",
+            flags.session
+        );
+        return Err(Failure::new(Exit::Already, what));
     }
     output.talk(&format!("on hold since the rollover:\n{}", listed(&held)));
     let given = DecisionFlags {
@@ -48,10 +46,7 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
         answers,
         validate_only: flags.change.dry_run,
     };
-    let ask = |request| {
-        let mut client = node.session();
-        async move { client.answer_holds(request).await }
-    };
+    let ask = |request| async { node.session().answer_holds(request).await };
     node.change(id, &flags.change, message, ask).await?;
     if flags.change.dry_run {
         let act = format!(
@@ -82,11 +77,10 @@ async fn held(node: &Operator, session: &str) -> Result<Vec<MustRepeat>, Failure
     )?;
     let evidence = answer.evidence.unwrap_or_default();
     if evidence.rolled_over_time.is_none() {
-        return Err(Failure::new(
-            Exit::Refused,
-            format!("{session} has not been rolled over, so nothing is on hold"),
-        )
-        .next(format!("tidemark session rollover {session}")));
+        let what = format!("{session} has not been rolled over, so nothing is on hold");
+        return Err(
+            Failure::new(Exit::Refused, what).next(format!("tidemark session rollover {session}"))
+        );
     }
     Ok(evidence
         .answered

@@ -8,7 +8,7 @@ use proto::operator::v1::{
 
 use self::args::{Abandon, Approve, ApprovedOperation, Close, List, Open, Session};
 use crate::args::Connection;
-use crate::commands::cluster::format::listed;
+use crate::commands::cluster::format::{listed, log_position};
 use crate::commands::{already, confirmed, would};
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
@@ -156,10 +156,7 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
         approval: node.sign_unless_dry(&flags.change, &signed, &seen, output)?,
         validate_only: flags.change.dry_run,
     };
-    let ask = |request| {
-        let mut client = node.session();
-        async move { client.approve_plan(request).await }
-    };
+    let ask = |request| async { node.session().approve_plan(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
     if flags.change.dry_run {
         return would(output, &format!("approve the plan of {}", flags.session));
@@ -186,12 +183,8 @@ async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
     let entry = entry(&node, &flags.session).await?;
     show(&entry, output);
     if !flags.change.dry_run {
-        confirmed(
-            &flags.confirm,
-            &flags.session,
-            "Opening records the boundary, logs out all users, and pauses the main line.",
-            output,
-        )?;
+        let warning = "Opening records the boundary, logs out all users, and pauses the main line.";
+        confirmed(&flags.confirm, &flags.session, warning, output)?;
     }
     let id = node.request_id(&flags.change);
     let message = OpenSessionRequest {
@@ -199,10 +192,7 @@ async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
         session: flags.session.clone(),
         validate_only: flags.change.dry_run,
     };
-    let ask = |request| {
-        let mut client = node.session();
-        async move { client.open_session(request).await }
-    };
+    let ask = |request| async { node.session().open_session(request).await };
     let answer = node.change(id, &flags.change, message, ask).await;
     let answer = answer.map_err(|failure| match failure.reason.as_deref() {
         Some("NO_LEADER") => failure.next(format!(
@@ -220,11 +210,7 @@ async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
         return would(output, &act);
     }
     let boundary = answer.boundary.unwrap_or_default();
-    let place = boundary
-        .log_id
-        .as_ref()
-        .map(wire::log_id)
-        .unwrap_or_default();
+    let place = log_position(boundary.log_id);
     let epoch = boundary.line.as_ref().map_or(0, |line| line.epoch);
     let digests = boundary.digests.unwrap_or_default();
     let document = serde_json::json!({
@@ -247,12 +233,8 @@ async fn close(flags: &Close, output: Output) -> Result<(), Failure> {
     let entry = entry(&node, &flags.session).await?;
     show(&entry, output);
     if !flags.change.dry_run {
-        confirmed(
-            &flags.confirm,
-            &flags.session,
-            "Closing logs out all users of the session.",
-            output,
-        )?;
+        let warning = "Closing logs out all users of the session.";
+        confirmed(&flags.confirm, &flags.session, warning, output)?;
     }
     let centre = entry
         .session
@@ -265,10 +247,7 @@ async fn close(flags: &Close, output: Output) -> Result<(), Failure> {
         session: flags.session.clone(),
         validate_only: flags.change.dry_run,
     };
-    let ask = |request| {
-        let mut client = node.session();
-        async move { client.close_session(request).await }
-    };
+    let ask = |request| async { node.session().close_session(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
     if flags.change.dry_run {
         let act = format!("close {}, and log out its users", flags.session);
@@ -292,13 +271,9 @@ async fn abandon(flags: &Abandon, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     show(&entry(&node, &flags.session).await?, output);
     if !flags.change.dry_run {
-        confirmed(
-            &flags.confirm,
-            &flags.session,
-            "Abandoning discards the branch permanently. Its evidence is lost too, unless it \
-                 is recovered later.",
-            output,
-        )?;
+        let warning = "Abandoning discards the branch permanently. Its evidence is lost too, unless it \
+                 is recovered later.";
+        confirmed(&flags.confirm, &flags.session, warning, output)?;
     }
     let id = node.request_id(&flags.change);
     let message = AbandonSessionRequest {
@@ -307,10 +282,7 @@ async fn abandon(flags: &Abandon, output: Output) -> Result<(), Failure> {
         reason,
         validate_only: flags.change.dry_run,
     };
-    let ask = |request| {
-        let mut client = node.session();
-        async move { client.abandon_session(request).await }
-    };
+    let ask = |request| async { node.session().abandon_session(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
     if flags.change.dry_run {
         return would(output, &format!("abandon {}", flags.session));

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::args::Report;
 use super::unplanned;
+use crate::commands::cluster::format::log_position;
 use crate::exit::{Exit, Failure, file_failure};
 use crate::operator::{Operator, told};
 use crate::render::evidence::{answered, change};
@@ -28,22 +29,18 @@ pub(super) async fn run(flags: &Report, output: Output) -> Result<(), Failure> {
     output.data(&document, || text)?;
     let stage = evidence.session.as_ref().map(Session::stage);
     if stage == Some(PlanStage::Abandoned) && !evidence.not_available.is_empty() {
-        return Err(Failure::new(
-            Exit::Loss,
-            format!("{}: {}", flags.session, evidence.not_available),
-        ));
+        let what = format!("{}: {}", flags.session, evidence.not_available);
+        return Err(Failure::new(Exit::Loss, what));
     }
     let opened = evidence.session.as_ref();
     if unplanned::is_lossy(opened.and_then(|session| session.unplanned.as_ref())) {
-        return Err(Failure::new(
-            Exit::Loss,
-            format!(
-                "{}: the session used {} changes that are not on the main line and are lost; \
+        let what = format!(
+            "{}: the session used {} changes that are not on the main line and are lost; \
                      the report lists them",
-                flags.session,
-                evidence.lost.len()
-            ),
-        ));
+            flags.session,
+            evidence.lost.len()
+        );
+        return Err(Failure::new(Exit::Loss, what));
     }
     Ok(())
 }
@@ -109,11 +106,7 @@ fn text(session: &str, evidence: &Evidence) -> String {
     let mut text = format!(
         "# Session {session}\n\nBoundary {}, digest {}\nClosed {}, rolled over {}\n\
          Audit of the branch: {} events, head {}\n\n",
-        boundary
-            .log_id
-            .as_ref()
-            .map(wire::log_id)
-            .unwrap_or_default(),
+        log_position(boundary.log_id),
         boundary
             .digests
             .map(|digests| digests.full)

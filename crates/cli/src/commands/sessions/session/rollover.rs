@@ -19,20 +19,15 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         .session
         .map(|session| session.stage());
     if stage == Some(PlanStage::RolledOver) {
-        return Err(Failure::new(
-            Exit::Already,
-            format!(
-                "{} is rolled over already; nothing was changed",
-                flags.session
-            ),
-        ));
+        let what = format!(
+            "{} is rolled over already; nothing was changed",
+            flags.session
+        );
+        return Err(Failure::new(Exit::Already, what));
     }
     if stage == Some(PlanStage::Unspecified) {
-        return Err(Failure::new(
-            Exit::Refused,
-            format!("{} has not been opened; nothing was changed", flags.session),
-        )
-        .next("tidemark session list"));
+        let what = format!("{} has not been opened; nothing was changed", flags.session);
+        return Err(Failure::new(Exit::Refused, what).next("tidemark session list"));
     }
     let message = PreviewRolloverRequest {
         session: flags.session.clone(),
@@ -43,12 +38,8 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
     output.talk(&preview_text(&preview));
     let answers = answers(&preview.must_repeat, given(flags))?;
     if !flags.change.dry_run {
-        confirmed(
-            &flags.confirm,
-            &flags.session,
-            "Rollover permanently discards the changes made in this session.",
-            output,
-        )?;
+        let warning = "Rollover permanently discards the changes made in this session.";
+        confirmed(&flags.confirm, &flags.session, warning, output)?;
     }
     let id = node.request_id(&flags.change);
     let message = RollOverRequest {
@@ -58,10 +49,7 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         accept_gap: flags.accept_gap.clone().unwrap_or_default(),
         validate_only: flags.change.dry_run,
     };
-    let ask = |request| {
-        let mut client = node.session();
-        async move { client.roll_over(request).await }
-    };
+    let ask = |request| async { node.session().roll_over(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
     if flags.change.dry_run && !answer.already_done {
         output.talk("dry run: nothing was changed");
@@ -84,21 +72,16 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         )
     })?;
     if answer.already_done {
-        return Err(Failure::new(
-            Exit::Already,
-            "the session was already rolled over; nothing was changed",
-        ));
+        let what = "the session was already rolled over; nothing was changed";
+        return Err(Failure::new(Exit::Already, what));
     }
     let session = answer.evidence.and_then(|evidence| evidence.session);
     if unplanned::is_lossy(session.and_then(|session| session.unplanned).as_ref()) {
-        return Err(Failure::new(
-            Exit::Loss,
-            format!(
-                "{} is rolled over, but it used changes that are not on the main line",
-                flags.session
-            ),
-        )
-        .next(format!(
+        let what = format!(
+            "{} is rolled over, but it used changes that are not on the main line",
+            flags.session
+        );
+        return Err(Failure::new(Exit::Loss, what).next(format!(
             "list the lost changes: tidemark session report {}",
             flags.session
         )));

@@ -4,6 +4,7 @@ use proto::operator::v1::{BoundaryFinding, OpenUnplannedRequest, UnplannedOpenin
 
 use super::args::Open;
 use super::{confirmed, entry, holder, show, would};
+use crate::commands::cluster::format::log_position;
 use crate::exit::Failure;
 use crate::operator::{Operator, acted};
 use crate::render::Output;
@@ -21,13 +22,9 @@ pub(super) async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
         .map(|session| session.centre)
         .unwrap_or_default();
     if !flags.change.dry_run {
-        confirmed(
-            &flags.confirm,
-            &centre,
-            "Writes that the primary acknowledged but did not replicate will be missing from \
-                 this session.",
-            output,
-        )?;
+        let warning = "Writes that the primary acknowledged but did not replicate will be missing from \
+                 this session.";
+        confirmed(&flags.confirm, &centre, warning, output)?;
     }
     let node = holder(&flags.connection, &centre).await?;
     let message = OpenUnplannedRequest {
@@ -44,11 +41,7 @@ pub(super) async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
     }
     let session = answer.session.unwrap_or_default();
     let boundary = session.boundary.clone().unwrap_or_default();
-    let place = boundary
-        .log_id
-        .as_ref()
-        .map(wire::log_id)
-        .unwrap_or_default();
+    let place = log_position(boundary.log_id);
     let digest = boundary.digests.unwrap_or_default().full;
     let unplanned = session.unplanned.unwrap_or_default();
     let document = serde_json::json!({
@@ -89,10 +82,7 @@ pub(super) fn text(of: &UnplannedOpening) -> String {
         of.actor,
         wire::local(of.order_time.as_ref()),
         of.reason,
-        of.committed_log_id
-            .as_ref()
-            .map(wire::log_id)
-            .unwrap_or_default(),
+        log_position(of.committed_log_id),
         of.used_count,
         finding(of.finding()),
     );
