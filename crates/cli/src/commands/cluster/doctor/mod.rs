@@ -159,7 +159,7 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
     exit_status(&checks)
 }
 
-async fn find<'p>(
+async fn probe_nodes<'p>(
     connection: &Connection,
     profile: &'p Profile,
 ) -> Result<Vec<NodeProbe<'p>>, Failure> {
