@@ -247,7 +247,7 @@ mod tests {
             proved_node_ids: vec![1, 2],
             missing_node_ids: vec![3, 4],
             refuted_node_ids: vec![4],
-            ..Shown::default()
+            ..KeyInfo::default()
         };
         assert_eq!(
             proved(&key),

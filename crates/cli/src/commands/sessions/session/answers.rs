@@ -93,8 +93,8 @@ pub(super) fn answers(
 mod tests {
     use clap::Parser as _;
 
-    use super::args::Rollover;
     use super::*;
+    use crate::commands::sessions::session::args::Rollover;
     use crate::exit::Exit;
 
     #[derive(clap::Parser)]
