@@ -1,11 +1,11 @@
-//! `centre`: which centre is the primary, and moving that role. Every check is shown before the
-//! question, the centres before and after the act.
+//! `centre`: moves the primary role between the centres.
 
 use proto::operator::v1::{
-    CentreRole, Check, CheckSwitchoverRequest, GetStatusResponse, SwitchoverRequest, Verdict,
+    Check, CheckSwitchoverRequest, GetStatusResponse, SwitchoverRequest, Verdict,
 };
 
-use crate::commands::cluster::centre::args::{Centre, Switchover};
+use self::args::{Centre, Switchover};
+use super::format::millis;
 use crate::commands::sessions::calendar;
 use crate::commands::{already, confirmed, well_if_done};
 use crate::exit::{Exit, Failure};
@@ -23,7 +23,7 @@ pub mod terms;
 /// Moves the primary's role.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Centre, output: Output) -> Result<(), Failure> {
     match flags {
         Centre::Switchover(flags) => {
@@ -39,22 +39,13 @@ pub async fn run(flags: &Centre, output: Output) -> Result<(), Failure> {
     }
 }
 
-fn word(verdict: Verdict) -> &'static str {
-    match verdict {
-        Verdict::Ok => "OK",
-        Verdict::Warning => "WARNING",
-        Verdict::Error => "ERROR",
-        Verdict::Unspecified => "-",
-    }
-}
-
-fn checked(checks: &[Check]) -> String {
+fn checks_table(checks: &[Check]) -> String {
     let mut table = Table::new(&["CHECK", "VERDICT", "FOUND"]);
     for check in checks {
         table.row([
-            check.check.clone(),
-            word(check.verdict()).to_owned(),
-            check.text.clone(),
+            check.check.as_str(),
+            calendar::verdict(check.verdict()),
+            &check.text,
         ]);
     }
     table.text()
@@ -65,7 +56,7 @@ fn documents(checks: &[Check]) -> Vec<serde_json::Value> {
         .iter()
         .map(|check| {
             serde_json::json!({
-                "check": check.check, "verdict": word(check.verdict()), "found": check.text,
+                "check": check.check, "verdict": calendar::verdict(check.verdict()), "found": check.text,
             })
         })
         .collect()
@@ -75,25 +66,14 @@ fn documents(checks: &[Check]) -> Vec<serde_json::Value> {
 fn topology(status: &GetStatusResponse) -> String {
     let mut table = Table::new(&["CENTRE", "ROLE", "NODES"]);
     for centre in &status.centres {
-        let nodes = || {
-            status
-                .nodes
-                .iter()
-                .filter(|node| node.centre == centre.centre)
-        };
-        let role = match centre.role() {
-            CentreRole::Primary => "primary",
-            CentreRole::Secondary => "secondary",
-            CentreRole::Unspecified => "-",
-        };
+        let nodes = status.nodes.iter();
+        let nodes = nodes.filter(|node| node.centre == centre.centre);
+        let reachable = nodes.clone().filter(|node| node.reachable).count();
+        let role = crate::wire::centre_role(centre.role);
         table.row([
-            centre.centre.clone(),
-            role.to_owned(),
-            format!(
-                "{}/{}",
-                nodes().filter(|node| node.reachable).count(),
-                nodes().count()
-            ),
+            centre.centre.as_str(),
+            role,
+            &format!("{reachable}/{}", nodes.count()),
         ]);
     }
     table.text()
@@ -120,56 +100,49 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
             "primary": found.primary, "to": flags.to, "ready": failed.is_empty(),
             "checks": documents(&found.checks),
         });
-        output.data(&document, || checked(&found.checks))?;
+        output.data(&document, || checks_table(&found.checks))?;
         output.talk("dry run: nothing was changed");
         return match failed.as_slice() {
             [] => Ok(()),
-            [..] => Err(Failure::pre_check("a check failed; nothing was changed")),
+            [..] => Err(Failure::pre_check("a check failed; nothing was changed")
+                .next("fix each ERROR above, then run the command again")),
         };
     }
-    output.talk(&checked(&found.checks));
-    // A repeat under the request id of the first call is judged by what that call did.
+    output.talk(&checks_table(&found.checks));
+    // A retry with the original request id must get the original result.
     if let ([first, ..], None) = (failed.as_slice(), flags.change.request_id) {
         if found.primary == flags.to {
-            return Err(Failure::new(
-                Exit::Already,
-                format!("{} is the primary", flags.to),
-            ));
+            let what = format!("{} is the primary", flags.to);
+            return Err(Failure::new(Exit::Already, what));
         }
-        return Err(Failure::pre_check(format!(
-            "{}; nothing was changed",
-            first.text
-        )));
+        return Err(
+            Failure::pre_check(format!("{}; nothing was changed", first.text)).next(format!(
+                "fix it, then check with tidemark centre switchover --to {} --dry-run",
+                flags.to
+            )),
+        );
     }
-    confirmed(
-        &flags.confirm,
-        &flags.to,
-        &format!(
-            "{} becomes the primary in place of {}: logins fail for a moment, nothing is lost.",
-            flags.to, found.primary
-        ),
-        output,
-    )?;
+    let warning = format!(
+        "{} will replace {} as the primary. Logins fail briefly; no data is lost.",
+        flags.to, found.primary
+    );
+    confirmed(&flags.confirm, &flags.to, &warning, output)?;
     let id = node.request_id(&flags.change);
     let message = SwitchoverRequest {
         request_id: id.to_string(),
         centre: flags.to.clone(),
         reason: flags.change.reason.clone().unwrap_or_default(),
     };
-    let ask = |request| {
-        let mut client = node.centre();
-        async move { client.switchover(request).await }
-    };
+    let ask = |request| async { node.centre().switchover(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
     output.talk(&topology(&node.status().await?));
-    calendar::after_the_role_moved(&node, output).await;
-    let took = answer.duration.unwrap_or_default();
-    let ms = took.seconds.saturating_mul(1_000) + i64::from(took.nanos) / 1_000_000;
+    calendar::warn_after_role_change(&node, output).await;
+    let ms = millis(answer.duration);
     let document = serde_json::json!({
         "primary": answer.primary, "duration_ms": ms,
         "start": answer.start_log_id.map(|at| at.index),
     });
     output.data(&document, || {
-        format!("{} is the primary, after {ms} ms", answer.primary)
+        format!("{} is the primary (took {ms} ms)", answer.primary)
     })
 }

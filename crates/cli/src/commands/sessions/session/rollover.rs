@@ -1,13 +1,13 @@
-//! `session rollover`: what is forgotten, what must be repeated, and the entry that does it.
+//! `session rollover`: previews the discarded and must-repeat changes, then rolls the session over.
 
 use proto::operator::v1::{
     PlanStage, PreviewRolloverRequest, PreviewRolloverResponse, RollOverRequest,
 };
 use serde_json::json;
 
-use super::answers::{Given, answers, listed};
+use super::answers::{DecisionFlags, answers, listed};
+use super::args::Rollover;
 use super::{confirmed, unplanned};
-use crate::commands::sessions::session::args::Rollover;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, told};
 use crate::render::Output;
@@ -19,20 +19,15 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         .session
         .map(|session| session.stage());
     if stage == Some(PlanStage::RolledOver) {
-        return Err(Failure::new(
-            Exit::Already,
-            format!(
-                "{} is rolled over already; nothing was changed",
-                flags.session
-            ),
-        ));
+        let what = format!(
+            "{} is rolled over already; nothing was changed",
+            flags.session
+        );
+        return Err(Failure::new(Exit::Already, what));
     }
     if stage == Some(PlanStage::Unspecified) {
-        return Err(Failure::new(
-            Exit::Refused,
-            format!("{} has not been opened; nothing was changed", flags.session),
-        )
-        .next("see where the sessions stand: tidemark session list"));
+        let what = format!("{} has not been opened; nothing was changed", flags.session);
+        return Err(Failure::new(Exit::Refused, what).next("tidemark session list"));
     }
     let message = PreviewRolloverRequest {
         session: flags.session.clone(),
@@ -40,15 +35,11 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
     };
     let request = node.request(message, None);
     let preview = told(node.session().preview_rollover(request).await)?;
-    output.talk(&foretold(&preview));
+    output.talk(&preview_text(&preview));
     let answers = answers(&preview.must_repeat, given(flags))?;
     if !flags.change.dry_run {
-        confirmed(
-            &flags.confirm,
-            &flags.session,
-            "Rolling over throws the branch away for good.",
-            output,
-        )?;
+        let warning = "Rollover permanently discards the changes made in this session.";
+        confirmed(&flags.confirm, &flags.session, warning, output)?;
     }
     let id = node.request_id(&flags.change);
     let message = RollOverRequest {
@@ -58,10 +49,7 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         accept_gap: flags.accept_gap.clone().unwrap_or_default(),
         validate_only: flags.change.dry_run,
     };
-    let ask = |request| {
-        let mut client = node.session();
-        async move { client.roll_over(request).await }
-    };
+    let ask = |request| async { node.session().roll_over(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
     if flags.change.dry_run && !answer.already_done {
         output.talk("dry run: nothing was changed");
@@ -84,30 +72,25 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         )
     })?;
     if answer.already_done {
-        return Err(Failure::new(
-            Exit::Already,
-            "it had been rolled over before; nothing was changed",
-        ));
+        let what = "the session was already rolled over; nothing was changed";
+        return Err(Failure::new(Exit::Already, what));
     }
     let session = answer.evidence.and_then(|evidence| evidence.session);
     if unplanned::is_lossy(session.and_then(|session| session.unplanned).as_ref()) {
-        return Err(Failure::new(
-            Exit::Loss,
-            format!(
-                "{} is rolled over; boundary not on the main line",
-                flags.session
-            ),
-        )
-        .next(format!(
-            "see what is lost: tidemark session report {}",
+        let what = format!(
+            "{} is rolled over, but it used changes that are not on the main line",
+            flags.session
+        );
+        return Err(Failure::new(Exit::Loss, what).next(format!(
+            "list the lost changes: tidemark session report {}",
             flags.session
         )));
     }
     Ok(())
 }
 
-fn given(flags: &Rollover) -> Given<'_> {
-    Given {
+fn given(flags: &Rollover) -> DecisionFlags<'_> {
+    DecisionFlags {
         repeat: &flags.repeat,
         waive: &flags.waive,
         reason: flags.change.reason.as_deref(),
@@ -115,13 +98,13 @@ fn given(flags: &Rollover) -> Given<'_> {
 }
 
 /// What the rollover would do, for whoever decides.
-fn foretold(preview: &PreviewRolloverResponse) -> String {
+fn preview_text(preview: &PreviewRolloverResponse) -> String {
     let mut text = format!(
-        "{} changes will be FORGOTTEN; next business day {}",
+        "{} changes will be DISCARDED; next business day {}",
         preview.forgotten_count, preview.next_business_day
     );
     if !preview.must_repeat.is_empty() {
-        text.push_str("\nTo repeat or to waive, each by --repeat ITEM or --waive ITEM:\n");
+        text.push_str("\nEach of these needs --repeat ITEM or --waive ITEM:\n");
         text.push_str(&listed(&preview.must_repeat));
     }
     text
