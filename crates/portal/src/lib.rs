@@ -1,1 +1,34 @@
-//! The web portal: login pages, the administrators' console and the status page.
+//! The web portal: login pages, the administrators' console and forward authentication.
+//!
+//! The portal is an ordinary front end that uses only the public gRPC API. All state is in the
+//! cluster or in encrypted cookies.
+//!
+//! ```no_run
+//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+//! let config = portal::Config::load("portal.toml".as_ref())?;
+//! let listener = tokio::net::TcpListener::bind(config.listen).await?;
+//! portal::Portal::new(config)?.serve(listener, std::future::pending()).await;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! To add pages, pass a router to [`Portal::merge`]. Its handlers take a [`Visit`], declare their
+//! texts with [`texts!`] and wrap their HTML with [`Visit::page`]. A page on another listener uses
+//! [`Layout`] and [`Assets`] directly.
+
+mod cluster;
+pub mod config;
+mod console;
+mod forward_auth;
+mod i18n;
+mod keys;
+mod server;
+mod user;
+mod web;
+
+pub use cluster::Cluster;
+pub use config::{Config, ConfigError};
+pub use i18n::{CommonTexts, Language, Translated};
+pub use keys::CookieKeys;
+pub use server::Portal;
+pub use web::{Assets, Failure, Layout, Notice, Reply, Tone, Visit, Width, secure_headers};

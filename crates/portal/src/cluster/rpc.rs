@@ -1,0 +1,97 @@
+//! The table of RPCs that the portal calls, keyed by request type.
+
+use client::RequestIds;
+use proto::admin::v1 as admin;
+use proto::admin::v1::account_service_client::AccountServiceClient as Accounts;
+use proto::admin::v1::change_request_service_client::ChangeRequestServiceClient as Requests;
+use proto::admin::v1::readiness_service_client::ReadinessServiceClient as Readiness;
+use proto::audit::v1 as audit;
+use proto::audit::v1::audit_service_client::AuditServiceClient as Audit;
+use proto::auth::v1 as auth;
+use proto::auth::v1::auth_service_client::AuthServiceClient as Auth;
+use proto::token::v1 as token;
+use proto::token::v1::token_service_client::TokenServiceClient as Tokens;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+
+type Pending<T> = std::pin::Pin<Box<dyn Future<Output = Result<Response<T>, Status>> + Send>>;
+
+/// A request message that knows its RPC.
+pub(crate) trait Rpc: Clone + Send + Sync + 'static {
+    type Response: Send;
+
+    /// Set for calls that spend a code or return a secret. They are not repeated after a timeout.
+    const AT_MOST_ONCE: bool = false;
+
+    /// Fills in the request id and the person's address, if the message has them.
+    fn stamp(&mut self, _ids: &RequestIds, _client_address: &str) {}
+
+    fn send(channel: Channel, request: Request<Self>) -> Pending<Self::Response>;
+}
+
+macro_rules! rpcs {
+    ($($kind:ident $service:ident.$method:ident($request:ty) -> $response:ty;)*) => {$(
+        impl Rpc for $request {
+            type Response = $response;
+
+            rpcs!(@$kind);
+
+            fn send(channel: Channel, request: Request<Self>) -> Pending<Self::Response> {
+                Box::pin(async move { $service::new(channel).$method(request).await })
+            }
+        }
+    )*};
+    (@read) => {};
+    (@write) => {
+        fn stamp(&mut self, ids: &RequestIds, client_address: &str) {
+            self.request_id = ids.mint().to_string();
+            client_address.clone_into(&mut self.client_address);
+        }
+    };
+    (@once) => {
+        const AT_MOST_ONCE: bool = true;
+        rpcs!(@write);
+    };
+}
+
+rpcs! {
+    read Auth.list_landing_options(auth::ListLandingOptionsRequest) -> auth::ListLandingOptionsResponse;
+    write Auth.begin_login(auth::BeginLoginRequest) -> auth::BeginLoginResponse;
+    once Auth.verify_factor(auth::VerifyFactorRequest) -> auth::VerifyFactorResponse;
+    write Auth.resend_code(auth::ResendCodeRequest) -> auth::ResendCodeResponse;
+    write Auth.logout(auth::LogoutRequest) -> auth::LogoutResponse;
+    write Auth.request_activation(auth::RequestActivationRequest) -> auth::RequestActivationResponse;
+    once Auth.begin_initiation(auth::BeginInitiationRequest) -> auth::BeginInitiationResponse;
+    once Auth.confirm_initiation(auth::ConfirmInitiationRequest) -> auth::ConfirmInitiationResponse;
+    write Auth.begin_step_up(auth::BeginStepUpRequest) -> auth::BeginStepUpResponse;
+    once Auth.verify_step_up(auth::VerifyStepUpRequest) -> auth::VerifyStepUpResponse;
+    write Auth.change_password(auth::ChangePasswordRequest) -> auth::ChangePasswordResponse;
+    once Auth.begin_replace_channel(auth::BeginReplaceChannelRequest) -> auth::BeginReplaceChannelResponse;
+    once Auth.confirm_replace_channel(auth::ConfirmReplaceChannelRequest) -> auth::ConfirmReplaceChannelResponse;
+    read Auth.list_own_tokens(auth::ListOwnTokensRequest) -> auth::ListOwnTokensResponse;
+    write Auth.end_own_tokens(auth::EndOwnTokensRequest) -> auth::EndOwnTokensResponse;
+
+    read Accounts.get_account(admin::GetAccountRequest) -> admin::GetAccountResponse;
+    read Accounts.list_accounts(admin::ListAccountsRequest) -> admin::ListAccountsResponse;
+    write Accounts.suspend_account(admin::SuspendAccountRequest) -> admin::SuspendAccountResponse;
+    write Accounts.disable_method(admin::DisableMethodRequest) -> admin::DisableMethodResponse;
+    write Accounts.update_account(admin::UpdateAccountRequest) -> admin::UpdateAccountResponse;
+    write Accounts.revoke_card(admin::RevokeCardRequest) -> admin::RevokeCardResponse;
+    once Accounts.issue_activation_code(admin::IssueActivationCodeRequest) -> admin::IssueActivationCodeResponse;
+    read Accounts.list_account_tokens(admin::ListAccountTokensRequest) -> admin::ListAccountTokensResponse;
+    write Accounts.end_account_tokens(admin::EndAccountTokensRequest) -> admin::EndAccountTokensResponse;
+
+    write Requests.create_change_request(admin::CreateChangeRequestRequest) -> admin::CreateChangeRequestResponse;
+    read Requests.get_change_request(admin::GetChangeRequestRequest) -> admin::GetChangeRequestResponse;
+    read Requests.list_change_requests(admin::ListChangeRequestsRequest) -> admin::ListChangeRequestsResponse;
+    write Requests.approve_change_request(admin::ApproveChangeRequestRequest) -> admin::ApproveChangeRequestResponse;
+    write Requests.reject_change_request(admin::RejectChangeRequestRequest) -> admin::RejectChangeRequestResponse;
+    write Requests.withdraw_change_request(admin::WithdrawChangeRequestRequest) -> admin::WithdrawChangeRequestResponse;
+    read Requests.list_act_reviews(admin::ListActReviewsRequest) -> admin::ListActReviewsResponse;
+    write Requests.review_act(admin::ReviewActRequest) -> admin::ReviewActResponse;
+
+    read Readiness.get_readiness_report(admin::GetReadinessReportRequest) -> admin::GetReadinessReportResponse;
+    read Readiness.list_unready_accounts(admin::ListUnreadyAccountsRequest) -> admin::ListUnreadyAccountsResponse;
+    read Audit.list_audit_events(audit::ListAuditEventsRequest) -> audit::ListAuditEventsResponse;
+    read Tokens.introspect_token(token::IntrospectTokenRequest) -> token::IntrospectTokenResponse;
+}

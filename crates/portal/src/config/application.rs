@@ -1,0 +1,115 @@
+//! Applications behind forward authentication, and the allow-list of redirect targets.
+
+use serde::{Deserialize, Deserializer};
+use url::{Position, Url};
+
+use super::input::ConfigError;
+use crate::i18n::Translated;
+
+/// Keeps a redirect target small enough for a cookie.
+const DESTINATION_MAX: usize = 1024;
+
+/// An application that a proxy protects with `/forward-auth/{id}`.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Application {
+    /// The last segment of its forward-auth path.
+    pub id: String,
+    /// Its name on the account page.
+    pub name: Translated,
+    /// Its start page. After login, people may be sent to any URL below it.
+    #[serde(deserialize_with = "absolute_url")]
+    pub url: Url,
+    /// The scope that a login needs.
+    pub scope: Scope,
+}
+
+impl Application {
+    /// Whether `url` is the application's start page or below it.
+    pub(crate) fn covers(&self, url: &Url) -> bool {
+        url.as_str().starts_with(self.url.as_str())
+    }
+}
+
+/// What a login gives access to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Scope {
+    /// The users' online functions.
+    OnlineFunctions,
+    /// The users' overnight reports.
+    OvernightReportDownload,
+    /// The delegated administrators' functions.
+    SecurityManagement,
+}
+
+impl Scope {
+    /// The scope's name in the API.
+    #[must_use]
+    pub fn id(self) -> &'static str {
+        match self {
+            Self::OnlineFunctions => "online-functions",
+            Self::OvernightReportDownload => "overnight-report-download",
+            Self::SecurityManagement => "security-management",
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(try_from = "String")]
+pub(super) struct AbsoluteUrl(pub(super) Url);
+
+impl TryFrom<String> for AbsoluteUrl {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let url = Url::parse(&text).ok().filter(Url::has_host);
+        url.map(Self)
+            .ok_or("expected a URL such as \"https://login.example.com\"")
+    }
+}
+
+fn absolute_url<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Url, D::Error> {
+    Ok(AbsoluteUrl::deserialize(deserializer)?.0)
+}
+
+pub(super) fn validate(applications: &[Application], portal: &Url) -> Result<(), ConfigError> {
+    for Application { id, url, .. } in applications {
+        let plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
+        let directory = format!("{}{}", url.origin().ascii_serialization(), url.path());
+        let problem = if id.is_empty() || !id.chars().all(plain) {
+            "id may hold only letters, digits and hyphens"
+        } else if applications.iter().filter(|other| other.id == *id).count() > 1 {
+            "id is used twice"
+        } else if url.scheme() != portal.scheme() || url.host() != portal.host() {
+            "url must have the scheme and host of public_url, because browsers send the login cookie to no other host. The port and path may differ"
+        } else if url.as_str() != directory || !directory.ends_with('/') {
+            "url must end with / and have no query"
+        } else if url == portal {
+            "url is the portal's own. Use another port or a path"
+        } else {
+            continue;
+        };
+        let problem = format!("\"{id}\": {problem}");
+        return Err(ConfigError::new("application", problem));
+    }
+    Ok(())
+}
+
+/// Returns `next` in normalised form if it is allow-listed. Redirect to the result, never to `next`.
+pub(super) fn allowed_destination(
+    applications: &[Application],
+    portal: &Url,
+    next: &str,
+) -> Option<String> {
+    let url = portal.join(next).ok()?;
+    if url.as_str().len() > DESTINATION_MAX {
+        return None;
+    }
+    if applications.iter().any(|known| known.covers(&url)) {
+        return Some(url.into());
+    }
+    let page = url.as_str().strip_prefix(portal.as_str())?;
+    (page.starts_with("account") || page.starts_with("dms/"))
+        .then(|| url[Position::BeforePath..].to_owned())
+}

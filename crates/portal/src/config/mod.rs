@@ -1,0 +1,135 @@
+//! The portal's configuration, and how it is loaded from `portal.toml`.
+
+mod application;
+mod brand;
+mod file;
+mod input;
+mod network;
+mod profile;
+#[cfg(test)]
+mod tests;
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use url::{Host, Url};
+
+pub use application::{Application, Scope};
+pub use brand::{Brand, Colour, Logo};
+pub use input::ConfigError;
+pub use network::{Network, TrustedProxies};
+pub use profile::connect;
+
+use crate::cluster::Cluster;
+use crate::keys::CookieKeys;
+
+/// Everything that a portal needs to run.
+#[derive(Debug)]
+pub struct Config {
+    /// The address to listen on.
+    pub listen: SocketAddr,
+    /// The origin that people see in their browser.
+    pub public_url: Url,
+    /// The connection to the cluster.
+    pub cluster: Cluster,
+    /// The keys that encrypt cookies. All instances need the same ones.
+    pub cookie_keys: CookieKeys,
+    /// The server certificate. Without it the portal serves plain HTTP.
+    pub tls: Option<Arc<rustls::ServerConfig>>,
+    /// The proxies whose `X-Forwarded-For` header is believed.
+    pub trusted_proxies: TrustedProxies,
+    /// The name, logo and colours.
+    pub brand: Brand,
+    /// The applications that forward authentication protects.
+    pub applications: Vec<Application>,
+}
+
+impl Config {
+    /// Returns a configuration for plain HTTP, with the default brand and no applications.
+    #[must_use]
+    pub fn new(
+        listen: SocketAddr,
+        public_url: Url,
+        cluster: Cluster,
+        cookie_keys: CookieKeys,
+    ) -> Self {
+        Self {
+            listen,
+            public_url,
+            cluster,
+            cookie_keys,
+            tls: None,
+            trusted_proxies: TrustedProxies::default(),
+            brand: Brand::default(),
+            applications: Vec::new(),
+        }
+    }
+
+    /// Loads `portal.toml` and the files that it names. Needs a Tokio runtime.
+    ///
+    /// # Errors
+    /// If a file cannot be read or a setting is invalid.
+    pub fn load(path: &Path) -> Result<Self, ConfigError> {
+        let file: file::ConfigFile = input::read_toml("--config", path)?;
+        let folder = path.parent().unwrap_or(Path::new(""));
+        let key_path = folder.join(&file.cookie_key);
+        let cookie_keys = CookieKeys::parse(&input::read_text("cookie_key", &key_path)?)
+            .map_err(|why| ConfigError::in_file("cookie_key", &key_path, why))?;
+        let (front_end, back_end) = (file.front_end.as_deref(), file.back_end.as_deref());
+        let config = Self {
+            listen: file.listen,
+            public_url: file.public_url.0,
+            cluster: connect(&folder.join(&file.profile), front_end, back_end)?,
+            cookie_keys,
+            tls: file.tls.map(|tls| tls.load(folder)).transpose()?,
+            trusted_proxies: TrustedProxies(file.trusted_proxies),
+            brand: file.brand.load(folder)?,
+            applications: file.application,
+        };
+        config.validate()?;
+        Ok(config)
+    }
+
+    /// Checks the settings that depend on each other.
+    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
+        let url = &self.public_url;
+        if url.as_str() != format!("{}/", url.origin().ascii_serialization()) {
+            let why = "must be an origin without a path, such as https://login.example.com";
+            return Err(ConfigError::new("public_url", why));
+        }
+        if !is_secure(url) || (self.tls.is_some() && url.scheme() != "https") {
+            let why = "must start with https://. Browsers keep the portal's cookies over plain HTTP only for localhost";
+            return Err(ConfigError::new("public_url", why));
+        }
+        if self.tls.is_none() && self.trusted_proxies.0.is_empty() {
+            if !self.listen.ip().is_loopback() {
+                let why = "plain HTTP is served only on loopback or to trusted proxies. Add a [tls] section, or list the proxies in trusted_proxies";
+                return Err(ConfigError::new("listen", why));
+            }
+            if url.scheme() == "https" {
+                // Otherwise everybody would share the proxy's address, and so its rate limit.
+                let why = "public_url is https:// but there is no [tls] section. Add one, or list the proxy that terminates TLS";
+                return Err(ConfigError::new("trusted_proxies", why));
+            }
+        }
+        self.brand.validate()?;
+        application::validate(&self.applications, url)
+    }
+
+    /// Returns where a person may be sent after login: an application or a page of the portal.
+    pub(crate) fn allowed_destination(&self, next: &str) -> Option<String> {
+        application::allowed_destination(&self.applications, &self.public_url, next)
+    }
+}
+
+/// Whether browsers send `Secure` cookies to this URL.
+fn is_secure(url: &Url) -> bool {
+    let loopback = match url.host() {
+        Some(Host::Domain(name)) => name == "localhost" || name.ends_with(".localhost"),
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        None => false,
+    };
+    url.scheme() == "https" || (url.scheme() == "http" && loopback)
+}

@@ -1,0 +1,91 @@
+//! Connecting to the cluster that a profile from `tidemark init` describes.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use client::{Pool, Tls};
+use serde::Deserialize;
+
+use super::input::{self, ConfigError};
+use crate::cluster::Cluster;
+
+/// The part of a profile that the portal reads. Operators' keys are never opened.
+#[derive(Deserialize)]
+struct Profile {
+    server_name: String,
+    ca: PathBuf,
+    #[serde(default)]
+    front_ends: BTreeMap<String, Identity>,
+    #[serde(default)]
+    back_ends: BTreeMap<String, Identity>,
+    #[serde(default)]
+    node: Vec<Node>,
+}
+
+#[derive(Deserialize)]
+struct Identity {
+    cert: PathBuf,
+    key: PathBuf,
+}
+
+#[derive(Deserialize)]
+struct Node {
+    id: u64,
+    centre: String,
+    front: String,
+    back: String,
+}
+
+/// Prepares connections to every node in a profile. An identity's name may be left out if the
+/// profile has only one of that kind. Needs a Tokio runtime.
+///
+/// # Errors
+/// If the profile or one of its files is invalid, or an identity is missing or ambiguous.
+pub fn connect(
+    path: &Path,
+    front_end: Option<&str>,
+    back_end: Option<&str>,
+) -> Result<Cluster, ConfigError> {
+    let profile: Profile = input::read_toml("profile", path)?;
+    if profile.node.is_empty() {
+        return Err(ConfigError::in_file("profile", path, "no [[node]] entry"));
+    }
+    let folder = path.parent().unwrap_or(Path::new(""));
+    let ca = input::read_text("profile", &folder.join(&profile.ca))?;
+    let pool = |setting, identity: &Identity, address: fn(&Node) -> &str| {
+        let cert = input::read_text(setting, &folder.join(&identity.cert))?;
+        let key = input::read_text(setting, &folder.join(&identity.key))?;
+        let tls = Tls::from_pem(&ca, &cert, &key, &profile.server_name);
+        let nodes = profile.node.iter();
+        let endpoints = nodes.map(|node| tls.endpoint(node.id, &node.centre, address(node)));
+        let endpoints = endpoints.collect::<Result<Vec<_>, _>>();
+        let endpoints = endpoints.map_err(|error| ConfigError::in_file(setting, path, error))?;
+        Ok::<_, ConfigError>(Pool::new(endpoints))
+    };
+    let front = select("front_end", &profile.front_ends, front_end)?;
+    let back = select("back_end", &profile.back_ends, back_end)?;
+    Ok(Cluster::new(
+        &pool("front_end", front, |node| &node.front)?,
+        &pool("back_end", back, |node| &node.back)?,
+    ))
+}
+
+fn select<'a>(
+    setting: &'static str,
+    identities: &'a BTreeMap<String, Identity>,
+    name: Option<&str>,
+) -> Result<&'a Identity, ConfigError> {
+    let found = match name {
+        Some(name) => identities.get(name),
+        None => identities.values().next().filter(|_| identities.len() == 1),
+    };
+    found.ok_or_else(|| {
+        let names: Vec<&str> = identities.keys().map(String::as_str).collect();
+        let problem = if names.is_empty() {
+            format!("the profile has none. Add [{setting}s.NAME] with cert and key to it")
+        } else {
+            format!("must be one of the profile's: {}", names.join(", "))
+        };
+        ConfigError::new(setting, problem)
+    })
+}

@@ -1,0 +1,125 @@
+//! Tests of configuration errors, trusted proxies and the redirect allow-list.
+
+use axum::http::HeaderMap;
+use client::Pool;
+
+use super::*;
+
+fn config(listen: &str, public_url: &str) -> Config {
+    let cluster = Cluster::new(&Pool::new([]), &Pool::new([]));
+    let keys = CookieKeys::parse(&"ab".repeat(32)).unwrap();
+    let (listen, public_url) = (listen.parse().unwrap(), public_url.parse().unwrap());
+    Config::new(listen, public_url, cluster, keys)
+}
+
+fn proxies(networks: &[&str]) -> TrustedProxies {
+    let parse = |text: &&str| Network::try_from((*text).to_owned()).unwrap();
+    TrustedProxies(networks.iter().map(parse).collect())
+}
+
+fn with_application(url: &str) -> Config {
+    let mut config = config("127.0.0.1:0", "https://login.example");
+    config.trusted_proxies = proxies(&["127.0.0.1"]);
+    config.applications.push(Application {
+        id: "reports".to_owned(),
+        name: Brand::default().name,
+        url: url.parse().unwrap(),
+        scope: Scope::OnlineFunctions,
+    });
+    config
+}
+
+fn faulty_setting(config: &Config) -> Option<&'static str> {
+    config.validate().err().map(|error| error.setting)
+}
+
+#[test]
+fn plain_http_needs_loopback_or_a_trusted_proxy() {
+    for (listen, url, fault) in [
+        ("127.0.0.1:0", "http://localhost:1", None),
+        ("0.0.0.0:0", "https://login.example", Some("listen")),
+        ("[::1]:0", "https://login.example", Some("trusted_proxies")),
+        ("127.0.0.1:0", "http://login.example", Some("public_url")),
+        ("127.0.0.1:0", "http://localhost/login", Some("public_url")),
+    ] {
+        assert_eq!(faulty_setting(&config(listen, url)), fault, "{url}");
+    }
+    let mut proxied = config("0.0.0.0:0", "https://login.example");
+    proxied.trusted_proxies = proxies(&["10.0.0.0/8"]);
+    assert_eq!(faulty_setting(&proxied), None);
+}
+
+#[test]
+fn an_unreadable_brand_colour_is_rejected() {
+    let mut config = config("127.0.0.1:0", "http://localhost");
+    config.brand.colour = Colour::try_from("#FFCC00".to_owned()).unwrap();
+    assert_eq!(faulty_setting(&config), Some("brand.colour"));
+    assert!(Colour::try_from("#fff;}body{".to_owned()).is_err());
+}
+
+#[test]
+fn an_application_must_be_a_directory_on_the_portals_host() {
+    for (url, fault) in [
+        ("https://login.example:8443", None),
+        ("https://login.example/reports/", None),
+        ("https://login.example/reports", Some("application")),
+        ("https://login.example", Some("application")),
+        ("https://reports.example/", Some("application")),
+    ] {
+        assert_eq!(faulty_setting(&with_application(url)), fault, "{url}");
+    }
+}
+
+#[test]
+fn only_allow_listed_destinations_pass() {
+    let config = with_application("https://login.example:8443/reports/");
+    for next in ["https://login.example:8443/reports/a?b=c", "/dms/users?q=1"] {
+        assert_eq!(config.allowed_destination(next).as_deref(), Some(next));
+    }
+    for next in [
+        "",
+        "//other.example/account",
+        "/\\other.example/account",
+        "/.//other.example",
+        "https://login.example@other.example/account",
+        "https://login.example.other.example/account",
+        "https://login.example:8443/reports/../admin",
+        "https://login.example:8443/reports/%2e%2e/admin",
+        "https://login.example:8443/reports-old/",
+        "javascript:alert(1)",
+        &format!("/account?{}", "a".repeat(2000)),
+    ] {
+        assert_eq!(config.allowed_destination(next), None, "{next}");
+    }
+}
+
+#[test]
+fn the_client_is_the_nearest_hop_that_is_not_a_trusted_proxy() {
+    let proxies = proxies(&["10.0.0.0/24", "fd00::1"]);
+    for (peer, header, client) in [
+        ("192.0.2.1", "198.51.100.1", "192.0.2.1"),
+        ("10.0.0.1", "203.0.113.9, 192.0.2.1, 10.0.0.2", "192.0.2.1"),
+        ("::ffff:10.0.0.1", "192.0.2.1:4711", "192.0.2.1"),
+        ("fd00::1", "é, 2001:db8::1", "2001:db8::1"),
+        ("10.0.0.1", "192.0.2.1, unknown", "10.0.0.1"),
+        ("10.0.1.1", "192.0.2.1", "10.0.1.1"),
+    ] {
+        let mut headers = HeaderMap::new();
+        headers.insert("x-forwarded-for", header.as_bytes().try_into().unwrap());
+        let found = proxies.client_address(peer.parse().unwrap(), &headers);
+        assert_eq!(found.to_string(), client, "{peer} {header}");
+    }
+    assert!(Network::try_from("0.0.0.0/0".to_owned()).is_err());
+}
+
+#[test]
+fn a_misspelt_key_is_reported_with_its_line() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("portal.toml");
+    std::fs::write(&path, "listen = \"127.0.0.1:0\"\npublik_url = \"\"").unwrap();
+    let error = Config::load(&path).unwrap_err().to_string();
+    assert!(
+        error.contains("line 2: unknown field `publik_url`"),
+        "{error}"
+    );
+}

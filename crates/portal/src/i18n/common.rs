@@ -1,0 +1,66 @@
+//! Texts of the page layout and of error messages.
+
+crate::texts! {
+    /// Texts of the page layout and of error messages.
+    pub struct CommonTexts {
+        skip: "Skip to main content", "跳至主要內容";
+        area_users: "Participant login", "參與者登入";
+        area_admins: "Delegated administration", "獲授權管理員";
+        site_navigation: "Language and account", "語言及帳戶";
+        section_navigation: "Sections", "功能選單";
+        log_out: "Log out", "登出";
+        support: "Need help?", "需要協助？";
+        times_note: "All times are Hong Kong time.", "所有時間均為香港時間。";
+        banner_title: "Session at the secondary data centre.", "現正使用後備數據中心。";
+        banner: "Changes made now, including passwords and 2FA set-up, will not be carried forward to the next business day.", "現時所作的更改（包括密碼及雙重認證設定）不會保留至下一個營業日。";
+        error: "Error", "錯誤";
+        problem: "There is a problem", "未能完成";
+        reference: "Reference", "參考編號";
+        try_again: "Try again", "重試";
+        home: "Go to the start page", "返回首頁";
+        nav_account: "My account", "我的帳戶";
+        nav_users: "Users", "用戶";
+        nav_requests: "Requests", "申請";
+        nav_reviews: "Reviews", "覆核";
+        nav_readiness: "2FA readiness", "雙重認證進度";
+        nav_audit: "Audit", "審計紀錄";
+        method_card: "Smartcard", "智能卡";
+        method_otp: "One-time password", "一次性密碼";
+        channel_app: "Authenticator app", "驗證器應用程式";
+        channel_email: "E-mail", "電郵";
+
+        not_found_title: "Page not found", "找不到頁面";
+        not_found: "This page or record does not exist. Check the address.", "此頁面或紀錄不存在，請檢查網址。";
+        unavailable_title: "Service temporarily unavailable", "服務暫時未能使用";
+        unavailable: "The service is busy or is moving between data centres. Please try again in a moment.", "系統繁忙或正在切換數據中心，請稍後再試。";
+        outcome_unknown: "The service did not confirm the result. Check whether your change was made before you repeat it.", "系統未能確認結果。重試前，請先檢查更改是否已生效。";
+        internal: "The service could not complete your request. If this happens again, contact support.", "系統未能處理你的要求。如問題持續，請聯絡支援人員。";
+        form_rejected_title: "This form can no longer be used", "此表格已失效";
+        form_rejected: "Nothing was changed. Allow cookies for this site, then open the form again.", "系統並未作出任何更改。請允許本網站使用 Cookie，然後重新開啟表格。";
+        form_too_large: "The form is too large or did not arrive in time. Nothing was changed.", "表格內容過大或傳送逾時，系統並未作出任何更改。";
+        form_expired: "This form was open for too long, so nothing was changed. Please submit it again.", "此表格已逾時，系統並未作出任何更改。請重新提交。";
+        login_changed: "You logged in again in another tab, so nothing was changed. Check this page and submit it again.", "你已在另一分頁重新登入，系統並未作出任何更改。請核對本頁後重新提交。";
+        login_ended: "Your login has ended. Please log in again.", "你的登入已結束，請重新登入。";
+        incomplete: "Fill in all required fields.", "請填寫所有必填欄位。";
+
+        credentials_rejected: "The details you entered were not accepted. Check them and try again.", "你輸入的資料不正確，請檢查後重試。";
+        start_again: "That step has expired or was already completed. Please start again.", "此步驟已逾時或已完成，請重新開始。";
+        session_closed: "The service is closed at the moment. The start page shows when it opens.", "服務現已關閉，開放時間請參閱首頁。";
+        rate_limited: "There have been too many attempts. Wait a few minutes, then try again.", "嘗試次數過多，請於數分鐘後再試。";
+        too_many: "The limit for this action has been reached. Try again later.", "此操作已達次數上限，請稍後再試。";
+        wrong_portal: "This account uses the other login page. Users and delegated administrators log in separately.", "此帳戶須使用另一登入頁面。用戶與獲授權管理員須分開登入。";
+        bad_user_id: "Enter a valid user ID.", "請輸入有效的用戶識別碼。";
+        bad_value: "One of the values is not valid. Check the form and try again.", "部分資料無效，請檢查後重試。";
+        password_too_long: "The password is too long. Choose a shorter one.", "密碼過長，請另選較短的密碼。";
+        maker_is_checker: "Another administrator must do this, because you made the change.", "此更改由你提出，須由另一位管理員處理。";
+        issuer_chose_email: "You made or approved this user's e-mail address, so you cannot issue the code. Ask another administrator, or contact support.", "此用戶的電郵地址由你提出或批准，因此你不可發出啟動碼。請由另一位管理員處理，或聯絡支援人員。";
+        request_decided: "This request has already been decided or has expired.", "此申請已處理或已過期。";
+        account_changed: "The account has changed in the meantime. Check it and make a new request.", "帳戶資料已有變更，請核對後重新提出申請。";
+        id_taken: "This user ID is in use or was used before. Choose another.", "此用戶識別碼已被使用，請另選一個。";
+        already_so: "Nothing was changed, because this is already the case.", "現況已是如此，毋須更改。";
+        no_email: "This user has no registered e-mail address. Set one first.", "此用戶未有登記電郵地址，請先設定。";
+        not_set_up: "Two-factor authentication has not been set up for this account.", "此帳戶尚未設定雙重認證。";
+        not_allowed: "You are not allowed to do this.", "你無權進行此操作。";
+        refused: "The service refused this request.", "系統拒絕了此要求。";
+    }
+}

@@ -1,0 +1,136 @@
+//! Texts of the landing, login, set-up and account pages.
+
+crate::texts! {
+    /// Texts of the landing, login, set-up and account pages.
+    pub(crate) struct UserTexts {
+        proceed: "Continue", "繼續";
+        cancel: "Cancel", "取消";
+        start_again: "Start again", "重新開始";
+        step: "Step", "步驟";
+        user_id: "User ID", "用戶識別碼";
+        password: "Password", "密碼";
+        card_password: "Smartcard password", "智能卡密碼";
+
+        log_in: "Log in", "登入";
+        landing_lead: "Choose how you log in and which service you need.", "請選擇登入方式及所需服務。";
+        with_otp: "Login with OTP", "以一次性密碼登入";
+        with_card: "Login with smartcard", "以智能卡登入";
+        no_options: "No login method is available at the moment.", "現時沒有可用的登入方式。";
+        hours: "Service hours", "服務時間";
+        open: "Open", "開放中";
+        closed: "Closed", "已關閉";
+        closed_title: "The service is closed", "服務現已關閉";
+        opens_at: "It opens at", "下次開放時間：";
+        opens: "Opens", "開放";
+        closes: "Closes", "關閉";
+        centre: "Data centre", "數據中心";
+        no_session: "No session is scheduled.", "暫未安排服務時段。";
+        guides: "Guides and help", "指引及說明";
+        first_time: "First time, or after a reset?", "首次使用或剛重設帳戶？";
+        first_time_text: "Set up your password and one-time passwords before you log in with OTP.", "以一次性密碼登入前，請先設定密碼及一次性密碼。";
+        to_admins: "Login for delegated administrators", "獲授權管理員登入";
+        to_users: "Login for users", "用戶登入";
+        logged_in_as: "You are logged in as", "你已登入為";
+        go_to_account: "Go to my account", "前往我的帳戶";
+        forgot: "Forgot your password or lost your phone?", "忘記密碼或遺失電話？";
+        forgot_user: "Ask your firm's delegated administrator for a reset. Once it is approved, complete it here.", "請聯絡貴公司的獲授權管理員申請重設，獲批後在此完成設定。";
+        forgot_admin: "Contact support for a reset. Once it is approved, complete it here.", "請聯絡支援人員申請重設，獲批後在此完成設定。";
+        complete_reset: "Complete a reset", "完成重設";
+        option_gone: "That login method is not available. Choose another.", "該登入方式未能使用，請選擇其他方式。";
+
+        code_title: "Enter your one-time password", "輸入一次性密碼";
+        code: "One-time password", "一次性密碼";
+        code_hint: "Use the code in your authenticator app. If you chose e-mail, use the code that was just sent to you.", "請輸入驗證器應用程式顯示的驗證碼。如你選用電郵，請輸入剛收到的驗證碼。";
+        login_rejected: "The user ID, password or one-time password is not correct. Enter a new code, or start again to retype your password.", "用戶識別碼、密碼或一次性密碼不正確。請輸入新的驗證碼，或重新開始以再次輸入密碼。";
+        resend: "Send the e-mail again", "重新發送電郵";
+        resent: "If your details are correct and you use e-mail, a new code is on its way. Earlier codes no longer work.", "如資料正確而你選用電郵，新的驗證碼即將送達，之前的驗證碼將會失效。";
+        card_title: "Present your smartcard", "出示智能卡";
+        card_1: "Insert your smartcard into the reader.", "將智能卡插入讀卡器。";
+        card_2: "Continue, and choose your certificate when the browser asks.", "按「使用智能卡繼續」，並在瀏覽器提示時選擇你的證書。";
+        card_3: "Enter the card's PIN if you are asked for it.", "如有提示，請輸入智能卡的個人密碼。";
+        card_continue: "Continue with smartcard", "使用智能卡繼續";
+        card_not_offered: "Smartcards cannot be used in a browser here. Use another method, or contact support.", "此處未能透過瀏覽器使用智能卡。請使用其他方式，或聯絡支援人員。";
+        card_rejected: "The smartcard or the details you entered were not accepted.", "智能卡或你輸入的資料未獲接納。";
+
+        setup: "Set up two-factor authentication", "設定雙重認證";
+        setup_lead: "We will send an activation code to your registered e-mail address.", "系統會將啟動碼發送至你的登記電郵地址。";
+        setup_what: "What do you need to set up?", "你需要設定甚麼？";
+        setup_both: "Password and one-time passwords", "密碼及一次性密碼";
+        setup_both_hint: "The first time, or after both were reset.", "適用於首次設定，或兩者均已重設。";
+        setup_password: "A new password", "新密碼";
+        setup_password_hint: "After your password was reset.", "適用於密碼已重設。";
+        setup_channel: "A new phone or OTP method", "新電話或一次性密碼接收方式";
+        setup_channel_hint: "After your OTP method was reset.", "適用於接收方式已重設。";
+        send_code: "Send activation code", "發送啟動碼";
+        activation_title: "Confirm your identity", "核實身分";
+        activation_sent: "If this account can be set up, a code has been sent to its registered e-mail address. If none arrives, contact your administrator or support.", "如此帳戶可以進行設定，啟動碼已發送至其登記電郵地址。如未有收到，請聯絡你的管理員或支援人員。";
+        activation_code: "Activation code from the e-mail", "電郵內的啟動碼";
+        proof: "Second proof of identity", "第二項身分證明";
+        proof_card_password: "I know my smartcard password", "我知道智能卡密碼";
+        proof_card: "I have my smartcard with me", "我持有智能卡";
+        proof_half: "I have no smartcard", "我沒有智能卡";
+        second_half: "Code from your administrator", "管理員提供的啟動碼";
+        channel: "How do you want to get one-time passwords?", "你想如何接收一次性密碼？";
+        channel_app_hint: "Recommended. Works without a network connection.", "建議使用，毋須網絡連線。";
+        channel_email_hint: "Codes go to your registered address.", "驗證碼會發送至你的登記電郵地址。";
+        finish_title: "Finish the set-up", "完成設定";
+        scan: "Scan this QR code with your authenticator app.", "請用驗證器應用程式掃描此二維碼。";
+        qr_label: "QR code for your authenticator app", "驗證器應用程式的二維碼";
+        type_key: "Cannot scan it? Enter this key in the app:", "無法掃描？請在應用程式輸入此密鑰：";
+        open_app: "Open in an app on this device", "以本裝置的應用程式開啟";
+        code_from_app: "Enter the code that the app now shows.", "請輸入應用程式現時顯示的驗證碼。";
+        code_from_mail: "Enter the code in the e-mail that was just sent to you.", "請輸入剛發送給你的電郵內的驗證碼。";
+        current_password: "Current password", "現有密碼";
+        otp_password: "Password for OTP login", "一次性密碼登入所用的密碼";
+        new_password: "New password", "新密碼";
+        repeat_password: "Repeat the new password", "再次輸入新密碼";
+        passwords_differ: "The two new passwords are not the same.", "兩次輸入的新密碼不相同。";
+        finish: "Finish", "完成";
+        setup_done: "Set-up is complete. You can now log in with OTP. If you use an app, wait for its next code.", "設定完成，你現在可以一次性密碼登入。如使用應用程式，請等候下一個驗證碼。";
+
+        account: "My account", "我的帳戶";
+        not_available: "Function not available", "功能未能使用";
+        not_available_text: "Your login succeeded and your connectivity test is complete. Business functions are closed in this session.", "你已成功登入並完成連接測試。本時段不提供業務功能。";
+        setup_needed: "You have not set up two-factor authentication yet.", "你尚未設定雙重認證。";
+        this_login: "This login", "本次登入";
+        participant: "Participant", "參與者";
+        method: "Method", "登入方式";
+        access: "Access", "可用服務";
+        ends: "Ends by", "最遲結束時間";
+        started: "Started", "登入時間";
+        scope_online: "Online functions", "網上功能";
+        scope_reports: "Overnight report download", "下載隔夜報表";
+        scope_security: "Security management", "保安管理";
+        applications: "Applications", "應用系統";
+        security: "Security", "保安設定";
+        change_password: "Change password", "更改密碼";
+        change_password_hint: "Your other logins will end.", "你的其他登入將會結束。";
+        change_card_password: "This changes your smartcard password. Your password for OTP login stays the same.", "此操作會更改智能卡密碼，一次性密碼登入所用的密碼維持不變。";
+        change_otp_password: "This changes your password for OTP login. A smartcard password stays the same.", "此操作會更改一次性密碼登入所用的密碼，智能卡密碼維持不變。";
+        password_changed: "Your password has been changed.", "密碼已更改。";
+        why: "Why are you changing it?", "更改原因";
+        why_routine: "Routine change", "例行更改";
+        why_lost: "It is lost, or somebody else may have it", "已遺失或可能外洩";
+        change_channel: "Change OTP method", "更改一次性密碼接收方式";
+        change_channel_hint: "Move to a new phone, or switch between app and e-mail.", "轉用新電話，或切換應用程式與電郵。";
+        change_channel_lead: "First confirm your identity with the method you logged in with. Then choose the new one.", "請先以本次登入所用的方式核實身分，然後選擇新的接收方式。";
+        channel_changed: "Your OTP method has been changed.", "一次性密碼接收方式已更改。";
+        logins: "Active logins", "現有登入";
+        logins_hint: "See where you are logged in, and end logins.", "查看及結束你的登入。";
+        action: "Action", "操作";
+        end: "End", "結束";
+        end_all: "End all logins", "結束所有登入";
+        login_was_ended: "The login has been ended.", "該登入已結束。";
+        logged_out: "You have logged out.", "你已登出。";
+        logged_out_here: "You are logged out of this browser. The service could not be reached, so it will end the login when it times out.", "你已從此瀏覽器登出。由於未能連接系統，該登入將於逾時後結束。";
+
+        step_up_title: "Confirm it is you", "再次核實身分";
+        step_up_channel: "You are about to change your OTP method.", "你即將更改一次性密碼接收方式。";
+        step_up_approve: "You are about to approve a request for", "你即將批准以下用戶的申請：";
+        step_up_issue: "You are about to issue an activation code for", "你即將向以下用戶發出啟動碼：";
+        step_up_hint: "Each code works once. If you have just used one, wait for the next.", "每個驗證碼只可使用一次。如剛使用過，請等候下一個。";
+        confirm: "Confirm", "確認";
+        approved: "The request has been approved and carried out.", "申請已獲批准並已執行。";
+        code_issued: "Give this code to the user by voice, never by e-mail. It is shown only once.", "請以口頭方式將此啟動碼告知用戶，切勿使用電郵。此碼只會顯示一次。";
+    }
+}

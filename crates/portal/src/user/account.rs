@@ -1,0 +1,199 @@
+//! One's own account: overview, password change, active logins and logout.
+
+use askama::Template;
+use axum::response::Response;
+use proto::account::v1::ChangeReason;
+use proto::auth::v1::{
+    ChangePasswordRequest, EndOwnTokensRequest, ListOwnTokensRequest, LogoutRequest,
+};
+
+use super::flow::Flow;
+use super::landing::Link;
+use crate::i18n::UserTexts;
+use crate::web::{Failure, Login, Notice, Reply, Tone, Visit, Width, format};
+
+#[derive(Template)]
+#[template(path = "user/account.html")]
+struct AccountPage<'a> {
+    v: &'a Visit,
+    t: &'a UserTexts,
+    login: &'a Login,
+    method: &'a str,
+    access: String,
+    applications: Vec<Link<'a>>,
+}
+
+#[derive(Template)]
+#[template(path = "user/password.html")]
+struct PasswordPage<'a> {
+    v: &'a Visit,
+    t: &'a UserTexts,
+    login: &'a Login,
+    rules: &'a str,
+}
+
+#[derive(Template)]
+#[template(path = "user/logins.html")]
+struct LoginsPage<'a> {
+    v: &'a Visit,
+    t: &'a UserTexts,
+    rows: Vec<LoginRow<'a>>,
+}
+
+struct LoginRow<'a> {
+    id: &'a str,
+    started: String,
+    ends: String,
+    method: &'a str,
+    access: String,
+    current: bool,
+}
+
+pub(super) async fn show(v: Visit) -> Reply {
+    let login = v.login().await?;
+    let (t, common) = (UserTexts::get(v.language()), v.common());
+    let applications = v.config().applications.iter();
+    let applications = applications
+        .filter(|known| {
+            login.functions_open && login.scopes.iter().any(|id| id == known.scope.id())
+        })
+        .map(|known| Link {
+            url: known.url.to_string(),
+            label: known.name.get(v.language()),
+            hint: "",
+        });
+    let page = AccountPage {
+        v: &v,
+        t,
+        login: &login,
+        method: if login.by_card {
+            common.method_card
+        } else {
+            common.method_otp
+        },
+        access: scope_names(&v, &login.scopes),
+        applications: applications.collect(),
+    };
+    v.page(t.account, Width::Wide, &page).await
+}
+
+pub(super) async fn show_password(v: Visit) -> Reply {
+    let t = UserTexts::get(v.language());
+    let (login, rules) = (v.login().await?, password_rules(&v).await);
+    let page = PasswordPage {
+        v: &v,
+        t,
+        login: &login,
+        rules: &rules,
+    };
+    v.page(t.change_password, Width::Narrow, &page).await
+}
+
+pub(super) async fn change_password(v: Visit) -> Reply {
+    let login = v.login().await?;
+    let request = ChangePasswordRequest {
+        current_password: v.field("current_password").to_owned(),
+        new_password: new_password(&v)?,
+        reason: change_reason(&v)?.into(),
+        ..Default::default()
+    };
+    v.call_as(&login.token, request).await?;
+    let text = UserTexts::get(v.language()).password_changed;
+    Ok(v.done(&format!("{}/account", v.base()), text))
+}
+
+pub(super) async fn show_logins(v: Visit) -> Reply {
+    let (login, t) = (v.login().await?, UserTexts::get(v.language()));
+    // The largest page. The cluster allows an account far fewer tokens.
+    let request = ListOwnTokensRequest {
+        page_size: 200,
+        ..Default::default()
+    };
+    let tokens = v.call_as(&login.token, request).await?.tokens;
+    let rows = tokens.iter().map(|token| LoginRow {
+        id: &token.token_id,
+        started: format::time(token.create_time),
+        ends: format::time(token.expire_time),
+        method: format::method(v.common(), token.method(), token.channel()),
+        access: scope_names(&v, &token.scopes),
+        current: token.current,
+    });
+    let rows = rows.collect();
+    v.page(t.logins, Width::Wide, &LoginsPage { v: &v, t, rows })
+        .await
+}
+
+pub(super) async fn end_login(v: Visit) -> Reply {
+    let (login, t) = (v.login().await?, UserTexts::get(v.language()));
+    let chosen = v.required("end")?;
+    let all = chosen == "all";
+    let request = EndOwnTokensRequest {
+        token_id: if all { String::new() } else { chosen },
+        ..Default::default()
+    };
+    v.call_as(&login.token, request).await?;
+    Ok(if all {
+        leave(&v, Notice::new(Tone::Good, t.logged_out))
+    } else {
+        v.done(&format!("{}/account/logins", v.base()), t.login_was_ended)
+    })
+}
+
+/// Removes the cookie even if the cluster cannot be reached.
+pub(super) async fn log_out(v: Visit) -> Response {
+    let t = UserTexts::get(v.language());
+    let mut notice = Notice::new(Tone::Good, t.logged_out);
+    if let Some(cookie) = v.login_cookie()
+        && let Err(failure) = v.call_as(&cookie.token, LogoutRequest::default()).await
+        && !matches!(failure, Failure::LoginRequired)
+    {
+        failure.log();
+        notice = Notice::new(Tone::Warning, t.logged_out_here);
+    }
+    leave(&v, notice)
+}
+
+fn leave(v: &Visit, notice: Notice) -> Response {
+    v.remove_login_cookie();
+    Flow::finish_all(v);
+    v.redirect_with(v.home(), notice)
+}
+
+fn scope_names(v: &Visit, scopes: &[String]) -> String {
+    let t = UserTexts::get(v.language());
+    let names = scopes.iter().map(|scope| match scope.as_str() {
+        "online-functions" => t.scope_online,
+        "overnight-report-download" => t.scope_reports,
+        "security-management" => t.scope_security,
+        other => other,
+    });
+    names
+        .collect::<Vec<_>>()
+        .join(v.language().pick(", ", "、"))
+}
+
+pub(super) async fn password_rules(v: &Visit) -> String {
+    let info = v.config().cluster.info().await;
+    let text = info
+        .as_ref()
+        .and_then(|info| info.password_rules.as_ref()?.text.as_ref());
+    v.language().text(text).to_owned()
+}
+
+/// Returns the new password if it was typed the same twice. The cluster checks the rules.
+pub(super) fn new_password(v: &Visit) -> Result<String, Failure> {
+    if v.field("new_password") != v.field("repeat_password") {
+        return Err(Failure::Invalid(
+            UserTexts::get(v.language()).passwords_differ,
+        ));
+    }
+    v.required("new_password")
+}
+
+pub(crate) fn change_reason(v: &Visit) -> Result<ChangeReason, Failure> {
+    match v.field("why") {
+        "routine" => Ok(ChangeReason::Routine),
+        "lost" => Ok(ChangeReason::LostOrCompromised),
+        _ => Err(Failure::Invalid(v.common().incomplete)),
+    }
+}

@@ -1,0 +1,63 @@
+//! Replacing one's OTP channel. The step-up comes first, so no password has to wait in a cookie.
+
+use askama::Template;
+use proto::auth::v1::BeginReplaceChannelRequest;
+
+use super::account::change_reason;
+use super::flow::{EnrolmentKind, Flow, Operation, PendingEnrolment, Step};
+use super::setup::chosen_channel;
+use super::step_up;
+use crate::i18n::UserTexts;
+use crate::web::{Reply, Visit, Width};
+
+#[derive(Template)]
+#[template(path = "user/channel.html")]
+struct ChannelPage<'a> {
+    v: &'a Visit,
+    t: &'a UserTexts,
+    verified: bool,
+}
+
+async fn show(v: &Visit, verified: bool) -> Reply {
+    v.login().await?;
+    let t = UserTexts::get(v.language());
+    v.page(
+        t.change_channel,
+        Width::Narrow,
+        &ChannelPage { v, t, verified },
+    )
+    .await
+}
+
+pub(super) async fn show_start(v: Visit) -> Reply {
+    show(&v, false).await
+}
+
+pub(super) async fn show_choice(v: &Visit) -> Reply {
+    show(v, true).await
+}
+
+pub(super) async fn start(v: Visit) -> Reply {
+    let login = v.login().await?;
+    let origin = format!("{}/account/channel", v.base());
+    step_up::begin(&v, &login, Operation::ReplaceChannel, origin).await
+}
+
+pub(super) async fn choose(v: &Visit, flow: &Flow, step_up_id: &str) -> Reply {
+    let login = v.login().await?;
+    let request = BeginReplaceChannelRequest {
+        step_up_id: step_up_id.to_owned(),
+        channel: chosen_channel(v).into(),
+        reason: change_reason(v)?.into(),
+        current_password: v.field("current_password").to_owned(),
+        ..Default::default()
+    };
+    let begun = v.call_as(&login.token, request).await?;
+    let pending = PendingEnrolment {
+        id: begun.replacement_id,
+        kind: EnrolmentKind::Replacement,
+        user_id: login.user_id().to_owned(),
+        authenticator: begun.authenticator.map(Into::into),
+    };
+    flow.advance(v, Step::Enrol(pending))
+}

@@ -1,0 +1,99 @@
+//! Routes a request for a flow to the code for its current step.
+
+use axum::extract::Path;
+use axum::response::Response;
+use proto::auth::v1::{verify_factor_request, verify_step_up_request};
+
+use super::flow::{Flow, Step};
+use super::{channel, enrol, login, setup, step_up};
+use crate::i18n::UserTexts;
+use crate::web::{Failure, Notice, Reply, Tone, Visit, format};
+
+/// Shows the current step, or continues with a proof from the card listener.
+pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
+    let Some(flow) = Flow::load(&v, &id).filter(|flow| flow.area == v.area()) else {
+        return Ok(flow_is_gone(&v));
+    };
+    if !v.query("proof").is_empty() {
+        return accept_card(&v, &flow, v.query("proof").to_owned()).await;
+    }
+    match &flow.step {
+        Step::Login(pending) => login::show_factor(&v, &flow, pending).await,
+        Step::Activation(pending) => setup::show_activation(&v, &flow, pending).await,
+        Step::Enrol(pending) => enrol::show(&v, &flow, pending).await,
+        Step::StepUp(pending) => step_up::show(&v, &flow, pending).await,
+        Step::ChooseChannel { .. } => channel::show_choice(&v).await,
+    }
+}
+
+pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
+    let Some(flow) = Flow::load(&v, &id).filter(|flow| flow.area == v.area()) else {
+        return Ok(flow_is_gone(&v));
+    };
+    let reply = match (&flow.step, v.field("step")) {
+        (Step::Login(pending), "login") => {
+            let code = verify_factor_request::Factor::Code(v.required("code")?);
+            login::verify(&v, &flow, pending, code).await
+        }
+        (Step::Login(pending), "resend") => login::resend(&v, &flow, pending).await,
+        (Step::Activation(pending), "activation") => setup::submit(&v, &flow, pending).await,
+        (Step::Enrol(pending), "enrol") => enrol::confirm(&v, &flow, pending).await,
+        (Step::StepUp(pending), "step-up") => {
+            let code = verify_step_up_request::Factor::Code(v.required("code")?);
+            step_up::verify(&v, &flow, pending, code).await
+        }
+        (Step::ChooseChannel { step_up_id }, "channel") => {
+            channel::choose(&v, &flow, step_up_id).await
+        }
+        // Another tab has moved the flow on since this form was shown.
+        _ => Ok(v.redirect(&flow.url())),
+    };
+    match reply {
+        Err(failure) if failure.ends_flow() => Ok(flow.abort(&v, &failure, None)),
+        Err(failure) if matches!(flow.step, Step::Login(_)) => {
+            let text = UserTexts::get(v.language()).login_rejected;
+            Ok(v.failed(&flow.url(), &failure, Some(text)))
+        }
+        reply => reply,
+    }
+}
+
+/// Receives the browser from the card listener, and passes it to the flow's own area. A forwarded
+/// link ends here, because only the browser that began the flow has its cookie.
+pub(super) async fn card_return(v: Visit) -> Response {
+    match Flow::load(&v, v.query("state")) {
+        Some(flow) => v.redirect(&format::url(&flow.url(), &[("proof", v.query("proof"))])),
+        None => flow_is_gone(&v),
+    }
+}
+
+/// Always redirects, so that the proof does not stay in the address bar.
+async fn accept_card(v: &Visit, flow: &Flow, proof: String) -> Reply {
+    let reply = match &flow.step {
+        Step::Login(pending) if pending.card_url.is_some() => {
+            let factor = verify_factor_request::Factor::BrowserCardProof(proof);
+            login::verify(v, flow, pending, factor).await
+        }
+        Step::StepUp(pending) if pending.card_url.is_some() => {
+            let factor = verify_step_up_request::Factor::BrowserCardProof(proof);
+            step_up::verify(v, flow, pending, factor).await
+        }
+        Step::Activation(pending) => return setup::accept_card(v, flow, pending, proof).await,
+        Step::Login(_) | Step::StepUp(_) | Step::Enrol(_) | Step::ChooseChannel { .. } => {
+            Ok(v.redirect(&flow.url()))
+        }
+    };
+    // A card's challenge counts once, so the flow cannot be retried.
+    let text = UserTexts::get(v.language()).card_rejected;
+    reply.or_else(|failure: Failure| Ok(flow.abort(v, &failure, Some(text))))
+}
+
+/// After a login this is the back button or a second tab, which is no error.
+fn flow_is_gone(v: &Visit) -> Response {
+    let notice = Notice::new(Tone::Neutral, v.common().start_again);
+    match v.login_cookie() {
+        Some(_) if matches!(v.field("step"), "" | "login") => v.redirect(v.area().start()),
+        Some(_) => v.redirect_with(v.area().start(), notice),
+        None => v.redirect_with(v.home(), notice),
+    }
+}

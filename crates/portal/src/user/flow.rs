@@ -1,0 +1,225 @@
+//! The state of a multi-step flow, kept in an encrypted cookie.
+//!
+//! Each flow has its own cookie and URL, so tabs do not disturb each other. All steps of a flow
+//! share the URL, so the back button shows the current step instead of a stale form.
+
+use askama::Template;
+use axum::response::Response;
+use proto::auth::v1::{AuthenticatorEnrolment, CardChallenge};
+use serde::{Deserialize, Serialize};
+
+use crate::i18n::UserTexts;
+use crate::keys::random_id;
+use crate::web::{Area, Failure, Reply, Visit, Width, unix_seconds};
+
+const COOKIE_PREFIX: &str = "flow-";
+/// As long as an activation code is valid by default. The cluster ends most steps sooner.
+const LIFETIME_SECONDS: i64 = 30 * 60;
+/// Proxies limit the `Cookie` header, by default to 8 KiB in nginx.
+const FLOWS_MAX: usize = 4;
+const OTHER_FLOWS_BYTES_MAX: usize = 3000;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Flow {
+    pub(super) id: String,
+    pub(super) area: Area,
+    /// Where the person starts again.
+    pub(super) restart: String,
+    pub(super) step: Step,
+    saved: i64,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Step {
+    Login(PendingLogin),
+    Activation(PendingActivation),
+    Enrol(PendingEnrolment),
+    StepUp(PendingStepUp),
+    ChooseChannel { step_up_id: String },
+}
+
+/// Waits for the second factor.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct PendingLogin {
+    pub(super) login_id: String,
+    pub(super) user_id: String,
+    /// Set for a smartcard login.
+    pub(super) card_url: Option<String>,
+    pub(super) next: Option<String>,
+}
+
+/// Waits for the activation code and the second proof.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct PendingActivation {
+    pub(super) user_id: String,
+    pub(super) goal: SetupGoal,
+    pub(super) card_url: Option<String>,
+    /// The code and the channel, while the browser visits the card listener.
+    pub(super) awaiting_card: Option<(String, i32)>,
+}
+
+/// What the person says was reset. It selects the form's fields; the cluster decides what is set.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum SetupGoal {
+    Both,
+    Password,
+    Channel,
+}
+
+/// Waits for a code that proves the channel.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct PendingEnrolment {
+    pub(super) id: String,
+    pub(super) kind: EnrolmentKind,
+    pub(super) user_id: String,
+    pub(super) authenticator: Option<AuthenticatorKey>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum EnrolmentKind {
+    Setup(SetupGoal),
+    Replacement,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct AuthenticatorKey {
+    pub(super) uri: String,
+    pub(super) base32: String,
+}
+
+impl From<AuthenticatorEnrolment> for AuthenticatorKey {
+    fn from(enrolment: AuthenticatorEnrolment) -> Self {
+        Self {
+            uri: enrolment.otpauth_uri,
+            base32: enrolment.secret_base32,
+        }
+    }
+}
+
+/// Waits for the factor that the person logged in with.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct PendingStepUp {
+    pub(super) step_up_id: String,
+    pub(super) card_url: Option<String>,
+    pub(super) operation: Operation,
+}
+
+/// What a step-up is for. Names are resource names.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Operation {
+    ReplaceChannel,
+    Approve { request: String, account: String },
+    IssueCode { account: String },
+}
+
+#[derive(Template)]
+#[template(path = "user/card.html")]
+struct CardPage<'a> {
+    t: &'a UserTexts,
+    purpose: &'a str,
+    url: String,
+    restart: &'a str,
+}
+
+impl Flow {
+    /// Starts a flow and redirects to it. The oldest flows make room.
+    pub(super) fn start(v: &Visit, restart: String, step: Step) -> Reply {
+        let mut others: Vec<_> = cookie_names(v)
+            .map(|name| (v.load::<Self>(name).map(|flow| flow.saved), name))
+            .collect();
+        others.sort_unstable();
+        let mut bytes = 0;
+        for (count, (_, name)) in (1..).zip(others.into_iter().rev()) {
+            bytes += v.jar().get(name).map_or(0, str::len);
+            if count >= FLOWS_MAX || bytes > OTHER_FLOWS_BYTES_MAX {
+                v.jar().remove(name);
+            }
+        }
+        let flow = Self {
+            id: random_id().ok_or(Failure::Internal("the random source failed"))?,
+            area: v.area(),
+            restart,
+            step,
+            saved: unix_seconds(),
+        };
+        flow.save(v)
+    }
+
+    pub(super) fn load(v: &Visit, id: &str) -> Option<Self> {
+        let flow: Self = v.load(&format!("{COOKIE_PREFIX}{id}"))?;
+        (unix_seconds().saturating_sub(flow.saved) <= LIFETIME_SECONDS).then_some(flow)
+    }
+
+    /// Moves to another step and redirects to it.
+    pub(super) fn advance(&self, v: &Visit, step: Step) -> Reply {
+        let flow = Self {
+            id: self.id.clone(),
+            area: self.area,
+            restart: self.restart.clone(),
+            step,
+            saved: unix_seconds(),
+        };
+        flow.save(v)
+    }
+
+    fn save(&self, v: &Visit) -> Reply {
+        v.store(&self.cookie(), self, Some(LIFETIME_SECONDS))?;
+        Ok(v.redirect(&self.url()))
+    }
+
+    pub(super) fn finish(&self, v: &Visit) {
+        v.jar().remove(&self.cookie());
+    }
+
+    /// Ends the flow, and explains why on the page where it began.
+    pub(super) fn abort(&self, v: &Visit, failure: &Failure, text: Option<&str>) -> Response {
+        self.finish(v);
+        v.failed(&self.restart, failure, text)
+    }
+
+    /// Forgets all flows, so that the next person at this browser sees no authenticator key.
+    pub(super) fn finish_all(v: &Visit) {
+        cookie_names(v).for_each(|name| v.jar().remove(name));
+    }
+
+    pub(super) fn url(&self) -> String {
+        format!("{}/continue/{}", self.area.base(), self.id)
+    }
+
+    fn cookie(&self) -> String {
+        format!("{COOKIE_PREFIX}{}", self.id)
+    }
+
+    /// Shows the link to the node's card listener.
+    pub(super) async fn show_card(&self, v: &Visit, card_url: &str, purpose: &str) -> Reply {
+        let t = UserTexts::get(v.language());
+        let page = CardPage {
+            t,
+            purpose,
+            url: format!("{card_url}&state={}", self.id),
+            restart: &self.restart,
+        };
+        v.page(t.card_title, Width::Narrow, &page).await
+    }
+}
+
+fn cookie_names(v: &Visit) -> impl Iterator<Item = &str> {
+    v.jar()
+        .names()
+        .filter(|name| name.starts_with(COOKIE_PREFIX))
+}
+
+/// Returns the card listener's URL, if the node offers one.
+pub(super) fn card_url(challenge: Option<CardChallenge>) -> Option<String> {
+    Some(challenge?.browser_url).filter(|url| url.starts_with("https://"))
+}
+
+/// Returns the card listener's URL for a person who has no other way to continue.
+pub(super) fn required_card_url(
+    v: &Visit,
+    challenge: Option<CardChallenge>,
+) -> Result<String, Failure> {
+    card_url(challenge).ok_or(Failure::Invalid(
+        UserTexts::get(v.language()).card_not_offered,
+    ))
+}

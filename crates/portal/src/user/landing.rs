@@ -1,0 +1,90 @@
+//! The landing page: login options, session hours and help links.
+
+use askama::Template;
+use proto::account::v1::Method;
+use proto::auth::v1::ListLandingOptionsRequest;
+
+use crate::i18n::UserTexts;
+use crate::web::{Reply, Visit, Width, format};
+
+pub(super) struct Link<'a> {
+    pub(super) url: String,
+    pub(super) label: &'a str,
+    pub(super) hint: &'a str,
+}
+
+struct Hours<'a> {
+    opens: String,
+    closes: String,
+    centre: &'a str,
+}
+
+#[derive(Template)]
+#[template(path = "user/landing.html")]
+struct LandingPage<'a> {
+    v: &'a Visit,
+    t: &'a UserTexts,
+    open: bool,
+    hours: Option<Hours<'a>>,
+    logged_in: Option<&'a str>,
+    options: Vec<Link<'a>>,
+    links: Vec<Link<'a>>,
+}
+
+pub(super) async fn show(v: Visit) -> Reply {
+    let (language, config) = (v.language(), v.config());
+    let t = UserTexts::get(language);
+    let portal = v.area().portal().into();
+    let mut info = v.call(ListLandingOptionsRequest { portal }).await?;
+    let login = v.login().await.ok();
+
+    // A person on the way to an application is offered only the options that reach it.
+    let next = config
+        .allowed_destination(v.query("next"))
+        .unwrap_or_default();
+    let applications = config.applications.iter();
+    let target = applications
+        .filter(|known| next.starts_with(known.url.as_str()))
+        .max_by_key(|known| known.url.as_str().len());
+    if let Some(target) = target {
+        let reaches = |scope: &String| scope == target.scope.id();
+        info.options
+            .retain(|option| option.scopes.iter().any(reaches));
+    }
+    info.options
+        .sort_by_key(|option| option.method() == Method::Smartcard);
+
+    let login_path = format!("{}/login", v.base());
+    let options = info.options.iter().map(|option| Link {
+        url: format::url(&login_path, &[("option", &option.option), ("next", &next)]),
+        label: method_title(t, option.method()),
+        hint: language.text(option.label.as_ref()),
+    });
+    let links = info.links.iter().map(|link| Link {
+        url: link.url.clone(),
+        label: language.text(link.text.as_ref()),
+        hint: "",
+    });
+    let page = LandingPage {
+        v: &v,
+        t,
+        open: info.session.as_ref().is_some_and(|session| session.open),
+        hours: info.session.as_ref().map(|session| Hours {
+            opens: format::time(session.open_time),
+            closes: format::time(session.close_time),
+            centre: &session.centre,
+        }),
+        logged_in: login.as_ref().map(|login| login.user_id()),
+        options: options.collect(),
+        links: links.collect(),
+    };
+    v.page(t.log_in, Width::Wide, &page).await
+}
+
+pub(super) fn method_title(t: &UserTexts, method: Method) -> &'static str {
+    if method == Method::Smartcard {
+        t.with_card
+    } else {
+        t.with_otp
+    }
+}

@@ -1,0 +1,187 @@
+//! Logging in: user id and password, then a one-time password or a smartcard.
+//!
+//! The pages are the same whether or not the account exists and the password is right.
+
+use askama::Template;
+use axum::response::Response;
+use proto::account::v1::Method;
+use proto::auth::v1::verify_factor_request::Factor;
+use proto::auth::v1::{
+    BeginLoginRequest, LandingOption, ListLandingOptionsRequest, LogoutRequest, ResendCodeRequest,
+    VerifyFactorRequest,
+};
+
+use super::flow::{Flow, PendingLogin, Step, required_card_url};
+use super::landing::method_title;
+use crate::i18n::UserTexts;
+use crate::web::{Failure, LoginCookie, Notice, Reply, Tone, Visit, Width, format};
+
+#[derive(Template)]
+#[template(path = "user/login.html")]
+struct LoginPage<'a> {
+    v: &'a Visit,
+    t: &'a UserTexts,
+    title: &'a str,
+    access: &'a str,
+    password_label: &'a str,
+    by_card: bool,
+}
+
+#[derive(Template)]
+#[template(path = "user/code.html")]
+struct CodePage<'a> {
+    v: &'a Visit,
+    t: &'a UserTexts,
+    user_id: &'a str,
+    restart: &'a str,
+}
+
+pub(super) async fn show(v: Visit) -> Reply {
+    let t = UserTexts::get(v.language());
+    let Some(option) = chosen_option(&v).await? else {
+        return Ok(choose_again(&v));
+    };
+    let by_card = option.method() == Method::Smartcard;
+    let page = LoginPage {
+        v: &v,
+        t,
+        title: method_title(t, option.method()),
+        access: v.language().text(option.label.as_ref()),
+        password_label: if by_card { t.card_password } else { t.password },
+        by_card,
+    };
+    v.page(page.title, Width::Narrow, &page).await
+}
+
+pub(super) async fn begin(v: Visit) -> Reply {
+    let Some(option) = chosen_option(&v).await? else {
+        return Ok(choose_again(&v));
+    };
+    let user_id = v.required("user_id")?;
+    let request = BeginLoginRequest {
+        user_id: user_id.clone(),
+        option: option.option.clone(),
+        password: v.field("password").to_owned(),
+        ..Default::default()
+    };
+    let begun = v.call(request).await?;
+    let normalised = begun
+        .card_challenge
+        .as_ref()
+        .map(|challenge| challenge.user_id.clone());
+    let by_card = option.method() == Method::Smartcard;
+    let card_url = by_card.then(|| required_card_url(&v, begun.card_challenge));
+    let next = v.config().allowed_destination(v.query("next"));
+    // A long destination is left out, or the flow would not fit in its cookie.
+    let short_next = next.as_deref().filter(|next| next.len() <= 256);
+    let restart = format::url(
+        &format!("{}/login", v.base()),
+        &[
+            ("option", &option.option),
+            ("next", short_next.unwrap_or_default()),
+        ],
+    );
+    let pending = PendingLogin {
+        login_id: begun.login_id,
+        user_id: normalised.unwrap_or(user_id).chars().take(64).collect(),
+        card_url: card_url.transpose()?,
+        next,
+    };
+    Flow::start(&v, restart, Step::Login(pending))
+}
+
+pub(super) async fn show_factor(v: &Visit, flow: &Flow, pending: &PendingLogin) -> Reply {
+    if let Some(url) = &pending.card_url {
+        return flow.show_card(v, url, "").await;
+    }
+    let t = UserTexts::get(v.language());
+    let page = CodePage {
+        v,
+        t,
+        user_id: &pending.user_id,
+        restart: &flow.restart,
+    };
+    v.page(t.code_title, Width::Narrow, &page).await
+}
+
+pub(super) async fn resend(v: &Visit, flow: &Flow, pending: &PendingLogin) -> Reply {
+    let request = ResendCodeRequest {
+        login_id: pending.login_id.clone(),
+        ..Default::default()
+    };
+    v.call(request).await?;
+    let notice = Notice::new(Tone::Neutral, UserTexts::get(v.language()).resent);
+    Ok(v.redirect_with(&flow.url(), notice))
+}
+
+pub(super) async fn verify(
+    v: &Visit,
+    flow: &Flow,
+    pending: &PendingLogin,
+    factor: Factor,
+) -> Reply {
+    let request = VerifyFactorRequest {
+        login_id: pending.login_id.clone(),
+        factor: Some(factor),
+        ..Default::default()
+    };
+    let verified = match v.call(request).await {
+        Ok(verified) => verified,
+        // The factor was right, but the account may not log in here. Another code would not help.
+        Err(failure) if is_final(&failure) => return Ok(flow.abort(v, &failure, None)),
+        Err(failure) => return Err(failure),
+    };
+    flow.finish(v);
+    // The cookie of an earlier login is about to be overwritten, so nobody could end that login.
+    if let Some(earlier) = v.login_cookie()
+        && let Err(failure) = v.call_as(&earlier.token, LogoutRequest::default()).await
+    {
+        failure.log();
+    }
+    v.set_login_cookie(&LoginCookie {
+        token: verified.access_token,
+        account: verified.account,
+        scopes: verified.scopes,
+        needs_setup: verified.initiation_required,
+    })?;
+    let account = format!("{}/account", v.base());
+    Ok(v.redirect(match &pending.next {
+        _ if !verified.function_status.is_empty() => &account,
+        Some(next) => next,
+        None if verified.initiation_required => &account,
+        None => v.area().start(),
+    }))
+}
+
+fn is_final(failure: &Failure) -> bool {
+    [
+        "WRONG_PORTAL",
+        "NOT_ENROLLED",
+        "METHOD_OFF",
+        "PARTICIPANT_SUSPENDED",
+        "SESSION_CLOSED",
+    ]
+    .iter()
+    .any(|reason| failure.is(reason))
+}
+
+/// Returns the option in the URL, if this area offers it.
+async fn chosen_option(v: &Visit) -> Result<Option<LandingOption>, Failure> {
+    let options = match v.config().cluster.info().await {
+        Some(info) => info.options.clone(),
+        None => v.call(ListLandingOptionsRequest::default()).await?.options,
+    };
+    Ok(options
+        .into_iter()
+        .find(|option| option.option == v.query("option") && option.portal() == v.area().portal()))
+}
+
+fn choose_again(v: &Visit) -> Response {
+    let next = v.config().allowed_destination(v.query("next"));
+    let landing = format::url(v.home(), &[("next", &next.unwrap_or_default())]);
+    if v.query("option").is_empty() {
+        return v.redirect(&landing);
+    }
+    let text = UserTexts::get(v.language()).option_gone;
+    v.redirect_with(&landing, Notice::new(Tone::Warning, text))
+}

@@ -1,0 +1,113 @@
+//! Proving the second factor again before a sensitive operation, and then running the operation.
+
+use askama::Template;
+use proto::admin::v1::{ApproveChangeRequestRequest, IssueActivationCodeRequest};
+use proto::auth::v1::verify_step_up_request::Factor;
+use proto::auth::v1::{BeginStepUpRequest, StepUpAct, VerifyStepUpRequest};
+
+use super::flow::{Flow, Operation, PendingStepUp, Step, required_card_url};
+use crate::i18n::UserTexts;
+use crate::web::{Failure, Login, Notice, Reply, Tone, Visit, Width, format};
+
+#[derive(Template)]
+#[template(path = "user/step_up.html")]
+struct StepUpPage<'a> {
+    v: &'a Visit,
+    t: &'a UserTexts,
+    purpose: &'a str,
+    restart: &'a str,
+}
+
+/// Starts a step-up. `origin` is the page that shows the operation's result.
+pub(crate) async fn begin(v: &Visit, login: &Login, operation: Operation, origin: String) -> Reply {
+    let (act, resource) = match &operation {
+        Operation::ReplaceChannel => (StepUpAct::ReplaceChannel, ""),
+        Operation::Approve { request, .. } => (StepUpAct::ApproveChangeRequest, request.as_str()),
+        Operation::IssueCode { account } => (StepUpAct::IssueActivationCode, account.as_str()),
+    };
+    let request = BeginStepUpRequest {
+        act: act.into(),
+        resource: resource.to_owned(),
+        ..Default::default()
+    };
+    let begun = v.call_as(&login.token, request).await?;
+    let card_url = login
+        .by_card
+        .then(|| required_card_url(v, begun.card_challenge));
+    let pending = PendingStepUp {
+        step_up_id: begun.step_up_id,
+        card_url: card_url.transpose()?,
+        operation,
+    };
+    Flow::start(v, origin, Step::StepUp(pending))
+}
+
+pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingStepUp) -> Reply {
+    v.login().await?;
+    let t = UserTexts::get(v.language());
+    let about = |text, account| format!("{text} {}", format::last_segment(account));
+    let purpose = match &pending.operation {
+        Operation::ReplaceChannel => t.step_up_channel.to_owned(),
+        Operation::Approve { account, .. } => about(t.step_up_approve, account),
+        Operation::IssueCode { account } => about(t.step_up_issue, account),
+    };
+    if let Some(url) = &pending.card_url {
+        return flow.show_card(v, url, &purpose).await;
+    }
+    let page = StepUpPage {
+        v,
+        t,
+        purpose: &purpose,
+        restart: &flow.restart,
+    };
+    v.page(t.step_up_title, Width::Narrow, &page).await
+}
+
+pub(super) async fn verify(
+    v: &Visit,
+    flow: &Flow,
+    pending: &PendingStepUp,
+    factor: Factor,
+) -> Reply {
+    let login = v.login().await?;
+    let step_up_id = pending.step_up_id.clone();
+    let request = VerifyStepUpRequest {
+        step_up_id: step_up_id.clone(),
+        factor: Some(factor),
+        ..Default::default()
+    };
+    v.call_as(&login.token, request).await?;
+    let outcome = match &pending.operation {
+        Operation::ReplaceChannel => return flow.advance(v, Step::ChooseChannel { step_up_id }),
+        Operation::Approve { request, .. } => approve(v, &login, request).await,
+        Operation::IssueCode { account } => issue_code(v, &login, account).await,
+    };
+    flow.finish(v);
+    Ok(match outcome {
+        Ok(notice) => v.redirect_with(&flow.restart, notice),
+        Err(failure) => flow.abort(v, &failure, None),
+    })
+}
+
+async fn approve(v: &Visit, login: &Login, name: &str) -> Result<Notice, Failure> {
+    let request = ApproveChangeRequestRequest {
+        name: name.to_owned(),
+        ..Default::default()
+    };
+    v.call_as(&login.token, request).await?;
+    Ok(Notice::new(
+        Tone::Good,
+        UserTexts::get(v.language()).approved,
+    ))
+}
+
+async fn issue_code(v: &Visit, login: &Login, account: &str) -> Result<Notice, Failure> {
+    let request = IssueActivationCodeRequest {
+        name: account.to_owned(),
+        ..Default::default()
+    };
+    Ok(Notice {
+        secret: v.call_as(&login.token, request).await?.second_half,
+        ..Notice::new(Tone::Good, UserTexts::get(v.language()).code_issued)
+    })
+}

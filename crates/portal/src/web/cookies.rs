@@ -1,0 +1,101 @@
+//! Reading and writing the portal's `__Host-` cookies.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use axum::http::HeaderMap;
+use axum::http::header::{COOKIE, SET_COOKIE};
+use cookie::time::Duration;
+use cookie::{Cookie, SameSite};
+
+const PREFIX: &str = "__Host-tidemark-";
+
+/// The cookies of one request, and the changes for its response. Names exclude the prefix.
+#[derive(Default)]
+pub(crate) struct CookieJar {
+    received: BTreeMap<String, String>,
+    changed: Mutex<BTreeMap<String, Cookie<'static>>>,
+}
+
+impl CookieJar {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
+        let ours = pairs(headers).filter_map(|pair| {
+            let pair = str::from_utf8(pair).ok()?;
+            let (name, value) = pair.strip_prefix(PREFIX)?.split_once('=')?;
+            Some((name.to_owned(), value.to_owned()))
+        });
+        Self {
+            received: ours.collect(),
+            changed: Mutex::default(),
+        }
+    }
+
+    /// Returns the request's `Cookie` header without the portal's cookies.
+    pub(crate) fn foreign(headers: &HeaderMap) -> Vec<u8> {
+        let others = pairs(headers).filter(|pair| !pair.starts_with(PREFIX.as_bytes()));
+        others.collect::<Vec<_>>().join(b"; ".as_slice())
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.received.get(name).map(String::as_str)
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.received.keys().map(String::as_str)
+    }
+
+    /// Sets a cookie. Without a lifetime it ends when the browser closes.
+    pub(crate) fn set(&self, name: &str, value: String, lifetime_seconds: Option<i64>) {
+        let mut cookie = Cookie::build((format!("{PREFIX}{name}"), value))
+            .path("/")
+            .secure(true)
+            .http_only(true)
+            // `Strict` would drop the cookies on the way back from the card listener.
+            .same_site(SameSite::Lax)
+            .build();
+        cookie.set_max_age(lifetime_seconds.map(Duration::seconds));
+        let mut changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
+        changed.insert(name.to_owned(), cookie);
+    }
+
+    pub(crate) fn remove(&self, name: &str) {
+        if self.received.contains_key(name) {
+            self.set(name, String::new(), Some(0));
+        }
+    }
+
+    pub(super) fn write_to(&self, headers: &mut HeaderMap) {
+        let changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
+        for cookie in changed.values() {
+            if let Ok(value) = cookie.to_string().try_into() {
+                headers.append(SET_COOKIE, value);
+            }
+        }
+    }
+}
+
+/// Splits bytes, not text: another application's cookie need not be ASCII.
+fn pairs(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
+    let lines = headers.get_all(COOKIE).iter();
+    let pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    pairs.map(<[u8]>::trim_ascii)
+}
+
+/// This machine's time. It dates only forms and cookies; the cluster decides when a login ends.
+pub(crate) fn unix_seconds() -> i64 {
+    jiff::Timestamp::now().as_second()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_portals_cookies_are_separated_from_an_applications() {
+        let mut headers = HeaderMap::new();
+        let line = "a=é; __Host-tidemark-ccms=x;b=2".as_bytes();
+        headers.insert(COOKIE, line.try_into().unwrap());
+        assert_eq!(CookieJar::from_headers(&headers).get("ccms"), Some("x"));
+        assert_eq!(CookieJar::foreign(&headers), "a=é; b=2".as_bytes());
+    }
+}

@@ -1,0 +1,150 @@
+//! Why a request failed, and how that is explained to the person.
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use tonic::Code;
+
+use super::layout::{Notice, Tone};
+use crate::cluster::is_closed;
+use crate::i18n::{CommonTexts, Language};
+
+/// The result of a page's handler.
+pub type Reply = Result<Response, Failure>;
+
+/// A handler's error. A form is shown again with a message; any other request gets an error page.
+#[derive(Debug, Clone)]
+pub enum Failure {
+    /// The cluster rejected a call or could not be reached.
+    Cluster(Box<client::Error>),
+    /// The input is invalid. The text is in the visitor's language.
+    Invalid(&'static str),
+    /// The page needs a login, and there is no active one.
+    LoginRequired,
+    /// There is no such page.
+    NotFound,
+    /// A fault of the portal. The text goes to the log.
+    Internal(&'static str),
+}
+
+impl Failure {
+    /// Whether the cluster rejected the call with this reason.
+    pub(crate) fn is(&self, reason: &str) -> bool {
+        matches!(self, Self::Cluster(error) if error.is(reason))
+    }
+
+    /// Whether a multi-step flow cannot continue.
+    pub(crate) fn ends_flow(&self) -> bool {
+        matches!(self, Self::Cluster(error) if is_flow_over(error))
+    }
+
+    pub(super) fn status(&self) -> StatusCode {
+        match self {
+            Self::Cluster(error) if is_unavailable(error) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Cluster(error) if error.code() == Code::NotFound => StatusCode::NOT_FOUND,
+            Self::Cluster(error) if is_fault(error) => StatusCode::BAD_GATEWAY,
+            Self::Cluster(_) | Self::Invalid(_) => StatusCode::BAD_REQUEST,
+            Self::LoginRequired => StatusCode::UNAUTHORIZED,
+            Self::NotFound => StatusCode::NOT_FOUND,
+            Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        }
+    }
+
+    /// Logs what an operator should know. Ordinary rejections are in the cluster's audit.
+    pub(crate) fn log(&self) {
+        match self {
+            Self::Cluster(error) if is_unavailable(error) || is_fault(error) => tracing::warn!(
+                reason = error.reason(),
+                reference = error.metadata("reference"),
+                %error,
+                "a call to the cluster failed"
+            ),
+            Self::Internal(fault) => tracing::error!(fault, "a page failed"),
+            Self::Cluster(_) | Self::Invalid(_) | Self::LoginRequired | Self::NotFound => {}
+        }
+    }
+
+    /// Explains the failure. `submitted` is set if the request was meant to change something.
+    pub(super) fn notice(&self, language: Language, submitted: bool) -> Notice {
+        let texts = CommonTexts::get(language);
+        match self {
+            Self::Cluster(error) => Notice {
+                reference: error.metadata("reference").unwrap_or_default().to_owned(),
+                ..Notice::new(Tone::Bad, explain(error, language, submitted))
+            },
+            Self::Invalid(text) => Notice::new(Tone::Bad, text),
+            Self::LoginRequired => Notice::new(Tone::Neutral, texts.login_ended),
+            Self::NotFound => Notice::new(Tone::Bad, texts.not_found),
+            Self::Internal(_) => Notice::new(Tone::Bad, texts.internal),
+        }
+    }
+}
+
+impl From<client::Error> for Failure {
+    fn from(error: client::Error) -> Self {
+        if error.is("TOKEN_EXPIRED") {
+            Self::LoginRequired
+        } else {
+            Self::Cluster(Box::new(error))
+        }
+    }
+}
+
+/// Leaves the failure in the response. The page middleware renders it in the visitor's language.
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        (self.status(), axum::Extension(self)).into_response()
+    }
+}
+
+fn is_unavailable(error: &client::Error) -> bool {
+    error.is_transient() || error.is("CENTRE_NOT_SERVING") || error.is("HASHING_QUEUE_FULL")
+}
+
+/// Whether the cause is a bug or the portal's configuration, not the person's input.
+fn is_fault(error: &client::Error) -> bool {
+    let misconfigured = |reason: &str| {
+        let prefixes = ["CALLER_", "CERTIFICATE_", "PORTAL_", "REQUEST_"];
+        prefixes.iter().any(|prefix| reason.starts_with(prefix))
+    };
+    error.code() == Code::Internal || error.reason().is_none_or(misconfigured)
+}
+
+fn is_flow_over(error: &client::Error) -> bool {
+    matches!(
+        error.reason(),
+        Some("PROCEDURE_ENDED" | "ALREADY_DONE" | "LINE_CHANGED" | "STEP_UP_REQUIRED")
+    )
+}
+
+/// Returns the portal's own wording if it has one, and otherwise the cluster's.
+fn explain(error: &client::Error, language: Language, submitted: bool) -> &str {
+    let texts = CommonTexts::get(language);
+    match error.reason().unwrap_or_default() {
+        _ if error.outcome_unknown() && submitted => texts.outcome_unknown,
+        _ if is_unavailable(error) => texts.unavailable,
+        _ if is_closed(error) => texts.session_closed,
+        _ if is_fault(error) => texts.internal,
+        _ if is_flow_over(error) => texts.start_again,
+        _ if error.code() == Code::NotFound => texts.not_found,
+        "CREDENTIALS_REJECTED" => texts.credentials_rejected,
+        "RATE_LIMITED" => texts.rate_limited,
+        "TOO_MANY" => texts.too_many,
+        "WRONG_PORTAL" => texts.wrong_portal,
+        "MALFORMED_USER_ID" => texts.bad_user_id,
+        "PASSWORD_TOO_LONG" => texts.password_too_long,
+        "MAKER_IS_CHECKER" => texts.maker_is_checker,
+        "ISSUER_CHOSE_EMAIL" => texts.issuer_chose_email,
+        "CHANGE_REQUEST_DECIDED" | "CHANGE_REQUEST_EXPIRED" => texts.request_decided,
+        "CHANGE_REQUEST_OUTDATED" | "ETAG_MISMATCH" => texts.account_changed,
+        "ACCOUNT_EXISTS" | "ID_USED_BEFORE" => texts.id_taken,
+        "ALREADY_SO" => texts.already_so,
+        "NO_EMAIL" => texts.no_email,
+        "INITIATION_REQUIRED" => texts.not_set_up,
+        "NOT_ALLOWED" | "OTHER_PARTICIPANT" => texts.not_allowed,
+        reason if reason.starts_with("MALFORMED_") => texts.bad_value,
+        _ => language.pick(
+            error.message(),
+            error.localised_message().unwrap_or(texts.refused),
+        ),
+    }
+}

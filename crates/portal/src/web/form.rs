@@ -1,0 +1,94 @@
+//! Form fields, and the token that protects a form against cross-site request forgery.
+
+use std::collections::BTreeMap;
+
+use axum::http::HeaderMap;
+use serde::{Deserialize, Serialize};
+use url::Url;
+
+const LIFETIME_SECONDS: i64 = 3600;
+/// The fields that are refilled after an error. No password or one-time password is among them.
+const KEPT_FIELDS: [&str; 10] = [
+    "user_id",
+    "goal",
+    "proof",
+    "channel",
+    "why",
+    "method",
+    "activation_code",
+    "title",
+    "email",
+    "reason",
+];
+/// Keeps the refilled values small enough for a cookie.
+const KEPT_BYTES_MAX: usize = 1200;
+
+/// The decoded fields of a form or a query string.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Fields(BTreeMap<String, String>);
+
+impl Fields {
+    pub(super) fn parse(encoded: &[u8]) -> Self {
+        Self(url::form_urlencoded::parse(encoded).into_owned().collect())
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    /// Returns the fields to refill the form with.
+    pub(super) fn kept(&self) -> Self {
+        let mut room = KEPT_BYTES_MAX;
+        let kept = KEPT_FIELDS.into_iter().filter_map(|name| {
+            let value = self.get(name)?;
+            room = room.checked_sub(serde_json::to_string(value).ok()?.len())?;
+            Some((name.to_owned(), value.to_owned()))
+        });
+        Self(kept.collect())
+    }
+}
+
+/// The contents of a form's hidden `form` field, before encryption.
+#[derive(Serialize, Deserialize)]
+pub(super) struct FormToken {
+    /// Must equal the browser's id cookie.
+    pub(super) browser: String,
+    /// Identifies the login that the page was shown to; empty if there was none.
+    pub(super) login: String,
+    /// The page that holds the form. An error leads back to it.
+    pub(super) page: String,
+    pub(super) issued: i64,
+}
+
+impl FormToken {
+    pub(super) const PURPOSE: &str = "form";
+
+    pub(super) fn is_expired(&self, now: i64) -> bool {
+        now.saturating_sub(self.issued) > LIFETIME_SECONDS
+    }
+}
+
+/// Whether the browser reports that another origin sent the request. An application on another
+/// port shares the portal's cookies, so "same site" is not enough.
+pub(super) fn is_cross_origin(headers: &HeaderMap, portal: &Url) -> bool {
+    match (headers.get("sec-fetch-site"), headers.get("origin")) {
+        (Some(site), _) => site != "same-origin" && site != "none",
+        (None, Some(origin)) => *origin != portal.origin().ascii_serialization(),
+        (None, None) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passwords_codes_and_oversized_values_are_not_kept() {
+        let body = format!("user_id=a+b&password=p&code=1&reason={}", "%00".repeat(300));
+        let kept = Fields::parse(body.as_bytes()).kept();
+        assert_eq!(
+            serde_json::to_string(&kept).unwrap(),
+            r#"{"user_id":"a b"}"#
+        );
+    }
+}

@@ -1,0 +1,132 @@
+//! The frame around every page: header, navigation, banner, notice and footer.
+
+use askama::Template;
+use serde::{Deserialize, Serialize};
+
+use super::assets::Assets;
+use crate::i18n::{CommonTexts, Language};
+
+/// The width of a page's content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Width {
+    /// For a single form.
+    Narrow,
+    /// For tables and columns.
+    Wide,
+}
+
+/// The colour of a notice or a status tag.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Tone {
+    /// Plain information.
+    Neutral,
+    /// Success.
+    Good,
+    /// Needs attention.
+    Warning,
+    /// An error.
+    Bad,
+}
+
+impl Tone {
+    /// The CSS class for `.notice` and `.tag`.
+    #[must_use]
+    pub fn class(self) -> &'static str {
+        match self {
+            Self::Neutral => "neutral",
+            Self::Good => "good",
+            Self::Warning => "warn",
+            Self::Bad => "bad",
+        }
+    }
+}
+
+/// A message at the top of the next page.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Notice {
+    pub(crate) tone: Tone,
+    pub(crate) text: String,
+    /// The cluster's reference of an error, for support.
+    pub(crate) reference: String,
+    /// An activation code to show once.
+    pub(crate) secret: String,
+}
+
+impl Notice {
+    /// Creates a notice. The text is cut so that it fits in a cookie.
+    #[must_use]
+    pub fn new(tone: Tone, text: &str) -> Self {
+        Self {
+            tone,
+            text: text.chars().take(300).collect(),
+            reference: String::new(),
+            secret: String::new(),
+        }
+    }
+}
+
+pub(super) struct HeaderUser<'a> {
+    pub(super) id: &'a str,
+    pub(super) base: &'a str,
+    pub(super) form_token: &'a str,
+}
+
+pub(super) struct Section {
+    pub(super) url: &'static str,
+    pub(super) label: &'static str,
+    pub(super) current: bool,
+}
+
+/// A whole HTML page. Render it with [`askama::Template::render`].
+#[derive(Template)]
+#[template(path = "layout.html")]
+pub struct Layout<'a> {
+    /// Shown under the brand's name.
+    pub subtitle: &'a str,
+    /// Where the logo leads.
+    pub home: &'a str,
+    /// Where the language switch leads. Default: `?lang=` and the other language's tag.
+    pub other_language_url: String,
+    /// Shows the banner of a session at the secondary centre.
+    pub on_branch: bool,
+    /// The support contact in the footer.
+    pub support: &'a str,
+    pub(super) narrow: bool,
+    pub(super) notice: Option<&'a Notice>,
+    pub(super) user: Option<HeaderUser<'a>>,
+    pub(super) sections: Vec<Section>,
+    language: Language,
+    c: &'static CommonTexts,
+    brand: &'a str,
+    asset_version: &'a str,
+    title: &'a str,
+    body: &'a str,
+}
+
+impl<'a> Layout<'a> {
+    /// Frames `body`, which is inserted as HTML and must come from an escaping template.
+    #[must_use]
+    pub fn new(assets: &'a Assets, language: Language, title: &'a str, body: &'a str) -> Self {
+        Self {
+            subtitle: "",
+            home: "/",
+            other_language_url: format!("?lang={}", language.other().tag()),
+            on_branch: false,
+            support: "",
+            narrow: false,
+            notice: None,
+            user: None,
+            sections: Vec::new(),
+            language,
+            c: CommonTexts::get(language),
+            brand: assets.brand.name.get(language),
+            asset_version: &assets.version,
+            title,
+            body,
+        }
+    }
+
+    fn has_error(&self) -> bool {
+        self.notice.is_some_and(|notice| notice.tone == Tone::Bad)
+    }
+}

@@ -1,0 +1,195 @@
+//! What happens around every handler: form checks, error pages, cookies and security headers.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, RETRY_AFTER};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+
+use super::cookies::unix_seconds;
+use super::failure::Failure;
+use super::form::is_cross_origin;
+use super::format;
+use super::layout::{Notice, Tone, Width};
+use super::site::Site;
+use super::visit::Visit;
+use crate::i18n::CommonTexts;
+use crate::keys::fingerprint;
+
+const FORM_BYTES_MAX: usize = 16 * 1024;
+const FORM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The address at the other end of the connection, as a request extension.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PeerAddress(pub(crate) IpAddr);
+
+#[derive(Template)]
+#[template(path = "error.html")]
+struct ErrorPage<'a> {
+    c: &'a CommonTexts,
+    title: &'a str,
+    text: &'a str,
+    reference: &'a str,
+    retry: Option<String>,
+    home: &'a str,
+}
+
+/// Runs a page's handler. No POST reaches a handler without a valid form token.
+pub(crate) async fn handle_page(
+    State(site): State<Arc<Site>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let (mut parts, body) = request.into_parts();
+    let body = tokio::time::timeout(FORM_TIMEOUT, to_bytes(body, FORM_BYTES_MAX)).await;
+    let body = body.ok().and_then(Result::ok);
+    let is_form = !parts.method.is_safe();
+    let form = body.clone().filter(|_| is_form).unwrap_or_default();
+    let visit = parts.extensions.get::<PeerAddress>().and_then(|peer| {
+        let address = site
+            .config
+            .trusted_proxies
+            .client_address(peer.0, &parts.headers);
+        Visit::new(Arc::clone(&site), &parts, address, &form)
+    });
+    let Some(visit) = visit else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
+    if is_form && let Some(refusal) = check_form(&visit, &parts.headers, body.is_some()).await {
+        return with_cookies(&visit, refusal);
+    }
+
+    // The form token in the body is unique to one browser and one rendering of the page. The card
+    // listener's redirect is a GET, but spends a proof, so its flow cookie stands in for the token.
+    let url = parts.uri.to_string();
+    let key = if is_form {
+        Some(fingerprint(&[url.as_bytes(), &form]))
+    } else if parts.uri.path().contains("/continue/") && !visit.query("proof").is_empty() {
+        let flow = format!("flow-{}", format::last_segment(parts.uri.path()));
+        let cookie = visit.jar().get(&flow);
+        cookie.map(|cookie| fingerprint(&[url.as_bytes(), cookie.as_bytes()]))
+    } else {
+        None
+    };
+    parts.extensions.insert(visit.clone());
+    let request = Request::from_parts(parts, Body::from(form));
+    let handler = Box::pin(async move {
+        let mut response = next.run(request).await;
+        if let Some(failure) = response.extensions_mut().remove::<Failure>() {
+            response = report(&visit, &failure).await;
+        }
+        with_cookies(&visit, response)
+    });
+    match key {
+        Some(key) => site.duplicates.run_once(key, handler).await,
+        None => handler.await,
+    }
+}
+
+/// Returns the response for a form that must not reach its handler.
+async fn check_form(visit: &Visit, headers: &HeaderMap, complete: bool) -> Option<Response> {
+    let texts = visit.common();
+    let foreign = is_cross_origin(headers, &visit.config().public_url);
+    let (status, text) = match visit.submitted() {
+        _ if !complete => (StatusCode::PAYLOAD_TOO_LARGE, texts.form_too_large),
+        Some(token) if !foreign => {
+            // Logging out must work from a page of any age.
+            let is_logout = visit.url_without_language().ends_with("/logout");
+            let expired = token.is_expired(unix_seconds()) && !is_logout;
+            let notice = || Notice::new(Tone::Bad, texts.form_expired);
+            return expired.then(|| visit.redirect_with(&token.page, notice()));
+        }
+        _ => (StatusCode::FORBIDDEN, texts.form_rejected),
+    };
+    let notice = Notice::new(Tone::Bad, text);
+    Some(error_page(visit, status, texts.form_rejected_title, &notice).await)
+}
+
+async fn report(visit: &Visit, failure: &Failure) -> Response {
+    let form_page = visit.submitted().map(|token| token.page.clone());
+    if matches!(failure, Failure::LoginRequired) {
+        let page = form_page.unwrap_or_else(|| visit.url_without_language());
+        let next = visit
+            .config()
+            .allowed_destination(&page)
+            .unwrap_or_default();
+        let landing = format::url(visit.home(), &[("next", &next)]);
+        if visit.login_cookie().is_none() {
+            return visit.redirect(&landing);
+        }
+        visit.remove_login_cookie();
+        return visit.failed(&landing, failure, None);
+    }
+    if let Some(page) = form_page {
+        return visit.failed(&page, failure, None);
+    }
+    failure.log();
+    let (status, texts) = (failure.status(), visit.common());
+    let title = match status {
+        StatusCode::NOT_FOUND => texts.not_found_title,
+        StatusCode::SERVICE_UNAVAILABLE => texts.unavailable_title,
+        _ => texts.problem,
+    };
+    error_page(
+        visit,
+        status,
+        title,
+        &failure.notice(visit.language(), false),
+    )
+    .await
+}
+
+async fn error_page(visit: &Visit, status: StatusCode, title: &str, notice: &Notice) -> Response {
+    let temporary = status == StatusCode::SERVICE_UNAVAILABLE;
+    let body = ErrorPage {
+        c: visit.common(),
+        title,
+        text: &notice.text,
+        reference: &notice.reference,
+        retry: temporary.then(|| visit.url_without_language()),
+        home: visit.home(),
+    };
+    let mut response = (status, visit.page(title, Width::Narrow, &body).await).into_response();
+    if temporary {
+        response
+            .headers_mut()
+            .insert(RETRY_AFTER, HeaderValue::from(5));
+    }
+    response
+}
+
+fn with_cookies(visit: &Visit, mut response: Response) -> Response {
+    visit.jar().write_to(response.headers_mut());
+    response
+}
+
+/// Adds the security headers. `form_targets` lists other origins, separated by spaces, that a form
+/// may be redirected to.
+pub fn secure_headers(headers: &mut HeaderMap, form_targets: &str) {
+    let policy = format!(
+        "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; \
+         base-uri 'none'; frame-ancestors 'none'; form-action 'self' {form_targets}"
+    );
+    let policy = HeaderValue::from_str(policy.trim_end());
+    let policy = policy.unwrap_or(HeaderValue::from_static("default-src 'none'"));
+    headers.insert(CONTENT_SECURITY_POLICY, policy);
+    headers
+        .entry(CACHE_CONTROL)
+        .or_insert(HeaderValue::from_static("no-store"));
+    for (name, value) in [
+        ("x-content-type-options", "nosniff"),
+        ("x-frame-options", "DENY"),
+        // `no-referrer` would make browsers send `Origin: null` with the portal's own forms.
+        ("referrer-policy", "same-origin"),
+        ("cross-origin-opener-policy", "same-origin"),
+        ("cross-origin-resource-policy", "same-origin"),
+    ] {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+}

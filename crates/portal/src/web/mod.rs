@@ -1,0 +1,26 @@
+//! What all pages share: cookies, form protection, the layout and error handling.
+//!
+//! Every page is a GET, and every POST ends in a redirect, also when it fails. The back button,
+//! a reload and the language switch therefore never send a form again.
+
+mod assets;
+mod cookies;
+mod duplicates;
+mod failure;
+mod form;
+pub(crate) mod format;
+mod layout;
+mod middleware;
+mod session;
+mod site;
+mod visit;
+
+pub use assets::Assets;
+pub(crate) use cookies::{CookieJar, unix_seconds};
+pub use failure::{Failure, Reply};
+pub use layout::{Layout, Notice, Tone, Width};
+pub use middleware::secure_headers;
+pub(crate) use middleware::{PeerAddress, handle_page};
+pub(crate) use session::{Area, Login, LoginCookie};
+pub(crate) use site::Site;
+pub use visit::Visit;

@@ -1,0 +1,128 @@
+//! The two login areas, and the cookie that holds a login.
+
+use proto::account::v1::{Method, Portal};
+use proto::line::v1::CarryForward;
+use proto::token::v1::Introspection;
+use serde::{Deserialize, Serialize};
+
+use super::cookies::CookieJar;
+use super::format;
+use crate::config::Scope;
+use crate::keys::{CookieKeys, fingerprint};
+
+/// The users' pages at `/`, or the delegated administrators' at `/dms`. Each has its own login.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Area {
+    Ccms,
+    Dms,
+}
+
+impl Area {
+    pub(crate) fn from_path(path: &str) -> Self {
+        if path == "/dms" || path.starts_with("/dms/") {
+            Self::Dms
+        } else {
+            Self::Ccms
+        }
+    }
+
+    pub(crate) fn from_scope(scope: Scope) -> Self {
+        match scope {
+            Scope::OnlineFunctions | Scope::OvernightReportDownload => Self::Ccms,
+            Scope::SecurityManagement => Self::Dms,
+        }
+    }
+
+    /// The prefix of the area's paths.
+    pub(crate) fn base(self) -> &'static str {
+        self.pick("", "/dms")
+    }
+
+    /// The landing page.
+    pub(crate) fn home(self) -> &'static str {
+        self.pick("/", "/dms")
+    }
+
+    /// The page that follows a login.
+    pub(crate) fn start(self) -> &'static str {
+        self.pick("/account", "/dms/users")
+    }
+
+    pub(crate) fn portal(self) -> Portal {
+        self.pick(Portal::Ccms, Portal::Dms)
+    }
+
+    pub(super) fn cookie(self) -> &'static str {
+        self.pick("ccms", "dms")
+    }
+
+    pub(super) fn pick<T>(self, ccms: T, dms: T) -> T {
+        match self {
+            Self::Ccms => ccms,
+            Self::Dms => dms,
+        }
+    }
+}
+
+/// What the browser holds of a login. Only the cluster knows whether it is still active.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct LoginCookie {
+    pub(crate) token: String,
+    /// The account's resource name.
+    pub(crate) account: String,
+    pub(crate) scopes: Vec<String>,
+    pub(crate) needs_setup: bool,
+}
+
+impl LoginCookie {
+    pub(crate) fn read(jar: &CookieJar, keys: &CookieKeys, area: Area) -> Option<Self> {
+        keys.decrypt(area.cookie(), jar.get(area.cookie())?)
+    }
+
+    pub(super) fn fingerprint(&self) -> String {
+        fingerprint(&[self.token.as_bytes()])
+    }
+}
+
+/// A login that the cluster has just confirmed.
+pub(crate) struct Login {
+    pub(crate) token: String,
+    /// The account's resource name.
+    pub(crate) account: String,
+    pub(crate) scopes: Vec<String>,
+    pub(crate) needs_setup: bool,
+    pub(crate) by_card: bool,
+    /// False after a connectivity-test login.
+    pub(crate) functions_open: bool,
+    pub(crate) on_branch: bool,
+    /// When the login ends at the latest, formatted for display.
+    pub(crate) ends: String,
+}
+
+impl Login {
+    pub(crate) fn new(cookie: LoginCookie, token: Introspection) -> Self {
+        Self {
+            token: cookie.token,
+            needs_setup: cookie.needs_setup,
+            by_card: token.method() == Method::Smartcard,
+            functions_open: token.function_status.is_empty(),
+            on_branch: token.carry_forward() == CarryForward::DiscardedAtRollover,
+            ends: format::time(token.expire_time),
+            account: token.account,
+            scopes: token.scopes,
+        }
+    }
+
+    pub(crate) fn user_id(&self) -> &str {
+        format::last_segment(&self.account)
+    }
+
+    pub(crate) fn participant_id(&self) -> &str {
+        self.account.split('/').nth(1).unwrap_or_default()
+    }
+
+    /// The resource name of the person's firm.
+    pub(crate) fn participant(&self) -> String {
+        format!("participants/{}", self.participant_id())
+    }
+}

@@ -1,0 +1,421 @@
+//! One request as a handler sees it: language, cookies, form, login and calls to the cluster.
+
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
+
+use askama::Template;
+use axum::extract::FromRequestParts;
+use axum::http::header::ACCEPT_LANGUAGE;
+use axum::http::request::Parts;
+use axum::response::{Html, IntoResponse, Redirect, Response};
+use proto::line::v1::CarryForward;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::cookies::{CookieJar, unix_seconds};
+use super::failure::{Failure, Reply};
+use super::form::{Fields, FormToken};
+use super::format;
+use super::layout::{HeaderUser, Layout, Notice, Section, Tone, Width};
+use super::session::{Area, Login, LoginCookie};
+use super::site::Site;
+use crate::cluster::{Rpc, is_closed};
+use crate::config::Config;
+use crate::i18n::{CommonTexts, Language};
+use crate::keys::random_id;
+
+const BROWSER_COOKIE: &str = "browser";
+const LANGUAGE_COOKIE: &str = "language";
+const LANGUAGE_SECONDS: i64 = 365 * 86_400;
+const FLASH_COOKIE: &str = "flash";
+const FLASH_SECONDS: i64 = 60;
+
+/// What a redirect passes to the next page.
+#[derive(Serialize, Deserialize)]
+struct Flash {
+    notice: Notice,
+    kept: Fields,
+}
+
+/// The context of one request. Handlers take it as an extractor.
+#[derive(Clone)]
+pub struct Visit(Arc<Context>);
+
+struct Context {
+    site: Arc<Site>,
+    area: Area,
+    language: Language,
+    address: IpAddr,
+    /// The path and query, safe to redirect to.
+    page: String,
+    query: Fields,
+    form: Fields,
+    jar: CookieJar,
+    browser: String,
+    cookie: Option<LoginCookie>,
+    flash: Option<Flash>,
+    /// The token that came with the form, if it is this browser's.
+    submitted: Option<FormToken>,
+    /// The token for the forms of the response.
+    issued: OnceLock<String>,
+    /// Whether the login lives on a branch. Set once the cluster has confirmed the login.
+    on_branch: OnceLock<bool>,
+}
+
+impl Visit {
+    pub(super) fn new(
+        site: Arc<Site>,
+        request: &Parts,
+        address: IpAddr,
+        body: &[u8],
+    ) -> Option<Self> {
+        let keys = &site.config.cookie_keys;
+        let jar = CookieJar::from_headers(&request.headers);
+        let query = Fields::parse(request.uri.query().unwrap_or_default().as_bytes());
+        let form = Fields::parse(body);
+        let area = Area::from_path(request.uri.path());
+        let browser = match jar.get(BROWSER_COOKIE).filter(|id| id.len() == 32) {
+            Some(id) => id.to_owned(),
+            None => random_id()?,
+        };
+        let submitted = form.get("form");
+        let submitted = submitted.and_then(|text| keys.decrypt(FormToken::PURPOSE, text));
+        let flash = jar.get(FLASH_COOKIE);
+        // Browsers read `//host` and `/\host` as another site.
+        let page = request.uri.path_and_query().map(|page| page.as_str());
+        let page = page.filter(|page| {
+            page.starts_with('/') && !page.starts_with("//") && !page.starts_with("/\\")
+        });
+        Some(Self(Arc::new(Context {
+            area,
+            language: select_language(request, &query, &jar),
+            address,
+            page: page.unwrap_or("/").to_owned(),
+            cookie: LoginCookie::read(&jar, keys, area),
+            flash: flash.and_then(|text| keys.decrypt(FLASH_COOKIE, text)),
+            submitted: submitted.filter(|token: &FormToken| token.browser == browser),
+            issued: OnceLock::new(),
+            on_branch: OnceLock::new(),
+            query,
+            form,
+            jar,
+            browser,
+            site,
+        })))
+    }
+
+    /// The visitor's language.
+    #[must_use]
+    pub fn language(&self) -> Language {
+        self.0.language
+    }
+
+    /// The layout's texts in the visitor's language.
+    #[must_use]
+    pub fn common(&self) -> &'static CommonTexts {
+        CommonTexts::get(self.0.language)
+    }
+
+    /// Returns a query parameter; empty if it is absent.
+    #[must_use]
+    pub fn query(&self, name: &str) -> &str {
+        self.0.query.get(name).unwrap_or_default()
+    }
+
+    /// Returns a field of the submitted form; empty if it is absent.
+    #[must_use]
+    pub fn field(&self, name: &str) -> &str {
+        self.0.form.get(name).unwrap_or_default()
+    }
+
+    /// Returns the value for the hidden field `form`, which every POST form must have.
+    #[must_use]
+    pub fn form_token(&self) -> &str {
+        self.0.issued.get_or_init(|| {
+            let context = &self.0;
+            if context.jar.get(BROWSER_COOKIE) != Some(&context.browser) {
+                context
+                    .jar
+                    .set(BROWSER_COOKIE, context.browser.clone(), None);
+            }
+            let login = context.cookie.as_ref().map(LoginCookie::fingerprint);
+            let token = FormToken {
+                browser: context.browser.clone(),
+                login: login.unwrap_or_default(),
+                page: self.url_without_language(),
+                issued: unix_seconds(),
+            };
+            let keys = &self.config().cookie_keys;
+            keys.encrypt(FormToken::PURPOSE, &token).unwrap_or_default()
+        })
+    }
+
+    /// Redirects with 303 See Other.
+    #[must_use]
+    pub fn redirect(&self, url: &str) -> Response {
+        Redirect::to(url).into_response()
+    }
+
+    /// Redirects, and shows a notice on the next page. After an error its form is refilled.
+    #[must_use]
+    pub fn redirect_with(&self, url: &str, notice: Notice) -> Response {
+        let kept = (notice.tone == Tone::Bad).then(|| self.0.form.kept());
+        let kept = kept.unwrap_or_default();
+        if let Err(failure) = self.store(FLASH_COOKIE, &Flash { notice, kept }, Some(FLASH_SECONDS))
+        {
+            failure.log();
+        }
+        self.redirect(url)
+    }
+
+    /// Renders `body` inside the layout.
+    pub fn page<T: Template>(
+        &self,
+        title: &str,
+        width: Width,
+        body: &T,
+    ) -> impl Future<Output = Reply> + Send + use<T> {
+        let (visit, title, body) = (self.clone(), title.to_owned(), body.render());
+        async move {
+            let failed = |_| Failure::Internal("a template could not be rendered");
+            let html = visit.frame(&title, width, &body.map_err(failed)?).await;
+            Ok(Html(html.map_err(failed)?).into_response())
+        }
+    }
+
+    async fn frame(&self, title: &str, width: Width, body: &str) -> askama::Result<String> {
+        let (context, texts) = (&self.0, self.common());
+        let info = self.config().cluster.info().await;
+        let info = info.as_deref();
+        let session = info.and_then(|info| info.session.as_ref());
+        let support = info.and_then(|info| info.support.as_ref()?.text.as_ref());
+        let confirmed = context.on_branch.get().copied();
+
+        let mut layout = Layout::new(&context.site.assets, context.language, title, body);
+        layout.subtitle = context.area.pick(texts.area_users, texts.area_admins);
+        layout.home = self.home();
+        layout.narrow = width == Width::Narrow;
+        layout.support = context.language.text(support);
+        layout.notice = context.flash.as_ref().map(|flash| &flash.notice);
+        layout.on_branch = confirmed.unwrap_or_else(|| {
+            session.is_some_and(|session| {
+                session.open && session.carry_forward() == CarryForward::DiscardedAtRollover
+            })
+        });
+        let url = self.url_without_language();
+        let separator = if url.contains('?') { '&' } else { '?' };
+        layout.other_language_url =
+            format!("{url}{separator}lang={}", context.language.other().tag());
+        if let Some(cookie) = context.cookie.as_ref().filter(|_| confirmed.is_some()) {
+            layout.user = Some(HeaderUser {
+                id: format::last_segment(&cookie.account),
+                base: self.base(),
+                form_token: self.form_token(),
+            });
+            if self.is_dms() {
+                layout.sections = console_sections(texts, &context.page);
+            }
+        }
+        context.jar.remove(FLASH_COOKIE);
+        layout.render()
+    }
+
+    /// The page's URL without `lang`, which would override a later choice.
+    pub(super) fn url_without_language(&self) -> String {
+        let (path, query) = self.0.page.split_once('?').unwrap_or((&self.0.page, ""));
+        let pairs = query.split('&');
+        let pairs = pairs.filter(|pair| !pair.is_empty() && !pair.starts_with("lang="));
+        match pairs.collect::<Vec<_>>().join("&") {
+            query if query.is_empty() => path.to_owned(),
+            query => format!("{path}?{query}"),
+        }
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        &self.0.site.config
+    }
+
+    pub(crate) fn area(&self) -> Area {
+        self.0.area
+    }
+
+    pub(crate) fn base(&self) -> &'static str {
+        self.0.area.base()
+    }
+
+    pub(crate) fn home(&self) -> &'static str {
+        self.0.area.home()
+    }
+
+    pub(crate) fn is_dms(&self) -> bool {
+        self.0.area == Area::Dms
+    }
+
+    pub(crate) fn jar(&self) -> &CookieJar {
+        &self.0.jar
+    }
+
+    pub(super) fn submitted(&self) -> Option<&FormToken> {
+        self.0.submitted.as_ref()
+    }
+
+    /// Returns a field that must not be blank.
+    pub(crate) fn required(&self, name: &str) -> Result<String, Failure> {
+        match self.field(name) {
+            value if value.trim().is_empty() => Err(Failure::Invalid(self.common().incomplete)),
+            value => Ok(value.to_owned()),
+        }
+    }
+
+    /// Returns what was typed into a field before an error, or else `default`.
+    pub(crate) fn kept<'a>(&'a self, name: &str, default: &'a str) -> &'a str {
+        let flash = self.0.flash.as_ref();
+        flash
+            .and_then(|flash| flash.kept.get(name))
+            .unwrap_or(default)
+    }
+
+    pub(crate) fn is_chosen(&self, name: &str, value: &str, default: &str) -> bool {
+        self.kept(name, default) == value
+    }
+
+    /// Redirects, and reports success on the next page.
+    pub(crate) fn done(&self, url: &str, text: &str) -> Response {
+        self.redirect_with(url, Notice::new(Tone::Good, text))
+    }
+
+    /// Redirects, and explains on the next page why a submission failed. `text` replaces the
+    /// general wording for rejected credentials.
+    pub(crate) fn failed(&self, url: &str, failure: &Failure, text: Option<&str>) -> Response {
+        failure.log();
+        let mut notice = failure.notice(self.language(), true);
+        if let Some(text) = text.filter(|_| failure.is("CREDENTIALS_REJECTED")) {
+            text.clone_into(&mut notice.text);
+        }
+        self.redirect_with(url, notice)
+    }
+
+    /// Encrypts a value into a cookie.
+    pub(crate) fn store(
+        &self,
+        name: &str,
+        value: &impl Serialize,
+        lifetime_seconds: Option<i64>,
+    ) -> Result<(), Failure> {
+        let text = self.config().cookie_keys.encrypt(name, value);
+        // Browsers silently drop a cookie of more than 4,096 bytes.
+        let text = text.filter(|text| text.len() <= 4000);
+        let text = text.ok_or(Failure::Internal("a cookie could not be written"))?;
+        self.0.jar.set(name, text, lifetime_seconds);
+        Ok(())
+    }
+
+    pub(crate) fn load<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
+        self.config()
+            .cookie_keys
+            .decrypt(name, self.0.jar.get(name)?)
+    }
+
+    /// Returns this area's login cookie without checking it with the cluster.
+    pub(crate) fn login_cookie(&self) -> Option<&LoginCookie> {
+        self.0.cookie.as_ref()
+    }
+
+    pub(crate) fn set_login_cookie(&self, cookie: &LoginCookie) -> Result<(), Failure> {
+        self.store(self.0.area.cookie(), cookie, None)
+    }
+
+    pub(crate) fn remove_login_cookie(&self) {
+        self.0.jar.remove(self.0.area.cookie());
+    }
+
+    /// Returns the active login of this area, and counts the request as activity.
+    pub(crate) async fn login(&self) -> Result<Login, Failure> {
+        let cookie = self.0.cookie.clone().ok_or(Failure::LoginRequired)?;
+        // A form that one login was shown must not act for the next.
+        if self
+            .submitted()
+            .is_some_and(|form| form.login != cookie.fingerprint())
+        {
+            return Err(Failure::Invalid(self.common().login_changed));
+        }
+        let scope = cookie.scopes.first().ok_or(Failure::LoginRequired)?;
+        let cluster = &self.config().cluster;
+        let token = cluster.introspect(&cookie.token, self.0.area.portal(), scope);
+        let token = token.await?.ok_or(Failure::LoginRequired)?;
+        let login = Login::new(cookie, token);
+        self.0.on_branch.get_or_init(|| login.on_branch);
+        Ok(login)
+    }
+
+    /// Calls the cluster for somebody who is not logged in.
+    pub(crate) async fn call<M: Rpc>(&self, message: M) -> Result<M::Response, Failure> {
+        let address = self.0.address.to_string();
+        Ok(self.config().cluster.call(message, None, &address).await?)
+    }
+
+    /// Calls the cluster with an access token.
+    pub(crate) async fn call_as<M: Rpc>(
+        &self,
+        token: &str,
+        message: M,
+    ) -> Result<M::Response, Failure> {
+        let address = self.0.address.to_string();
+        match self
+            .config()
+            .cluster
+            .call(message, Some(token), &address)
+            .await
+        {
+            Err(error) if is_closed(&error) => Err(Failure::LoginRequired),
+            result => Ok(result?),
+        }
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Visit {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Failure> {
+        let visit = parts.extensions.get().cloned();
+        visit.ok_or(Failure::Internal("a route is outside the page middleware"))
+    }
+}
+
+/// The `lang` parameter wins and is remembered. Then come the cookie and `Accept-Language`.
+fn select_language(request: &Parts, query: &Fields, jar: &CookieJar) -> Language {
+    if let Some(language) = query.get("lang").and_then(Language::from_tag) {
+        jar.set(
+            LANGUAGE_COOKIE,
+            language.tag().to_owned(),
+            Some(LANGUAGE_SECONDS),
+        );
+        return language;
+    }
+    let remembered = jar.get(LANGUAGE_COOKIE).and_then(Language::from_tag);
+    remembered.unwrap_or_else(|| {
+        let header = request.headers.get(ACCEPT_LANGUAGE);
+        Language::negotiate(
+            header
+                .and_then(|value| value.to_str().ok())
+                .unwrap_or_default(),
+        )
+    })
+}
+
+fn console_sections(texts: &CommonTexts, page: &str) -> Vec<Section> {
+    let sections = [
+        ("/dms/users", texts.nav_users),
+        ("/dms/requests", texts.nav_requests),
+        ("/dms/reviews", texts.nav_reviews),
+        ("/dms/readiness", texts.nav_readiness),
+        ("/dms/audit", texts.nav_audit),
+        ("/dms/account", texts.nav_account),
+    ];
+    let section = |(url, label)| Section {
+        url,
+        label,
+        current: page.starts_with(url),
+    };
+    sections.map(section).into()
+}
