@@ -90,7 +90,6 @@ crate::texts! {
         rejected: "Rejected", "已拒絕";
         withdrawn: "Withdrawn", "已撤回";
         expired: "Expired", "已過期";
-        compromised: "Lost or compromised", "已遺失或外洩";
         approve: "Approve", "批准";
         approve_text: "You confirm your identity first. The change is then made at once.", "你須先核實身分，更改隨即生效。";
         reject: "Reject", "拒絕";

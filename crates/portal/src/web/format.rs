@@ -50,3 +50,8 @@ pub(crate) fn method(texts: &CommonTexts, method: Method, channel: Channel) -> &
         (Method::Unspecified, Channel::Unspecified) => NONE,
     }
 }
+
+/// Shortens `account/ID` to the id. Operators and front ends keep their prefix.
+pub(crate) fn actor(name: &str) -> &str {
+    name.strip_prefix("account/").unwrap_or(name)
+}

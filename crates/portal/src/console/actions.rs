@@ -1,0 +1,284 @@
+//! The forms that change one user's account, at once or through a change request.
+
+use askama::Template;
+use axum::extract::Path;
+use proto::account::v1::{Account, AccountStatus, Channel, Method, MethodState, Reset};
+use proto::admin::v1::change_act::Act;
+use proto::admin::v1::{
+    ChangeAct, CreateChangeRequestRequest, DisableMethodRequest, EndAccountTokensRequest,
+    NewAccount, Plain, RevokeCardRequest, SuspendAccountRequest, UpdateAccountRequest,
+};
+
+use super::accounts::{account_name, get_account, user_url};
+use crate::i18n::ConsoleTexts;
+use crate::user::{Operation, begin_step_up, change_reason};
+use crate::web::{Failure, Login, Reply, Visit, Width, format};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Rename,
+    IssueCode,
+    EndLogins,
+    DisableMethod,
+    RevokeCard,
+    Suspend,
+    Resume,
+    Unlock,
+    SetEmail,
+    ResetPassword,
+    ResetChannel,
+    ResetBoth,
+    AllowMethod,
+    Delete,
+}
+
+/// Every action with the last segment of its URL, in the order of the menus.
+pub(super) const ACTIONS: [(&str, Action); 14] = [
+    ("rename", Action::Rename),
+    ("issue-code", Action::IssueCode),
+    ("end-logins", Action::EndLogins),
+    ("disable-method", Action::DisableMethod),
+    ("revoke-card", Action::RevokeCard),
+    ("suspend", Action::Suspend),
+    ("resume", Action::Resume),
+    ("unlock", Action::Unlock),
+    ("set-email", Action::SetEmail),
+    ("reset-password", Action::ResetPassword),
+    ("reset-channel", Action::ResetChannel),
+    ("reset-both", Action::ResetBoth),
+    ("allow-method", Action::AllowMethod),
+    ("delete", Action::Delete),
+];
+
+impl Action {
+    fn from_segment(segment: &str) -> Result<Self, Failure> {
+        let found = ACTIONS.iter().find(|(name, _)| *name == segment);
+        found.map(|(_, action)| *action).ok_or(Failure::NotFound)
+    }
+
+    /// Returns the title and the explanation, which may be empty.
+    pub(super) fn texts(self, t: &ConsoleTexts) -> (&'static str, &'static str) {
+        match self {
+            Self::Rename => (t.rename, ""),
+            Self::IssueCode => (t.issue_code, t.issue_code_text),
+            Self::EndLogins => (t.end_logins, ""),
+            Self::DisableMethod => (t.disable_method, ""),
+            Self::RevokeCard => (t.revoke_card, t.revoke_card_text),
+            Self::Suspend => (t.suspend, t.suspend_text),
+            Self::Resume => (t.resume, ""),
+            Self::Unlock => (t.unlock, t.unlock_text),
+            Self::SetEmail => (t.set_email, t.set_email_text),
+            Self::ResetPassword => (t.reset_password, t.reset_text),
+            Self::ResetChannel => (t.reset_channel, t.reset_text),
+            Self::ResetBoth => (t.reset_both, t.reset_text),
+            Self::AllowMethod => (t.allow_method, ""),
+            Self::Delete => (t.delete, t.delete_text),
+        }
+    }
+
+    pub(super) fn needs_approval(self) -> bool {
+        !(self.takes_access() || matches!(self, Self::Rename | Self::IssueCode))
+    }
+
+    fn takes_access(self) -> bool {
+        matches!(
+            self,
+            Self::EndLogins | Self::DisableMethod | Self::RevokeCard | Self::Suspend
+        )
+    }
+
+    fn asks_for_reason(self) -> bool {
+        self.needs_approval() || self.takes_access()
+    }
+
+    fn asks_for_method(self) -> bool {
+        matches!(self, Self::DisableMethod | Self::Unlock | Self::AllowMethod)
+    }
+
+    fn asks_if_compromised(self) -> bool {
+        matches!(
+            self,
+            Self::SetEmail | Self::ResetPassword | Self::ResetChannel
+        )
+    }
+
+    /// Whether the menu offers the action. The cluster decides whether it is allowed.
+    pub(super) fn applies_to(self, account: &Account) -> bool {
+        let suspended = account.status() == AccountStatus::Suspended;
+        let resetting = account.reset() != Reset::Unspecified;
+        let set_up = account.channel() != Channel::Unspecified || resetting;
+        let mut switches = account.method_switches.iter();
+        match self {
+            _ if account.status() == AccountStatus::Deleted => false,
+            Self::Suspend | Self::EndLogins => !suspended,
+            Self::Resume => suspended,
+            Self::RevokeCard => account.has_card,
+            Self::IssueCode => !account.has_card && (!set_up || account.reset() == Reset::Password),
+            Self::ResetPassword | Self::ResetChannel | Self::ResetBoth => set_up,
+            Self::AllowMethod => switches.any(|switch| switch.state() == MethodState::Off),
+            Self::Rename | Self::DisableMethod | Self::Unlock | Self::SetEmail | Self::Delete => {
+                true
+            }
+        }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "console/action.html")]
+struct ActionPage<'a> {
+    v: &'a Visit,
+    t: &'a ConsoleTexts,
+    account: &'a Account,
+    action: Action,
+    title: &'a str,
+    explanation: &'a str,
+}
+
+#[derive(Template)]
+#[template(path = "console/create.html")]
+struct CreatePage<'a> {
+    v: &'a Visit,
+    t: &'a ConsoleTexts,
+}
+
+pub(super) async fn show(v: Visit, Path((id, action)): Path<(String, String)>) -> Reply {
+    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
+    let action = Action::from_segment(&action)?;
+    let (title, explanation) = action.texts(t);
+    let account = get_account(&v, &login, &id).await?;
+    let page = ActionPage {
+        v: &v,
+        t,
+        account: &account,
+        action,
+        title,
+        explanation,
+    };
+    v.page(title, Width::Narrow, &page).await
+}
+
+pub(super) async fn submit(v: Visit, Path((id, action)): Path<(String, String)>) -> Reply {
+    let (login, action) = (v.login().await?, Action::from_segment(&action)?);
+    let (name, token) = (account_name(&login, &id), &login.token);
+    let reason = action.asks_for_reason().then(|| v.required("reason"));
+    let reason = reason.transpose()?.unwrap_or_default();
+    let act = match action {
+        Action::Resume => Some(Act::Resume(Plain {})),
+        Action::Unlock => Some(Act::Unlock(chosen_method(&v)?)),
+        Action::SetEmail => Some(Act::SetEmail(v.required("email")?.trim().to_owned())),
+        Action::ResetPassword => Some(Act::ResetPassword(Plain {})),
+        Action::ResetChannel => Some(Act::ResetChannel(Plain {})),
+        Action::ResetBoth => Some(Act::ResetBoth(Plain {})),
+        Action::AllowMethod => Some(Act::AllowMethod(chosen_method(&v)?)),
+        Action::Delete => Some(Act::Delete(Plain {})),
+        Action::IssueCode => {
+            let operation = Operation::IssueCode { account: name };
+            return begin_step_up(&v, &login, operation, user_url(&id)).await;
+        }
+        Action::Rename => {
+            v.call_as(token, rename(&v, name.clone())?).await?;
+            None
+        }
+        Action::EndLogins => {
+            let request = EndAccountTokensRequest {
+                name: name.clone(),
+                reason: reason.clone(),
+                ..Default::default()
+            };
+            v.call_as(token, request).await.map(|_| None)?
+        }
+        Action::DisableMethod => {
+            let method = chosen_method(&v)?;
+            let request = DisableMethodRequest {
+                name: name.clone(),
+                reason: reason.clone(),
+                method,
+                ..Default::default()
+            };
+            v.call_as(token, request).await.map(|_| None)?
+        }
+        Action::RevokeCard => {
+            let request = RevokeCardRequest {
+                name: name.clone(),
+                reason: reason.clone(),
+                ..Default::default()
+            };
+            v.call_as(token, request).await.map(|_| None)?
+        }
+        Action::Suspend => {
+            let request = SuspendAccountRequest {
+                name: name.clone(),
+                reason: reason.clone(),
+                ..Default::default()
+            };
+            v.call_as(token, request).await.map(|_| None)?
+        }
+    };
+    if act.is_none() {
+        return Ok(v.done(&user_url(&id), ConsoleTexts::get(v.language()).done));
+    }
+    let compromised = action.asks_if_compromised().then(|| change_reason(&v));
+    let request = CreateChangeRequestRequest {
+        account: name,
+        act: Some(ChangeAct { act }),
+        reason,
+        etag: v.field("etag").to_owned(),
+        change_reason: compromised.transpose()?.unwrap_or_default().into(),
+        ..Default::default()
+    };
+    create_request(&v, &login, request).await
+}
+
+pub(super) async fn show_create(v: Visit) -> Reply {
+    v.login().await?;
+    let t = ConsoleTexts::get(v.language());
+    v.page(t.create, Width::Narrow, &CreatePage { v: &v, t })
+        .await
+}
+
+pub(super) async fn create(v: Visit) -> Reply {
+    let login = v.login().await?;
+    let account = NewAccount {
+        title: v.required("title")?,
+        email: v.field("email").trim().to_owned(),
+        card: None,
+    };
+    let request = CreateChangeRequestRequest {
+        account: account_name(&login, v.required("user_id")?.trim()),
+        act: Some(ChangeAct {
+            act: Some(Act::Create(account)),
+        }),
+        reason: v.required("reason")?,
+        ..Default::default()
+    };
+    create_request(&v, &login, request).await
+}
+
+async fn create_request(v: &Visit, login: &Login, request: CreateChangeRequestRequest) -> Reply {
+    let name = v.call_as(&login.token, request).await?.name;
+    let url = format!("/dms/requests/{}", format::last_segment(&name));
+    Ok(v.done(&url, ConsoleTexts::get(v.language()).request_made))
+}
+
+fn rename(v: &Visit, name: String) -> Result<UpdateAccountRequest, Failure> {
+    let account = Account {
+        name,
+        title: v.required("title")?,
+        etag: v.field("etag").to_owned(),
+        ..Default::default()
+    };
+    let paths = vec!["title".to_owned()];
+    Ok(UpdateAccountRequest {
+        account: Some(account),
+        update_mask: Some(prost_types::FieldMask { paths }),
+        ..Default::default()
+    })
+}
+
+fn chosen_method(v: &Visit) -> Result<i32, Failure> {
+    match v.field("method") {
+        "otp" => Ok(Method::Otp.into()),
+        "smartcard" => Ok(Method::Smartcard.into()),
+        _ => Err(Failure::Invalid(v.common().incomplete)),
+    }
+}
