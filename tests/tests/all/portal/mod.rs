@@ -1,0 +1,124 @@
+//! The web portal over HTTP, against a real cluster.
+
+mod browser;
+mod console;
+mod forward_auth;
+mod robustness;
+mod users;
+
+use std::net::SocketAddr;
+
+use client::RequestIds;
+use portal::config::{Application, Brand, Scope};
+use portal::{Config, CookieKeys, Portal};
+use tests::cast::{APP, OTP};
+use tests::{Cluster, Person};
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+
+use browser::{Browser, Page};
+
+/// Never contacted: it is only a redirect target.
+const APPLICATION: &str = "http://localhost/app/";
+
+/// One portal process. All of them share a cookie key.
+struct Instance {
+    address: SocketAddr,
+    ids: RequestIds,
+    task: JoinHandle<()>,
+}
+
+impl Instance {
+    async fn start(cluster: &Cluster) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let nodes = portal::config::connect(&cluster.profile_path(), Some("web-1"), None).unwrap();
+        let ids = nodes.request_ids().clone();
+        let keys = CookieKeys::parse(&"ab".repeat(32)).unwrap();
+        let mut config = Config::new(address, "http://localhost".parse().unwrap(), nodes, keys);
+        config.applications.push(Application {
+            id: "online".to_owned(),
+            name: Brand::default().name,
+            url: APPLICATION.parse().unwrap(),
+            scope: Scope::OnlineFunctions,
+        });
+        let portal = Portal::new(config).unwrap();
+        let task = tokio::spawn(portal.serve(listener, std::future::pending()));
+        let instance = Self { address, ids, task };
+        instance.follow_clock(cluster).await;
+        instance
+    }
+
+    async fn follow_clock(&self, cluster: &Cluster) {
+        self.ids.set_cluster_time(cluster.now().await.0);
+    }
+}
+
+impl Drop for Instance {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// A cluster in its first test session, and a portal.
+struct Site {
+    cluster: Cluster,
+    portal: Instance,
+}
+
+impl Site {
+    async fn start() -> Self {
+        let cluster = Box::pin(Cluster::start()).await;
+        cluster.serves_at("2023-06-10 18:00").await;
+        let portal = Instance::start(&cluster).await;
+        Self { cluster, portal }
+    }
+
+    async fn end(self) {
+        drop(self.portal);
+        self.cluster.end().await;
+    }
+
+    fn browser(&self) -> Browser {
+        Browser::new(self.portal.address)
+    }
+
+    /// The next code of the person's app. Waiting for it moves the simulated clock.
+    async fn code(&self, person: &Person) -> String {
+        let code = self.cluster.app_code(person, APP).await;
+        self.portal.follow_clock(&self.cluster).await;
+        code
+    }
+
+    /// Submits user id and password, and returns the page that asks for the code.
+    async fn begin_login(&self, browser: &Browser, person: &Person, password: &str) -> Page {
+        self.portal.follow_clock(&self.cluster).await;
+        let option = person.otp_option();
+        let base = if option.starts_with("dms") {
+            "/dms"
+        } else {
+            ""
+        };
+        let form = browser.get(&format!("{base}/login?option={option}")).await;
+        browser
+            .submit(&form, &[("user_id", person.id), ("password", password)])
+            .await
+    }
+
+    async fn finish_login(&self, browser: &Browser, form: &Page, person: &Person) -> Page {
+        let code = self.code(person).await;
+        browser
+            .submit(form, &[("step", "login"), ("code", &code)])
+            .await
+    }
+
+    /// A new browser in which the person is logged in with an app's code.
+    async fn logged_in(&self, person: &Person) -> Browser {
+        let browser = self.browser();
+        let form = self.begin_login(&browser, person, OTP).await;
+        self.finish_login(&browser, &form, person)
+            .await
+            .assert_has("Log out");
+        browser
+    }
+}
