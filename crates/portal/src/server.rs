@@ -167,3 +167,52 @@ impl Connection {
         let _ = timeout(DRAIN_TIMEOUT, connection).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use axum::body::{Body, to_bytes};
+    use axum::http::Request;
+    use client::Pool;
+
+    use super::*;
+    use crate::{Cluster, CookieKeys};
+
+    #[tokio::test]
+    async fn an_expired_form_is_shown_again_with_its_values() {
+        let keys = CookieKeys::parse(&"ab".repeat(32)).unwrap();
+        let browser = "b".repeat(32);
+        let token =
+            serde_json::json!({ "browser": browser, "login": "", "page": "/setup", "issued": 0 });
+        let form = format!("form={}&user_id=U1", keys.encrypt("form", &token).unwrap());
+        let cluster = Cluster::new(&Pool::new([]), &Pool::new([]));
+        let (listen, url) = (
+            "127.0.0.1:0".parse().unwrap(),
+            "http://localhost".parse().unwrap(),
+        );
+        let portal = Portal::new(Config::new(listen, url, cluster, keys));
+        let mut router = portal.unwrap().into_router();
+        let request = |method: &str, cookie: &str, body: String| {
+            let request = Request::builder()
+                .method(method)
+                .uri("/setup")
+                .header("cookie", cookie);
+            let request = request.extension(PeerAddress(listen.ip()));
+            request.body(Body::from(body)).unwrap()
+        };
+
+        let cookie = format!("__Host-tidemark-browser={browser}");
+        let refused = router.call(request("POST", &cookie, form)).await.unwrap();
+        assert_eq!(refused.headers()["location"], "/setup");
+        let flash = refused.headers()["set-cookie"].to_str().unwrap();
+        let page = router
+            .call(request("GET", flash, String::new()))
+            .await
+            .unwrap();
+        let page = to_bytes(page.into_body(), usize::MAX).await.unwrap();
+        let page = String::from_utf8_lossy(&page);
+        assert!(
+            page.contains("open for too long") && page.contains("value=\"U1\""),
+            "{page}"
+        );
+    }
+}

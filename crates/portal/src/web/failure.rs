@@ -40,7 +40,7 @@ impl Failure {
     pub(super) fn status(&self) -> StatusCode {
         match self {
             Self::Cluster(error) if is_unavailable(error) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::Cluster(error) if error.code() == Code::NotFound => StatusCode::NOT_FOUND,
+            Self::Cluster(error) if is_not_found(error) => StatusCode::NOT_FOUND,
             Self::Cluster(error) if is_fault(error) => StatusCode::BAD_GATEWAY,
             Self::Cluster(_) | Self::Invalid(_) => StatusCode::BAD_REQUEST,
             Self::LoginRequired => StatusCode::UNAUTHORIZED,
@@ -109,6 +109,11 @@ fn is_fault(error: &client::Error) -> bool {
     error.code() == Code::Internal || error.reason().is_none_or(misconfigured)
 }
 
+/// The cluster reports an unknown account and another firm's account alike.
+fn is_not_found(error: &client::Error) -> bool {
+    error.code() == Code::NotFound || error.is("OTHER_PARTICIPANT")
+}
+
 fn is_flow_over(error: &client::Error) -> bool {
     matches!(
         error.reason(),
@@ -125,7 +130,7 @@ fn explain(error: &client::Error, language: Language, submitted: bool) -> &str {
         _ if is_closed(error) => texts.session_closed,
         _ if is_fault(error) => texts.internal,
         _ if is_flow_over(error) => texts.start_again,
-        _ if error.code() == Code::NotFound => texts.not_found,
+        _ if is_not_found(error) => texts.not_found,
         "CREDENTIALS_REJECTED" => texts.credentials_rejected,
         "RATE_LIMITED" => texts.rate_limited,
         "TOO_MANY" => texts.too_many,
@@ -140,7 +145,7 @@ fn explain(error: &client::Error, language: Language, submitted: bool) -> &str {
         "ALREADY_SO" => texts.already_so,
         "NO_EMAIL" => texts.no_email,
         "INITIATION_REQUIRED" => texts.not_set_up,
-        "NOT_ALLOWED" | "OTHER_PARTICIPANT" => texts.not_allowed,
+        "NOT_ALLOWED" => texts.not_allowed,
         reason if reason.starts_with("MALFORMED_") => texts.bad_value,
         _ => language.pick(
             error.message(),
