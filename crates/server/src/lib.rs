@@ -5,6 +5,7 @@
 //! accounts and sessions. Those are `domain`'s, and this crate only asks.
 
 pub mod admission;
+mod card_listener;
 pub mod config;
 pub mod convert;
 pub mod edge;

@@ -116,6 +116,7 @@ pub fn edge(given: Given) -> Result<Edge, Error> {
         fence_hook: None,
         deployment: None,
         card_identity: credential::pki::card::CardIdentity::default(),
+        card_urls: None,
         stopping: given.stopping,
     }))
 }

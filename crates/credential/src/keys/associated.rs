@@ -80,6 +80,18 @@ impl Associated {
         }
     }
 
+    /// The ticket that sends a browser to the card listener.
+    #[must_use]
+    pub fn card_ticket() -> Self {
+        Self(Statement::new("tidemark card ticket v1").finish())
+    }
+
+    /// The proof that the card listener returns to a front end.
+    #[must_use]
+    pub fn card_proof() -> Self {
+        Self(Statement::new("tidemark card proof v1").finish())
+    }
+
     fn row(kind: &str, account: &AccountId, which: &[u8]) -> Self {
         Self(
             Statement::new(PURPOSE)

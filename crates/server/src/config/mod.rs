@@ -5,6 +5,7 @@
 //! is in the state.
 
 pub mod authenticator;
+pub mod card_login;
 pub mod deployment;
 pub mod input_file;
 pub mod reloadable;
@@ -20,6 +21,7 @@ use domain::{CentreName, NodeId};
 use serde::Deserialize;
 
 use crate::config::authenticator::AuthenticatorIssuer;
+use crate::config::card_login::CardLoginConfig;
 use crate::config::input_file::InputFile;
 use crate::transport::grpc_web::Pages;
 
@@ -86,6 +88,8 @@ pub struct Config {
     pub anchors: Anchors,
     /// Where in a card's certificate its identity is.
     pub card_identity: CardIdentity,
+    /// The listener at which browsers present smartcards, if there is one.
+    pub card_login: Option<CardLoginConfig>,
     /// How passwords are hashed.
     pub hashing: Hashing,
     /// The list of stolen passwords that no new one may be on (S18), if there is one.
@@ -222,6 +226,7 @@ struct File {
     fence_hook: Option<PathBuf>,
     #[serde(default)]
     card_identity: CardIdentity,
+    card_login: Option<CardLoginConfig>,
     #[serde(default)]
     peer: Vec<OtherNode>,
     listen: Listen,
@@ -330,6 +335,9 @@ impl Config {
                 cards: base.join(file.anchors.cards),
             },
             card_identity: file.card_identity,
+            card_login: (file.card_login.map(|table| table.resolve(base)))
+                .transpose()
+                .map_err(|what| wrong(&what))?,
             hashing: file.hashing,
             authenticator_issuer: file.authenticator_issuer,
             breached_passwords: file.breached_passwords.map(|path| base.join(path)),

@@ -9,7 +9,18 @@ use domain::directory::account::Account;
 use domain::{State, UnixMs};
 use proto::auth::v1 as auth;
 
-use crate::edge::Edge;
+use crate::edge::browser_card::CardCipher;
+use crate::edge::{Edge, factor};
+use crate::transport::identity::Caller;
+
+/// How a caller shows that the person holds a card.
+#[derive(Clone, Copy)]
+pub(crate) enum CardEvidence<'a> {
+    /// A native client's signature over the challenge.
+    Signature(&'a auth::CardProof),
+    /// The card listener's proof of a browser's TLS handshake.
+    Handshake(&'a str),
+}
 
 /// The edge's verdict on a card.
 pub(crate) struct CardVerdict {
@@ -24,13 +35,13 @@ impl CardVerdict {
         edge: &Edge,
         state: &State,
         account: Option<&Account>,
-        signed: &auth::CardProof,
+        evidence: CardEvidence<'_>,
         challenge: Option<&Challenge>,
         now: UnixMs,
     ) -> Self {
         let audited = state.has_rules(rules::V2);
         let challenge = challenge.ok_or(CardRejection::NoProof);
-        let mut result = challenge.and_then(|open| prove(edge, state, signed, open, now));
+        let mut result = challenge.and_then(|open| prove(edge, state, evidence, open, now));
         if let Err(reason) = &result {
             tracing::info!("card verification failed: {reason}");
         }
@@ -56,29 +67,70 @@ impl CardVerdict {
     }
 }
 
+/// A challenge as a message, with the URL at which a browser can answer it.
+pub(crate) fn offer(edge: &Edge, caller: &Caller, challenge: &Challenge) -> auth::CardChallenge {
+    let mut message = factor::challenge(challenge);
+    if let (Some(urls), Caller::FrontEnd(id, _)) = (&edge.parts().card_urls, caller) {
+        let url = urls.browser_url(id, challenge, &cipher(edge));
+        message.browser_url = url.unwrap_or_default();
+    }
+    message
+}
+
+pub(crate) fn cipher(edge: &Edge) -> CardCipher<'_> {
+    CardCipher {
+        keyring: edge.keyring(),
+        entropy: edge.entropy(),
+    }
+}
+
+/// Validates the chain that a browser presented in a TLS handshake, and checks revocation.
+pub(crate) fn check_presented(
+    edge: &Edge,
+    state: &State,
+    chain: &[impl AsRef<[u8]>],
+    now: UnixMs,
+) -> Result<CardProof, CardRejection> {
+    let (identity, anchors) = (edge.parts().card_identity, edge.parts().anchors.get());
+    let proof = to_proof(card::verify_chain(identity, &anchors, chain, now))?;
+    unless_revoked(edge, state, proof)
+}
+
 fn prove(
     edge: &Edge,
     state: &State,
-    signed: &auth::CardProof,
+    evidence: CardEvidence<'_>,
     challenge: &Challenge,
     now: UnixMs,
 ) -> Result<CardProof, CardRejection> {
-    let proved = card::verify_as(
-        edge.parts().card_identity,
-        &edge.parts().anchors.get(),
-        &signed.certificate_chain_der,
-        challenge,
-        &signed.signature,
-        now,
-    )
-    .map_err(|error| error.reason())?;
-    revocation::check_chain(state, &proved.chain)?;
+    let proof = match evidence {
+        CardEvidence::Signature(signed) => to_proof(card::verify_as(
+            edge.parts().card_identity,
+            &edge.parts().anchors.get(),
+            &signed.certificate_chain_der,
+            challenge,
+            &signed.signature,
+            now,
+        )),
+        CardEvidence::Handshake(proof) => cipher(edge).verify_proof(proof, challenge, now),
+    };
+    unless_revoked(edge, state, proof?)
+}
+
+fn to_proof(result: Result<card::Proved, card::Error>) -> Result<CardProof, CardRejection> {
+    let card::Proved { number, chain, .. } = result.map_err(|error| error.reason())?;
+    Ok(CardProof { number, chain })
+}
+
+fn unless_revoked(
+    edge: &Edge,
+    state: &State,
+    proof: CardProof,
+) -> Result<CardProof, CardRejection> {
+    revocation::check_chain(state, &proof.chain)?;
     // Cards that the main line has revoked since the boundary are revoked on a branch too.
-    revocation::check_chain(&edge.node().main().state(), &proved.chain)?;
-    Ok(CardProof {
-        number: proved.number,
-        chain: proved.chain,
-    })
+    revocation::check_chain(&edge.node().main().state(), &proof.chain)?;
+    Ok(proof)
 }
 
 /// Leaves out what a node of release 0.1.0 cannot decode.

@@ -38,6 +38,7 @@ use crate::tasks::key_watcher;
 use crate::transport::method_table::Table;
 
 pub mod approvals;
+pub mod browser_card;
 pub(crate) mod card;
 pub mod factor;
 pub(crate) mod operator_read;
@@ -72,6 +73,8 @@ pub struct Parts {
     pub anchors_pem: Reloadable<String>,
     /// Where in a card's certificate its identity is.
     pub card_identity: credential::pki::card::CardIdentity,
+    /// Where browsers present their cards, if this node has a card listener.
+    pub card_urls: Option<browser_card::CardUrls>,
     /// The rpcs and their lines.
     pub table: Table,
     /// What is read here, by whom.

@@ -3,7 +3,7 @@
 use consensus::facts;
 use credential::pki::card::Anchors;
 
-use super::{Error, read};
+use super::{Error, card_login, read};
 use crate::config::Config;
 use crate::config::input_file::InputFile;
 use crate::config::reloadable::Reloadable;
@@ -15,6 +15,7 @@ pub(super) struct CertificateFiles {
     pub(super) credentials: Credentials,
     pub(super) card_anchors: Anchors,
     pub(super) card_anchors_pem: String,
+    pub(super) card_tls: Option<rustls::ServerConfig>,
     pub(super) expiries: Vec<facts::Certificate>,
 }
 
@@ -32,7 +33,14 @@ impl CertificateFiles {
         }
         let mut expiries = credentials.expiries();
         expiries.extend(listener::expiries("anchor/cards", &card_anchors_pem));
+        let mut card_tls = None;
+        if let Some(card_login) = &config.card_login {
+            let (tls, chain) = card_login::read_tls(card_login, &card_anchors_pem)?;
+            expiries.extend(listener::expiries("card-listener", &chain));
+            card_tls = Some(tls);
+        }
         Ok(Self {
+            card_tls,
             credentials,
             card_anchors,
             card_anchors_pem,
@@ -46,6 +54,7 @@ impl CertificateFiles {
 pub(super) struct CertificateReloader {
     pub(super) config: Config,
     pub(super) credentials: Reloadable<Credentials>,
+    pub(super) card_tls: Option<Reloadable<rustls::ServerConfig>>,
     pub(super) expiries: Reloadable<Vec<facts::Certificate>>,
 }
 
@@ -65,6 +74,9 @@ impl CertificateReloader {
         let redialled = node.peers().replace_tls(credentials.client());
         redialled.map_err(consensus::node::Error::from)?;
         self.credentials.set(credentials);
+        if let (Some(current), Some(new)) = (&self.card_tls, files.card_tls) {
+            current.set(new);
+        }
         edge.parts().anchors.set(files.card_anchors);
         edge.parts().anchors_pem.set(files.card_anchors_pem);
         self.expiries.set(files.expiries);

@@ -44,10 +44,12 @@ use crate::transport::listener::{self, Addresses, Bound, DescriptorBudget, Servi
 use crate::transport::method_table::Table;
 use crate::transport::plain_http;
 
+mod card_login;
 mod certificates;
 mod error;
 mod shutdown;
 
+use card_login::BoundCardListener;
 use certificates::{CertificateFiles, CertificateReloader};
 pub use error::{Error, Fault};
 
@@ -126,7 +128,12 @@ impl Node {
         };
         let table = Table::read()?;
         let bound = bind(&config).await?;
+        let card = match config.card_login.as_ref().zip(files.card_tls) {
+            Some((settings, tls)) => Some(BoundCardListener::bind(settings, tls).await?),
+            None => None,
+        };
         let addresses = Addresses {
+            card: card.as_ref().map(|card| card.address),
             front: bound.front.address(),
             back: bound.back.address(),
             operator: bound.operator.address(),
@@ -184,11 +191,13 @@ impl Node {
             fence_hook: config.fence_hook.clone(),
             deployment: Some(crate::config::deployment::from_config(&config)),
             card_identity: config.card_identity,
+            card_urls: card.as_ref().map(|card| card.urls.clone()),
             stopping: serving.stopping(),
         });
         let shown = Shown::default();
         let certificates = Box::new(CertificateReloader {
             config: config.clone(),
+            card_tls: card.as_ref().map(|card| card.tls.clone()),
             credentials: Reloadable::new(files.credentials),
             expiries: Reloadable::new(files.expiries),
         });
@@ -206,6 +215,10 @@ impl Node {
             "progress",
             rpc::operator::cluster::progress::track(edge.clone()),
         );
+        if let Some(BoundCardListener { socket, tls, .. }) = card {
+            let serve = crate::card_listener::serve(socket, tls, edge.clone());
+            tasks.spawn("card listener", serve);
+        }
         let mut node = Self {
             tasks,
             certificates,

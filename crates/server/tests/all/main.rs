@@ -10,6 +10,7 @@
 mod breached;
 mod card;
 mod card_identity;
+mod card_listener;
 mod clock_repair;
 mod looking;
 mod node;

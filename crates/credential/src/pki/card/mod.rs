@@ -187,6 +187,34 @@ pub fn verify_as(
     if signature.len() > SIGNATURE_BYTES_MAX {
         return Err(Error::Signature);
     }
+    let (card, proved) = validate(identity, anchors, chain, now)?;
+    let signed = card.key.verify_any(&challenge.to_bytes(), signature);
+    signed.map_err(|error| match error {
+        SignatureError::Unsupported => Error::Chain(CardRejection::UnsupportedAlgorithm),
+        SignatureError::Invalid => Error::Signature,
+    })?;
+    Ok(proved)
+}
+
+/// As [`verify_as`], for a card that has proved possession of its key in a TLS handshake.
+///
+/// # Errors
+/// [`Error`] for the first check that fails.
+pub fn verify_chain(
+    identity: CardIdentity,
+    anchors: &Anchors,
+    chain: &[impl AsRef<[u8]>],
+    now: UnixMs,
+) -> Result<Proved, Error> {
+    validate(identity, anchors, chain, now).map(|(_, proved)| proved)
+}
+
+fn validate(
+    identity: CardIdentity,
+    anchors: &Anchors,
+    chain: &[impl AsRef<[u8]>],
+    now: UnixMs,
+) -> Result<(ParsedCertificate, Proved), Error> {
     let Some((der, others)) = chain.split_first().filter(|_| chain.len() <= CHAIN_MAX) else {
         return Err(Error::ChainLength);
     };
@@ -204,16 +232,12 @@ pub fn verify_as(
         .map_err(Error::Chain)?;
     check_usage(&card)?;
     let number = identity.number(&card).ok_or(Error::Number)?;
-    let signed = card.key.verify_any(&challenge.to_bytes(), signature);
-    signed.map_err(|error| match error {
-        SignatureError::Unsupported => Error::Chain(CardRejection::UnsupportedAlgorithm),
-        SignatureError::Invalid => Error::Signature,
-    })?;
-    Ok(Proved {
+    let proved = Proved {
         number,
         chain: path.for_revocation().map_err(Error::Chain)?,
         certificate: crate::digest_of(ring::digest::digest(&ring::digest::SHA256, der.as_ref())),
-    })
+    };
+    Ok((card, proved))
 }
 
 /// A card must state both its key usage and its extended key usage.

@@ -18,7 +18,7 @@ use crate::convert;
 use crate::convert::carry_forward;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::card::CardVerdict;
+use crate::edge::card::{self, CardEvidence, CardVerdict};
 use crate::edge::factor;
 use crate::edge::request::Ask;
 use crate::mail::Letter;
@@ -160,7 +160,7 @@ pub(super) async fn begin_step_up(
     Ok(auth::BeginStepUpResponse {
         step_up_id: procedure.to_string(),
         expire_time: Some(convert::time(ends_at)),
-        card_challenge: Some(factor::challenge(&challenge)),
+        card_challenge: Some(card::offer(edge, &ask.caller, &challenge)),
     })
 }
 
@@ -185,6 +185,17 @@ pub(super) async fn verify_step_up(
     let procedure = state
         .procedure(&id, now)
         .filter(|procedure| procedure.account == person.account.id);
+    let by_card = |evidence| {
+        let open = procedure.and_then(|procedure| match &procedure.kind {
+            Kind::StepUp { act, nonce, .. } => {
+                Some(challenge(&line, &person, act, *nonce, procedure.ends_at))
+            }
+            Kind::SetUp { .. } | Kind::Replacement { .. } => None,
+        });
+        let account = Some(person.account);
+        CardVerdict::verify(edge, &state, account, evidence, open.as_ref(), now)
+            .into_proof(StepUpProof::Card, StepUpProof::RejectedCard)
+    };
     let proof = match &ask.body.factor {
         Some(Factor::Code(typed)) => {
             let associated = Associated::procedure_code(&person.account.id, id);
@@ -194,24 +205,8 @@ pub(super) async fn verify_step_up(
             let proof = factor::own_code_proof(edge, person.account, mailed, typed, now)?;
             StepUpProof::Code(proof)
         }
-        Some(Factor::Card(signed)) => {
-            let open = procedure.and_then(|procedure| match &procedure.kind {
-                Kind::StepUp { act, nonce, .. } => {
-                    Some(challenge(&line, &person, act, *nonce, procedure.ends_at))
-                }
-                Kind::SetUp { .. } | Kind::Replacement { .. } => None,
-            });
-            CardVerdict::verify(
-                edge,
-                &state,
-                Some(person.account),
-                signed,
-                open.as_ref(),
-                now,
-            )
-            .into_proof(StepUpProof::Card, StepUpProof::RejectedCard)
-        }
-        Some(Factor::BrowserCardProof(_)) => return Err(Refusal::CredentialsRejected),
+        Some(Factor::Card(signed)) => by_card(CardEvidence::Signature(signed)),
+        Some(Factor::BrowserCardProof(proof)) => by_card(CardEvidence::Handshake(proof)),
         None => {
             return Err(Refusal::malformed(
                 Field::Required("factor"),

@@ -21,7 +21,7 @@ use super::rehash::{self, Judged};
 use crate::admission::rate_limit;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::card::CardVerdict;
+use crate::edge::card::{self, CardEvidence, CardVerdict};
 use crate::edge::factor::{self, Claimed};
 use crate::edge::request::Ask;
 use crate::edge::{self, Edge};
@@ -112,7 +112,7 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
     Ok(auth::BeginLoginResponse {
         login_id: login.to_string(),
         expire_time: Some(convert::time(ends_at)),
-        card_challenge: Some(factor::challenge(&challenge)),
+        card_challenge: Some(card::offer(edge, &ask.caller, &challenge)),
     })
 }
 
@@ -281,8 +281,13 @@ fn prove(
     line: &consensus::Line,
     now: UnixMs,
 ) -> Result<Proof, Refusal> {
-    match (login.option.method(), given) {
-        (Method::Smartcard, Some(Factor::Card(proof))) => {
+    let card = match given {
+        Some(Factor::Card(signed)) => Some(CardEvidence::Signature(signed)),
+        Some(Factor::BrowserCardProof(proof)) => Some(CardEvidence::Handshake(proof)),
+        Some(Factor::Code(_)) | None => None,
+    };
+    match (login.option.method(), card, given) {
+        (Method::Smartcard, Some(proof), _) => {
             let account = login.subject.account();
             let challenge = Challenge {
                 line: line.reference(),
@@ -300,13 +305,10 @@ fn prove(
                 None => Proof::Card(None),
             })
         }
-        (Method::Otp, Some(Factor::Code(code))) => {
+        (Method::Otp, _, Some(Factor::Code(code))) => {
             Ok(Proof::Code(code_proof(edge, state, login, code, now)?))
         }
-        (
-            Method::Smartcard | Method::Otp,
-            Some(Factor::Card(_) | Factor::Code(_) | Factor::BrowserCardProof(_)) | None,
-        ) => Ok(Proof::None),
+        (Method::Smartcard | Method::Otp, ..) => Ok(Proof::None),
     }
 }
 

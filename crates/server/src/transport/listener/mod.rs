@@ -72,6 +72,14 @@ pub enum Error {
         /// Why.
         source: std::io::Error,
     },
+    /// The card listener's address cannot be bound.
+    #[error("cannot listen at {address} for smartcards (card_login.listen): {source}")]
+    BindCard {
+        /// Where.
+        address: SocketAddr,
+        /// Why.
+        source: std::io::Error,
+    },
     /// A certificate, key or anchor file has the wrong contents.
     #[error("cannot use {path}: {problem}")]
     Unusable {
@@ -110,6 +118,8 @@ pub struct Addresses {
     pub health: Option<SocketAddr>,
     /// For a monitoring system, if it is configured.
     pub metrics: Option<SocketAddr>,
+    /// For browsers with smartcards, if it is configured.
+    pub card: Option<SocketAddr>,
 }
 
 /// A listener that has its address and serves nobody yet.

@@ -25,7 +25,7 @@ use crate::convert::carry_forward;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::factor::{self, Claimed};
 use crate::edge::request::Ask;
-use crate::edge::{self, Edge};
+use crate::edge::{self, Edge, card};
 use crate::mail::Letter;
 
 /// Asks for a code. The answer is the same for everybody (R8).
@@ -65,7 +65,7 @@ pub(super) async fn request(
     let challenge = initiation::Challenge { nonce, ends_at };
     let challenge = to_sign(&line, portal, claimed.user_id, challenge);
     Ok(auth::RequestActivationResponse {
-        card_challenge: Some(factor::challenge(&challenge)),
+        card_challenge: Some(card::offer(edge, &ask.caller, &challenge)),
         message: Some(text(
             "If this account can be set up, a code has been sent to its registered address; otherwise ask your administrator or the hotline.",
             "如此帳戶可以設定，代碼已發送至其登記地址；否則請向管理員或熱線查詢。",

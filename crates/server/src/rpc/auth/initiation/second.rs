@@ -10,13 +10,12 @@ use domain::auth::initiation::{Activation, SecondProof};
 use domain::auth::portal::Portal;
 use domain::directory::account::Account;
 use domain::{State, UnixMs};
-use proto::auth::v1 as auth;
 use proto::auth::v1::begin_initiation_request::Proof;
 
 use super::{half_matches, to_sign};
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::card::CardVerdict;
+use crate::edge::card::{CardEvidence, CardVerdict};
 use crate::edge::factor;
 use crate::edge::request::Ask;
 
@@ -25,7 +24,7 @@ pub(super) enum Given<'a> {
     /// A password, as one of this method.
     Password(Method, Password),
     SecondHalf(&'a str),
-    Card(&'a auth::CardProof),
+    Card(CardEvidence<'a>),
 }
 
 impl<'a> Given<'a> {
@@ -40,8 +39,8 @@ impl<'a> Given<'a> {
             Proof::CardPassword(text) => password(Method::Smartcard, text, "card_password"),
             Proof::CurrentPassword(text) => password(Method::Otp, text, "current_password"),
             Proof::SecondHalf(text) => Ok(Self::SecondHalf(text)),
-            Proof::Card(signed) => Ok(Self::Card(signed)),
-            Proof::BrowserCardProof(_) => Err(Refusal::CredentialsRejected),
+            Proof::Card(signed) => Ok(Self::Card(CardEvidence::Signature(signed))),
+            Proof::BrowserCardProof(proof) => Ok(Self::Card(CardEvidence::Handshake(proof))),
         }
     }
 }

@@ -1,0 +1,163 @@
+//! The HTTPS listener at which browsers present smartcards through TLS client authentication.
+//!
+//! It exchanges a ticket and a valid card for a proof, and redirects to the front end's return URL.
+//! It never completes a login, so a forwarded link logs nobody in: the proof goes to the browser
+//! that holds the card, and only the browser that began the login can use it at the front end.
+
+mod page;
+pub(crate) mod tls;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::Query;
+use domain::auth::card::CardRejection;
+use http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
+use serde::Deserialize;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+use crate::config::reloadable::Reloadable;
+use crate::edge::{Edge, card};
+use crate::transport::listener::{Acceptor, DescriptorBudget};
+use page::CardProblem;
+
+/// The person chooses a certificate and types a PIN during the handshake.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(120);
+/// Short, so that a connection cannot be kept for use after the card has left the reader.
+const REQUEST_LIMIT: Duration = Duration::from_secs(10);
+const HEAD_BYTES_MAX: usize = 32 * 1024;
+const STATE_BYTES_MAX: usize = 128;
+const HTML: &str = "text/html; charset=utf-8";
+
+#[derive(Deserialize)]
+struct CardQuery {
+    ticket: String,
+    #[serde(default)]
+    state: String,
+}
+
+/// Serves one request per connection, until the node stops.
+pub(crate) async fn serve(socket: TcpListener, tls: Reloadable<ServerConfig>, edge: Edge) {
+    let cap = DescriptorBudget::current().http_connections();
+    let set_up = |stream, permit| {
+        let (tls, edge) = (tls.get(), edge.clone());
+        async move {
+            let _permit = permit;
+            if let Err(error) = connection(stream, tls, &edge).await {
+                tracing::debug!(%error, "card listener: connection failed");
+            }
+        }
+    };
+    let mut stopping = edge.parts().stopping.clone();
+    tokio::select! {
+        () = Acceptor::new(socket, "card", cap).run(set_up) => {}
+        _ = stopping.wait_for(|stop| *stop) => {}
+    }
+}
+
+async fn connection(
+    stream: TcpStream,
+    tls: Arc<ServerConfig>,
+    edge: &Edge,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let stream = timeout(HANDSHAKE_LIMIT, TlsAcceptor::from(tls).accept(stream)).await??;
+    let chain = stream.get_ref().1.peer_certificates();
+    let (chain, edge) = (chain.unwrap_or_default().to_vec(), edge.clone());
+    let service = service_fn(move |request: Request<Incoming>| {
+        std::future::ready(Ok::<_, Infallible>(respond(&edge, &request, &chain)))
+    });
+    let served = http1::Builder::new()
+        .keep_alive(false)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), service);
+    Ok(timeout(REQUEST_LIMIT, served).await??)
+}
+
+fn respond(
+    edge: &Edge,
+    request: &Request<Incoming>,
+    chain: &[CertificateDer<'_>],
+) -> Response<String> {
+    let path = Some(request.uri().path()).filter(|_| request.method() == Method::GET);
+    if path == Some("/card.css") {
+        return response(StatusCode::OK, "text/css", page::STYLESHEET.to_owned());
+    }
+    let query = Query::try_from_uri(request.uri()).ok();
+    let result = match query.filter(|_| path == Some("/card")) {
+        Some(Query(query)) => exchange(edge, &query, chain),
+        None => Err((CardProblem::BadLink, None)),
+    };
+    match result {
+        Ok(location) => {
+            let mut redirect = response(StatusCode::SEE_OTHER, HTML, String::new());
+            redirect.headers_mut().insert(header::LOCATION, location);
+            redirect
+        }
+        Err((problem, back)) => {
+            let (status, page) = problem.render(back.as_deref());
+            response(status, HTML, page)
+        }
+    }
+}
+
+/// The return URL with a proof; or the problem, with the return URL if the ticket is genuine.
+fn exchange(
+    edge: &Edge,
+    query: &CardQuery,
+    chain: &[CertificateDer<'_>],
+) -> Result<HeaderValue, (CardProblem, Option<String>)> {
+    let is_safe = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
+    let is_valid = query.state.len() <= STATE_BYTES_MAX && query.state.bytes().all(is_safe);
+    let cipher = card::cipher(edge);
+    let ticket = cipher.read_ticket(&query.ticket).filter(|_| is_valid);
+    let ticket = ticket.ok_or((CardProblem::BadLink, None))?;
+    let urls = edge.parts().card_urls.as_ref();
+    let url = urls.and_then(|urls| urls.return_urls.get(&ticket.front_end));
+    let url = url.ok_or((CardProblem::BadLink, None))?;
+    let back = format!("{url}?state={}", query.state);
+    let failed = |problem| (problem, Some(back.clone()));
+
+    let main = edge.node().main().state();
+    let branch = edge.node().branch().map(|branch| edge.now(&branch.state()));
+    let now = branch.into_iter().fold(edge.now(&main), Ord::max);
+    if now >= ticket.expires_at {
+        return Err(failed(CardProblem::BadLink));
+    }
+    if chain.is_empty() {
+        return Err(failed(CardProblem::NoCard));
+    }
+    let rejected = |reason| {
+        tracing::info!(front_end = %ticket.front_end, "card listener rejected a card: {reason}");
+        failed(CardProblem::Rejected(reason))
+    };
+    let card = card::check_presented(edge, &main, chain, now).map_err(rejected)?;
+    let proof = cipher.issue_proof(&ticket, card, now);
+    let proof = proof.ok_or_else(|| rejected(CardRejection::ChainLength))?;
+    HeaderValue::try_from(format!("{back}&proof={proof}")).map_err(|_| failed(CardProblem::BadLink))
+}
+
+fn response(status: StatusCode, content_type: &'static str, body: String) -> Response<String> {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    let policy = "default-src 'none'; style-src 'self'; base-uri 'none'; frame-ancestors 'none'";
+    for (name, value) in [
+        (header::CONTENT_TYPE, content_type),
+        (header::CACHE_CONTROL, "no-store"),
+        (header::CONTENT_SECURITY_POLICY, policy),
+        (header::REFERRER_POLICY, "no-referrer"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ] {
+        let value = HeaderValue::from_static(value);
+        response.headers_mut().insert(name, value);
+    }
+    response
+}

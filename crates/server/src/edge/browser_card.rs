@@ -1,0 +1,123 @@
+//! Tickets and proofs of smartcard logins in a browser.
+//!
+//! A ticket tells the card listener which challenge a browser answers. A proof tells a handler which
+//! card completed a TLS handshake for that challenge. Both are encrypted with the cluster's key, so
+//! any node can read them and no front end can make them. A challenge names its line and is consumed
+//! when it succeeds, so a proof succeeds once, on that line.
+
+use std::collections::BTreeMap;
+
+use credential::Entropy;
+use credential::keys::associated::Associated;
+use credential::keys::keyring::Keyring;
+use credential::pki::card::Challenge;
+use data_encoding::BASE64URL_NOPAD;
+use domain::auth::card::CardRejection;
+use domain::auth::factor::CardProof;
+use domain::primitives::encoding::{decode, encode};
+use domain::{Digest, FrontEndId, UnixMs};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+const PROOF_TTL_MS: u64 = 60_000;
+/// Longest ticket or proof that is decoded.
+const TEXT_BYTES_MAX: usize = 8 * 1024;
+
+/// Where browsers present their cards, and where each front end receives the proofs.
+#[derive(Debug, Clone)]
+pub struct CardUrls {
+    pub(crate) listener: String,
+    pub(crate) return_urls: BTreeMap<FrontEndId, String>,
+}
+
+impl CardUrls {
+    /// The URL at which a browser answers `challenge`; none if the front end has no return URL.
+    pub(crate) fn browser_url(
+        &self,
+        front_end: &FrontEndId,
+        challenge: &Challenge,
+        cipher: &CardCipher<'_>,
+    ) -> Option<String> {
+        self.return_urls.get(front_end)?;
+        let ticket = CardTicket {
+            challenge: fingerprint(challenge),
+            front_end: front_end.clone(),
+            expires_at: challenge.expires_at,
+        };
+        let ticket = cipher.write(&ticket, &Associated::card_ticket())?;
+        Some(format!("{}/card?ticket={ticket}", self.listener))
+    }
+}
+
+/// Names one challenge. Its size is the same whether or not the account exists (S23).
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CardTicket {
+    challenge: Digest,
+    pub(crate) front_end: FrontEndId,
+    pub(crate) expires_at: UnixMs,
+}
+
+#[derive(Serialize, Deserialize)]
+struct HandshakeProof {
+    challenge: Digest,
+    card: CardProof,
+    expires_at: UnixMs,
+}
+
+/// Encrypts and decrypts tickets and proofs as URL-safe text.
+pub(crate) struct CardCipher<'a> {
+    pub(crate) keyring: &'a Keyring,
+    pub(crate) entropy: &'a dyn Entropy,
+}
+
+impl CardCipher<'_> {
+    pub(crate) fn read_ticket(&self, text: &str) -> Option<CardTicket> {
+        self.read(text, &Associated::card_ticket())
+    }
+
+    /// The proof that `card` answered the ticket's challenge. None if its chain is too large.
+    pub(crate) fn issue_proof(
+        &self,
+        ticket: &CardTicket,
+        card: CardProof,
+        now: UnixMs,
+    ) -> Option<String> {
+        let proof = HandshakeProof {
+            challenge: ticket.challenge,
+            card,
+            expires_at: now.plus(PROOF_TTL_MS).min(ticket.expires_at),
+        };
+        self.write(&proof, &Associated::card_proof())
+    }
+
+    /// The card in a proof, if the proof was issued for `challenge` and has not expired.
+    pub(crate) fn verify_proof(
+        &self,
+        text: &str,
+        challenge: &Challenge,
+        now: UnixMs,
+    ) -> Result<CardProof, CardRejection> {
+        let proof = self.read::<HandshakeProof>(text, &Associated::card_proof());
+        let proof = proof.filter(|proof| proof.challenge == fingerprint(challenge));
+        let proof = proof.ok_or(CardRejection::NoProof)?;
+        if now >= proof.expires_at {
+            return Err(CardRejection::ChallengeExpired);
+        }
+        Ok(proof.card)
+    }
+
+    fn write(&self, value: &impl Serialize, purpose: &Associated) -> Option<String> {
+        let encrypted = self.keyring.seal(&encode(value), purpose, self.entropy);
+        Some(BASE64URL_NOPAD.encode(&encode(&encrypted.ok()?)))
+    }
+
+    fn read<T: DeserializeOwned>(&self, text: &str, purpose: &Associated) -> Option<T> {
+        let text = Some(text).filter(|text| text.len() <= TEXT_BYTES_MAX)?;
+        let encrypted = decode(&BASE64URL_NOPAD.decode(text.as_bytes()).ok()?).ok()?;
+        decode(&self.keyring.open(&encrypted, purpose).ok()?).ok()
+    }
+}
+
+fn fingerprint(challenge: &Challenge) -> Digest {
+    Digest::of("tidemark browser card challenge", &[&challenge.to_bytes()])
+}

@@ -1,0 +1,57 @@
+//! Binds the card listener, and loads its TLS configuration.
+
+use std::net::SocketAddr;
+
+use rustls::ServerConfig;
+use tokio::net::TcpListener;
+
+use super::{Error, read};
+use crate::card_listener;
+use crate::config::card_login::CardLoginConfig;
+use crate::config::input_file::InputFile;
+use crate::config::reloadable::Reloadable;
+use crate::edge::browser_card::CardUrls;
+use crate::transport::listener;
+
+/// A card listener that has its address and serves nobody yet.
+pub(super) struct BoundCardListener {
+    pub(super) socket: TcpListener,
+    pub(super) address: SocketAddr,
+    pub(super) urls: CardUrls,
+    pub(super) tls: Reloadable<ServerConfig>,
+}
+
+impl BoundCardListener {
+    pub(super) async fn bind(config: &CardLoginConfig, tls: ServerConfig) -> Result<Self, Error> {
+        let failed = |source| listener::Error::BindCard {
+            address: config.listen,
+            source,
+        };
+        let socket = TcpListener::bind(config.listen).await.map_err(failed)?;
+        let address = socket.local_addr().map_err(failed)?;
+        let default_url = || format!("https://{address}");
+        let urls = CardUrls {
+            listener: config.url.clone().unwrap_or_else(default_url),
+            return_urls: config.return_urls.clone(),
+        };
+        Ok(Self {
+            socket,
+            address,
+            urls,
+            tls: Reloadable::new(tls),
+        })
+    }
+}
+
+/// The TLS configuration, and the server's chain as PEM.
+pub(super) fn read_tls(
+    config: &CardLoginConfig,
+    anchors_pem: &str,
+) -> Result<(ServerConfig, String), Error> {
+    let chain = read(InputFile::Pem, &config.certificate)?;
+    let key = read(InputFile::Pem, &config.private_key)?;
+    let tls = card_listener::tls::server_config(&chain, &key, anchors_pem);
+    let path = config.certificate.clone();
+    let tls = tls.map_err(|problem| listener::Error::Unusable { path, problem })?;
+    Ok((tls, chain.to_string()))
+}
