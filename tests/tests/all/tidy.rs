@@ -1,5 +1,7 @@
 //! Rules about the tree itself, so that they need no reviewer.
 
+mod layout;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +14,7 @@ const HOMES: [(&str, &[&str]); 12] = [
     ("openraft", &["consensus"]),
     ("sled", &["consensus"]),
     ("argon2", &["credential"]),
-    ("ring", &["credential"]),
+    ("ring", &["credential", "portal"]),
     ("totp-rs", &["credential"]),
     ("rcgen", &["credential", "cli"]),
     ("lettre", &["server"]),
@@ -24,15 +26,26 @@ const HOMES: [(&str, &[&str]); 12] = [
 ];
 
 /// What each crate may use of the others: arrows point down only.
-const BELOW: [(&str, &[&str]); 6] = [
+const BELOW: [(&str, &[&str]); 9] = [
     ("domain", &[]),
     ("credential", &["domain"]),
     ("proto", &[]),
-    ("consensus", &["domain", "proto"]),
+    ("paxos", &[]),
+    ("client", &["proto"]),
+    ("portal", &["client", "proto"]),
+    ("consensus", &["domain", "paxos", "proto"]),
     ("server", &["domain", "credential", "proto", "consensus"]),
     (
         "cli",
-        &["domain", "credential", "proto", "consensus", "server"],
+        &[
+            "domain",
+            "credential",
+            "proto",
+            "client",
+            "portal",
+            "consensus",
+            "server",
+        ],
     ),
 ];
 
@@ -74,16 +87,11 @@ fn dependencies(of: &str) -> BTreeSet<String> {
 
 #[test]
 fn arrows_between_crates_point_down_only() {
-    let ours: BTreeSet<&str> = [
-        "domain",
-        "credential",
-        "proto",
-        "consensus",
-        "server",
-        "tidemark",
-    ]
-    .into_iter()
-    .collect();
+    let ours: BTreeSet<&str> = BELOW
+        .iter()
+        .map(|(name, _)| *name)
+        .chain(["tidemark"])
+        .collect();
     for (name, below) in BELOW {
         for dependency in dependencies(name) {
             let wrong = ours.contains(dependency.as_str()) && !below.contains(&dependency.as_str());
