@@ -279,12 +279,10 @@ fn planned(state: &State, session: &SessionId) -> Result<calendar::Session, Reje
     }
 }
 
-impl State {
-    /// Whether the session still has the plan that the terms name: else the script is refused.
-    #[must_use]
-    pub fn is_planned_as(&self, terms: &Terms) -> bool {
-        planned(self, &terms.session).is_ok_and(|session| Plan::digest_of(&session) == terms.plan)
-    }
+/// Whether the session still has the plan that the terms name: else the script is refused.
+#[must_use]
+pub fn is_planned_as(state: &State, terms: &Terms) -> bool {
+    planned(state, &terms.session).is_ok_and(|session| Plan::digest_of(&session) == terms.plan)
 }
 
 /// Takes a grant back. A fenced main line takes it too: it takes access away.

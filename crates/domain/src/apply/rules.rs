@@ -45,21 +45,3 @@ impl Command {
         if needs_v2 { V2 } else { V1 }
     }
 }
-
-impl State {
-    /// Whether this line applies entries by `version` or a later one.
-    #[must_use]
-    pub fn has_rules(&self, version: u32) -> bool {
-        self.header.rules_version >= version
-    }
-
-    /// Checks that this line applies entries by `version` or a later one.
-    ///
-    /// # Errors
-    /// `UpgradeIncomplete` if it does not.
-    pub fn require_rules(&self, version: u32) -> Result<(), Rejection> {
-        self.has_rules(version)
-            .then_some(())
-            .ok_or(Rejection::UpgradeIncomplete { needed: version })
-    }
-}

@@ -36,15 +36,6 @@ pub struct ClockRepair {
     pub reason: String,
 }
 
-impl State {
-    /// How far the line's clock is ahead of a node's time, if that is enough to stop logins.
-    #[must_use]
-    pub fn clock_ahead_ms(&self, now: UnixMs) -> Option<u64> {
-        let ahead_ms = self.header.clock.since(now);
-        (ahead_ms > TOLERANCE_MS + self.policy.clock_skew_ms).then_some(ahead_ms)
-    }
-}
-
 impl ClockRepair {
     pub(crate) fn apply(&self, state: &mut State, context: &Context<'_>) -> Effect {
         let event = Event::new(Kind::ClockRepaired);

@@ -44,6 +44,54 @@ fn sum(hashes: &[SetHash]) -> Digest {
 }
 
 impl Undigested {
+    pub(super) fn from_state(state: &State) -> Self {
+        let [notices, told] = state.outbox.hashes();
+        let account = [
+            state.participants.hash(),
+            state.accounts.hash(),
+            state.change_requests.hash(),
+            state.terms.hash(),
+        ];
+        let rest = [
+            notices,
+            told,
+            state.reviews.hash(),
+            state.plans.hash(),
+            state.keys.hash(),
+            state.approvals.hash(),
+            state.proposals.hash(),
+            state.pending.hash(),
+            state.registrations.hash(),
+            state.grants.hash(),
+            state.holds.hash(),
+            state.unknown.hash(),
+            state.requests.records().hash(),
+            state.short.tokens.live().hash(),
+            state.short.logins.hash(),
+            state.short.activations.hash(),
+            state.short.procedures.hash(),
+            state.short.mailed.hash(),
+        ];
+        let founding = state.founding.as_ref().map(|held| held.digest);
+        let centres = state.centres.as_ref().map(|held| held.digest);
+        let certificate = state.certificate.as_ref().map(|held| held.digest);
+        Self {
+            account: account.map(Clone::clone),
+            rest: rest.map(Clone::clone),
+            header: state.header.clone(),
+            founding: founding.unwrap_or(Digest::ZERO),
+            centres: centres.unwrap_or(Digest::ZERO),
+            certificate: certificate.unwrap_or(Digest::ZERO),
+            policy: state.policy.digest,
+            calendar: state.calendar.digest,
+            migration: state.migration.digest,
+            revocations: (!state.revocations.is_empty()).then(|| state.revocations.hash().clone()),
+            tokens_ended: state.short.tokens.ended(),
+            endings: state.short.tokens.endings_hash(),
+            notices: state.outbox.counts(),
+        }
+    }
+
     /// The digests.
     #[must_use]
     pub fn digests(&self) -> Digests {
@@ -71,63 +119,5 @@ impl Undigested {
             ],
         );
         Digests { account, full }
-    }
-}
-
-impl State {
-    /// The digests of the state.
-    #[must_use]
-    pub fn digests(&self) -> Digests {
-        self.undigested().digests()
-    }
-
-    /// What its digests are counted from.
-    #[must_use]
-    pub fn undigested(&self) -> Undigested {
-        let [notices, told] = self.outbox.hashes();
-        let account = [
-            self.participants.hash(),
-            self.accounts.hash(),
-            self.change_requests.hash(),
-            self.terms.hash(),
-        ];
-        let rest = [
-            notices,
-            told,
-            self.reviews.hash(),
-            self.plans.hash(),
-            self.keys.hash(),
-            self.approvals.hash(),
-            self.proposals.hash(),
-            self.pending.hash(),
-            self.registrations.hash(),
-            self.grants.hash(),
-            self.holds.hash(),
-            self.unknown.hash(),
-            self.requests.records().hash(),
-            self.short.tokens.live().hash(),
-            self.short.logins.hash(),
-            self.short.activations.hash(),
-            self.short.procedures.hash(),
-            self.short.mailed.hash(),
-        ];
-        let founding = self.founding.as_ref().map(|held| held.digest);
-        let centres = self.centres.as_ref().map(|held| held.digest);
-        let certificate = self.certificate.as_ref().map(|held| held.digest);
-        Undigested {
-            account: account.map(Clone::clone),
-            rest: rest.map(Clone::clone),
-            header: self.header.clone(),
-            founding: founding.unwrap_or(Digest::ZERO),
-            centres: centres.unwrap_or(Digest::ZERO),
-            certificate: certificate.unwrap_or(Digest::ZERO),
-            policy: self.policy.digest,
-            calendar: self.calendar.digest,
-            migration: self.migration.digest,
-            revocations: (!self.revocations.is_empty()).then(|| self.revocations.hash().clone()),
-            tokens_ended: self.short.tokens.ended(),
-            endings: self.short.tokens.endings_hash(),
-            notices: self.outbox.counts(),
-        }
     }
 }

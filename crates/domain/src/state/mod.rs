@@ -6,11 +6,11 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 mod digests;
-mod firms;
+mod queries;
 mod rows;
 
 pub use digests::{Digests, Undigested};
-pub use firms::ERASED_AN_ENTRY;
+pub use queries::ERASED_AN_ENTRY;
 pub use rows::{Damaged, Row};
 
 use crate::access::approval::Pending;

@@ -280,91 +280,83 @@ impl Found {
     }
 }
 
-impl State {
-    /// The certificate that this main line began with; none in the first epoch.
-    #[must_use]
-    pub fn certificate(&self) -> Option<&Certificate> {
-        self.certificate.as_deref()
+/// Whether terms can be those of the line after this one, and name all nodes that the centre
+/// has here.
+///
+/// # Errors
+/// `BadValues`, saying what is wrong with them.
+pub fn may_promote(state: &State, terms: &Terms) -> Result<(), Rejection> {
+    may_follow(state, terms)?;
+    let known: BTreeSet<NodeId> = state.nodes_of(&terms.centre).collect();
+    let named: BTreeSet<NodeId> = terms
+        .voters
+        .keys()
+        .chain(&terms.left_out)
+        .copied()
+        .collect();
+    if named != known || terms.voters.keys().any(|id| terms.left_out.contains(id)) {
+        let problem = format!("these are not the nodes of {}", terms.centre);
+        return Err(Rejection::BadValues(vec![problem]));
     }
+    Ok(())
+}
 
-    /// Whether terms can be those of the line after this one, and name all nodes that the centre
-    /// has here.
-    ///
-    /// # Errors
-    /// `BadValues`, saying what is wrong with them.
-    pub fn may_promote(&self, terms: &Terms) -> Result<(), Rejection> {
-        self.may_follow(terms)?;
-        let known: BTreeSet<NodeId> = self.nodes_of(&terms.centre).collect();
-        let named: BTreeSet<NodeId> = terms
-            .voters
-            .keys()
-            .chain(&terms.left_out)
-            .copied()
-            .collect();
-        if named != known || terms.voters.keys().any(|id| terms.left_out.contains(id)) {
-            let problem = format!("these are not the nodes of {}", terms.centre);
-            return Err(Rejection::BadValues(vec![problem]));
-        }
-        Ok(())
+fn may_follow(state: &State, terms: &Terms) -> Result<(), Rejection> {
+    let centres = state.centres().ok_or(Rejection::NotFounded)?;
+    if centres.named(&terms.centre).is_none() {
+        return Err(Rejection::NoSuchCentre);
     }
+    let mut problems = Vec::new();
+    if terms.epoch != state.header.epoch.saturating_add(1) {
+        problems.push(format!("the next epoch is not {}", terms.epoch));
+    }
+    if terms.voters.is_empty() {
+        problems.push("no node is sealed".to_owned());
+    }
+    if problems.is_empty() {
+        reason_fits(&terms.reason)
+    } else {
+        Err(Rejection::BadValues(problems))
+    }
+}
 
-    fn may_follow(&self, terms: &Terms) -> Result<(), Rejection> {
-        let centres = self.centres().ok_or(Rejection::NotFounded)?;
-        if centres.named(&terms.centre).is_none() {
-            return Err(Rejection::NoSuchCentre);
-        }
-        let mut problems = Vec::new();
-        if terms.epoch != self.header.epoch.saturating_add(1) {
-            problems.push(format!("the next epoch is not {}", terms.epoch));
-        }
-        if terms.voters.is_empty() {
-            problems.push("no node is sealed".to_owned());
-        }
-        if problems.is_empty() {
-            reason_fits(&terms.reason)
-        } else {
-            Err(Rejection::BadValues(problems))
-        }
-    }
+/// Whether enough operators have signed these terms, as far as that can be judged without
+/// their signatures. Which nodes the centre has is not judged: a state that lags behind the
+/// boundary may know others.
+///
+/// # Errors
+/// `BadValues`, `ApprovalDiffers`, `ApprovalOtherKey`, `NotApproved`.
+pub fn is_certified(state: &State, certificate: &Certificate) -> Result<(), Rejection> {
+    may_follow(state, &certificate.terms)?;
+    is_signed(state, certificate, state.header.epoch)
+}
 
-    /// Whether enough operators have signed these terms, as far as that can be judged without
-    /// their signatures. Which nodes the centre has is not judged: a state that lags behind the
-    /// boundary may know others.
-    ///
-    /// # Errors
-    /// `BadValues`, `ApprovalDiffers`, `ApprovalOtherKey`, `NotApproved`.
-    pub fn is_certified(&self, certificate: &Certificate) -> Result<(), Rejection> {
-        self.may_follow(&certificate.terms)?;
-        self.is_signed(certificate, self.header.epoch)
-    }
+/// Whether enough operators whom this state knows have signed that a line goes on, more than one
+/// epoch later than this one: its nodes slept through what was between, and can only stop.
+///
+/// # Errors
+/// As `is_certified`.
+pub fn is_overtaken(state: &State, certificate: &Certificate) -> Result<(), Rejection> {
+    let epoch = certificate.terms.epoch;
+    let Some(before) = epoch.checked_sub(1).filter(|at| *at > state.header.epoch) else {
+        let problem = format!("epoch {epoch} is not beyond the next one");
+        return Err(Rejection::BadValues(vec![problem]));
+    };
+    is_signed(state, certificate, before)
+}
 
-    /// Whether enough operators whom this state knows have signed that a line goes on, more than one
-    /// epoch later than this one: its nodes slept through what was between, and can only stop.
-    ///
-    /// # Errors
-    /// As `is_certified`.
-    pub fn is_overtaken(&self, certificate: &Certificate) -> Result<(), Rejection> {
-        let epoch = certificate.terms.epoch;
-        let Some(before) = epoch.checked_sub(1).filter(|at| *at > self.header.epoch) else {
-            let problem = format!("epoch {epoch} is not beyond the next one");
-            return Err(Rejection::BadValues(vec![problem]));
-        };
-        self.is_signed(certificate, before)
+/// Whether enough operators have signed the certificate in this epoch.
+fn is_signed(state: &State, certificate: &Certificate, epoch: u64) -> Result<(), Rejection> {
+    let act = Act::Promotion(Box::new(certificate.terms.clone()));
+    for (operator, approval) in &certificate.by {
+        approval::fits(state, operator, approval, &act, epoch)?;
     }
-
-    /// Whether enough operators have signed the certificate in this epoch.
-    fn is_signed(&self, certificate: &Certificate, epoch: u64) -> Result<(), Rejection> {
-        let act = Act::Promotion(Box::new(certificate.terms.clone()));
-        for (operator, approval) in &certificate.by {
-            approval::fits(self, operator, approval, &act, epoch)?;
-        }
-        let have = u32::try_from(certificate.by.len()).unwrap_or(u32::MAX);
-        let need = self.policy.approvals;
-        if have < need {
-            return Err(Rejection::NotApproved { have, need });
-        }
-        Ok(())
+    let have = u32::try_from(certificate.by.len()).unwrap_or(u32::MAX);
+    let need = state.policy.approvals;
+    if have < need {
+        return Err(Rejection::NotApproved { have, need });
     }
+    Ok(())
 }
 
 /// The first entry of a new main line, by the node that leads it.
@@ -397,8 +389,8 @@ fn may_begin(
     if state.certificate() == Some(certificate) {
         return Err(Rejection::AlreadySo);
     }
-    state.may_promote(&certificate.terms)?;
-    state.is_certified(certificate)?;
+    may_promote(state, &certificate.terms)?;
+    is_certified(state, certificate)?;
     if context.genesis != Some(certificate.terms.genesis) {
         return Err(Rejection::EvidenceDiffers);
     }

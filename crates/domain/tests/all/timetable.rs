@@ -59,7 +59,11 @@ fn held_at(world: &World, id: &str) -> String {
 
 /// What is said of centres, with its codes.
 fn told(world: &World) -> Vec<(Severity, String, String)> {
-    let found = world.state.lint(world.state.calendar(), world.now);
+    let found = domain::schedule::calendar::lint_for_cluster(
+        &world.state,
+        world.state.calendar(),
+        world.now,
+    );
     let of_centres = found
         .into_iter()
         .filter(|one| ["CENTRE_WITHOUT_NODES", "ROLE_HAS_MOVED"].contains(&one.code.as_str()));

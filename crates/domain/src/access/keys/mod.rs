@@ -233,79 +233,29 @@ fn announced(proof: &KeyProof, at: UnixMs) -> Key {
     }
 }
 
-impl State {
-    /// The keys, by id.
-    pub fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.keys.iter()
-    }
-
-    /// The key with this id.
-    #[must_use]
-    pub fn key(&self, id: u32) -> Option<&Key> {
-        self.keys.get(&id)
-    }
-
-    /// The key of this purpose that is in use; none in a cluster founded without a record of keys.
-    #[must_use]
-    pub fn key_in_use(&self, purpose: Purpose) -> Option<&Key> {
-        self.keys
-            .iter()
-            .find(|key| key.purpose == purpose && key.stage == Stage::InUse)
-    }
-
-    /// Every node that must prove an announced key: all of both centres.
-    #[must_use]
-    pub fn key_holders(&self) -> Vec<NodeId> {
-        let centres = self.centres().into_iter();
-        centres
-            .flat_map(|centres| centres.all())
-            .flat_map(|centre| centre.nodes.iter().map(|node| node.id))
-            .collect()
-    }
-
-    /// How many sealed values of this line's state the key made.
-    #[must_use]
-    pub fn values_sealed_by(&self, key: u32) -> u64 {
-        values_by(self, |by| by == key)
-            .count()
-            .try_into()
-            .unwrap_or(u64::MAX)
-    }
-
-    /// The values that another key than this one sealed.
-    pub fn to_reseal(
-        &self,
-        key: u32,
-    ) -> impl Iterator<Item = (Place, &crate::auth::factor::Sealed)> + '_ {
-        values_by(self, move |by| by != key)
-    }
-}
-
-impl State {
-    /// Whether the key can be retired now.
-    ///
-    /// # Errors
-    /// What still uses it.
-    pub fn may_retire_key(&self, id: u32, now: UnixMs) -> Result<(), Rejection> {
-        let key = found(self, id)?;
-        match (key.stage, key.purpose) {
-            (Stage::Retired, _) => Err(Rejection::AlreadySo),
-            (Stage::InUse, _) => Err(Rejection::KeyInUse {
-                key: id,
-                values: self.values_sealed_by(id),
-                until: None,
-            }),
-            // Nothing was ever made with it.
-            (Stage::Announced, _) => Ok(()),
-            (Stage::Old, purpose) => {
-                // A branch began with its boundary's state, and reads by its keys until it goes.
-                if let Some(session) = &self.header.fence {
-                    return Err(Rejection::BranchOpen {
-                        session: session.clone(),
-                    });
-                }
-                unused(self, now, key, purpose)
+/// Whether the key can be retired now.
+///
+/// # Errors
+/// What still uses it.
+pub fn may_retire_key(state: &State, id: u32, now: UnixMs) -> Result<(), Rejection> {
+    let key = found(state, id)?;
+    match (key.stage, key.purpose) {
+        (Stage::Retired, _) => Err(Rejection::AlreadySo),
+        (Stage::InUse, _) => Err(Rejection::KeyInUse {
+            key: id,
+            values: state.values_sealed_by(id),
+            until: None,
+        }),
+        // Nothing was ever made with it.
+        (Stage::Announced, _) => Ok(()),
+        (Stage::Old, purpose) => {
+            // A branch began with its boundary's state, and reads by its keys until it goes.
+            if let Some(session) = &state.header.fence {
+                return Err(Rejection::BranchOpen {
+                    session: session.clone(),
+                });
             }
+            unused(state, now, key, purpose)
         }
     }
 }
@@ -476,7 +426,7 @@ fn reseal(state: &mut State, context: &Context<'_>, key: u32, values: &[Resealed
 
 fn retire(state: &mut State, context: &Context<'_>, id: u32) -> Result<(), Rejection> {
     by_operator(state, context)?;
-    state.may_retire_key(id, context.now)?;
+    may_retire_key(state, id, context.now)?;
     state.keys.change(&id, |key| key.stage = Stage::Retired);
     Ok(())
 }

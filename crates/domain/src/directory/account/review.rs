@@ -115,14 +115,6 @@ impl Expires for Review {
     }
 }
 
-impl State {
-    /// Acts that took access away and wait for a review, or were reviewed lately, the oldest first.
-    pub fn reviews(&self, now: UnixMs) -> impl Iterator<Item = &Review> {
-        let all = self.reviews.iter();
-        all.filter(move |review| now < review.expires())
-    }
-}
-
 /// Puts the act on the list with the entry that carried it out. `effect` begins with the act's own
 /// event.
 pub(crate) fn note(

@@ -129,20 +129,6 @@ impl Link {
     }
 }
 
-impl Calendar {
-    /// The links that `portal` shows at `now`, in the order of the file; of both portals if none
-    /// is named (R7).
-    pub fn links_released(
-        &self,
-        now: UnixMs,
-        portal: Option<Portal>,
-    ) -> impl Iterator<Item = &Link> {
-        self.links.iter().filter(move |link| {
-            link.is_released(now) && portal.is_none_or(|portal| link.portals.contains(&portal))
-        })
-    }
-}
-
 /// Reads one `[[link]]`; none if anything in it is wrong.
 pub(super) fn read(at: String, table: &Table, problems: &mut Vec<Problem>) -> Option<Link> {
     let mut fields = Fields::new(at, table, problems);

@@ -273,38 +273,36 @@ impl Calendar {
     }
 }
 
-impl State {
-    /// What somebody should know of this calendar at `now`, with the centres as they are; worst
-    /// first.
-    #[must_use]
-    pub fn lint(&self, calendar: &Calendar, now: UnixMs) -> Vec<Finding> {
-        let Some(centres) = self.centres() else {
-            return Vec::new();
-        };
-        let mut findings = calendar.lint(now, &centres.primary.name);
-        // What has begun stands where it does.
-        let coming = calendar.timetable.iter();
-        let coming = coming.filter(|one| one.closes > now && self.plan(&one.id).is_none());
-        let coming: Vec<&Session> = coming.collect();
-        // A timetable that is not in force yet is looked at with the roles as they are.
-        let has_turned = centres.timetable_of.is_some() && *calendar == *self.calendar;
-        for centre in centres.all() {
-            let here = coming.iter().filter(|one| one.centre == centre.name);
-            if centre.nodes.is_empty() {
-                let rules = calendar.weekly.iter();
-                let rules = rules.filter(|rule| rule.centre.as_ref() == Some(&centre.name));
-                let all = here.map(|one| &one.id).chain(rules.map(|rule| &rule.id));
-                findings.extend(named(all).map(|all| nowhere(centres, &centre.name, &all)));
-            } else if has_turned {
-                // Ordinary business has gone with the role.
-                let tests = here.filter(|one| one.purpose != Purpose::Business);
-                let tests = named(tests.map(|one| &one.id));
-                findings.extend(tests.map(|tests| turned(centres, &centre.name, &tests)));
-            }
+/// What somebody should know of this calendar at `now`, with the centres as they are; worst
+/// first.
+#[must_use]
+pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<Finding> {
+    let Some(centres) = state.centres() else {
+        return Vec::new();
+    };
+    let mut findings = calendar.lint(now, &centres.primary.name);
+    // What has begun stands where it does.
+    let coming = calendar.timetable.iter();
+    let coming = coming.filter(|one| one.closes > now && state.plan(&one.id).is_none());
+    let coming: Vec<&Session> = coming.collect();
+    // A timetable that is not in force yet is looked at with the roles as they are.
+    let has_turned = centres.timetable_of.is_some() && *calendar == *state.calendar;
+    for centre in centres.all() {
+        let here = coming.iter().filter(|one| one.centre == centre.name);
+        if centre.nodes.is_empty() {
+            let rules = calendar.weekly.iter();
+            let rules = rules.filter(|rule| rule.centre.as_ref() == Some(&centre.name));
+            let all = here.map(|one| &one.id).chain(rules.map(|rule| &rule.id));
+            findings.extend(named(all).map(|all| nowhere(centres, &centre.name, &all)));
+        } else if has_turned {
+            // Ordinary business has gone with the role.
+            let tests = here.filter(|one| one.purpose != Purpose::Business);
+            let tests = named(tests.map(|one| &one.id));
+            findings.extend(tests.map(|tests| turned(centres, &centre.name, &tests)));
         }
-        findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
-        findings
     }
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    findings
 }
 
 /// Their names in one text; none of none.

@@ -3,11 +3,12 @@
 //! read the same one. Deliberately absent: the
 //! clock, and the roles of the centres; both come as arguments.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::UnixMs;
+use crate::auth::portal::Portal;
 use crate::primitives::id::{CentreName, SessionId};
 
 mod day;
@@ -17,7 +18,6 @@ mod holidays;
 mod icalendar;
 mod link;
 mod lint;
-mod moved;
 mod session;
 mod set;
 mod timetable;
@@ -27,9 +27,9 @@ pub use day::{Day, TimeOfDay, Weekday, Wrong};
 pub use diff::SessionChange;
 pub use holidays::parse as parse_holidays;
 pub use link::{LINKS_MAX, Link, URL_BYTES_MAX, Url};
-pub use lint::{Finding, Severity};
-pub use moved::Which;
+pub use lint::{Finding, Severity, lint_for_cluster};
 pub use session::{Initiation, Purpose, Session};
+pub use set::calendar_refusals;
 pub(crate) use set::set;
 pub use timetable::{Problem, Timetable};
 pub use weekly::WeeklyRule;
@@ -264,6 +264,90 @@ impl Calendar {
             .first()
             .map(|session| session.opens)
     }
+
+    /// Lists the sessions that `new` adds, moves and removes, by opening time. Sessions that are
+    /// over in both calendars are left out, and weekly rules are compared for 400 days.
+    #[must_use]
+    pub fn changes_to(&self, new: &Self, now: UnixMs, primary: &CentreName) -> Vec<SessionChange> {
+        let mut old = self.sessions_from(now, primary);
+        let mut changes = Vec::new();
+        for (id, to) in new.sessions_from(now, primary) {
+            let slot = |session: &Session| (session.opens, session.closes, session.centre.clone());
+            match old.remove(&id) {
+                None if to.closes > now => changes.push(SessionChange::Added(to)),
+                Some(from) if slot(&from) != slot(&to) && from.closes.max(to.closes) > now => {
+                    let (from, to) = (Box::new(from), Box::new(to));
+                    changes.push(SessionChange::Moved { from, to });
+                }
+                Some(_) | None => {}
+            }
+        }
+        let removed = old.into_values().filter(|session| session.closes > now);
+        changes.extend(removed.map(SessionChange::Removed));
+        changes.sort_by_key(|change| change.session().opens);
+        changes
+    }
+
+    fn sessions_from(&self, now: UnixMs, primary: &CentreName) -> BTreeMap<SessionId, Session> {
+        std::iter::successors(Day::of(now), |day| day.tomorrow())
+            .take(SEARCH_DAYS_MAX)
+            .flat_map(|day| self.sessions_on(day, primary))
+            .chain(self.timetable.iter().cloned())
+            .map(|session| (session.id.clone(), session))
+            .collect()
+    }
+
+    /// The links that `portal` shows at `now`, in the order of the file; of both portals if none
+    /// is named (R7).
+    pub fn links_released(
+        &self,
+        now: UnixMs,
+        portal: Option<Portal>,
+    ) -> impl Iterator<Item = &Link> {
+        self.links.iter().filter(move |link| {
+            link.is_released(now) && portal.is_none_or(|portal| link.portals.contains(&portal))
+        })
+    }
+
+    /// This calendar with the sessions at `from` that are not over held at `to`, and how many
+    /// entries of the timetable that changed, weekly rules among them.
+    #[must_use]
+    pub fn moved(
+        &self,
+        from: &CentreName,
+        to: &CentreName,
+        now: UnixMs,
+        which: Which,
+    ) -> (Self, usize) {
+        let mut calendar = self.clone();
+        let mut changed = 0;
+        for session in &mut calendar.timetable {
+            let goes = match which {
+                Which::All => true,
+                Which::Business => session.purpose == Purpose::Business,
+            };
+            if goes && session.centre == *from && session.closes > now {
+                session.centre = to.clone();
+                changed += 1;
+            }
+        }
+        for rule in &mut calendar.weekly {
+            if rule.centre.as_ref() == Some(from) {
+                rule.centre = Some(to.clone());
+                changed += 1;
+            }
+        }
+        (calendar, changed)
+    }
+}
+
+/// Which of a centre's sessions move.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Which {
+    /// All of them.
+    All,
+    /// Those of ordinary business: a drill or a test is of the centre that it names.
+    Business,
 }
 
 #[cfg(test)]

@@ -11,13 +11,11 @@ use crate::state::{Held, State};
 use crate::topology::centre::Centres;
 use crate::topology::cluster;
 
-impl State {
-    /// The changes in `calendar` that cannot apply to sessions that have already opened.
-    #[must_use]
-    pub fn calendar_refusals(&self, calendar: &Calendar, now: UnixMs) -> Vec<String> {
-        let tried = session::reschedule(&mut self.clone(), calendar, now);
-        tried.err().unwrap_or_default()
-    }
+/// The changes in `calendar` that cannot apply to sessions that have already opened.
+#[must_use]
+pub fn calendar_refusals(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<String> {
+    let tried = session::reschedule(&mut state.clone(), calendar, now);
+    tried.err().unwrap_or_default()
 }
 
 pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar) -> Effect {

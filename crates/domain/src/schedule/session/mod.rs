@@ -19,6 +19,7 @@ pub(crate) use plan::{apply, planned};
 pub(crate) use reschedule::reschedule;
 pub use rollover::stands;
 pub(crate) use rollover::{DROPPED, end_without_evidence, give_up};
+pub use unplanned::may_open_unplanned;
 
 use crate::access::approval;
 use crate::audit;

@@ -204,123 +204,107 @@ impl Plan {
     }
 }
 
-impl State {
-    /// The session, and who approved it, if it could be opened now from this state without the
-    /// primary. Approvals count that counted when the main line was last heard: nobody can give it
-    /// new ones.
-    ///
-    /// # Errors
-    /// Why not.
-    pub fn may_open_unplanned(
-        &self,
-        now: UnixMs,
-        by: &Actor,
-        id: &SessionId,
-    ) -> Result<(calendar::Session, approval::By), Rejection> {
-        self.may_open_from(self.header.clock, now, by, id)
-    }
+/// The session, and who approved it, if it could be opened now from this state without the
+/// primary. Approvals count that counted when the main line was last heard: nobody can give it
+/// new ones.
+///
+/// # Errors
+/// Why not.
+pub fn may_open_unplanned(
+    state: &State,
+    now: UnixMs,
+    by: &Actor,
+    id: &SessionId,
+) -> Result<(calendar::Session, approval::By), Rejection> {
+    may_open_from(state, state.header.clock, now, by, id)
+}
 
-    /// As `may_open_unplanned`, with the main line's clock at the boundary.
-    fn may_open_from(
-        &self,
-        clock: UnixMs,
-        now: UnixMs,
-        by: &Actor,
-        id: &SessionId,
-    ) -> Result<(calendar::Session, approval::By), Rejection> {
-        if self.header.line != LineId::Main {
-            return Err(Rejection::MainLineOnly);
+/// As `may_open_unplanned`, with the main line's clock at the boundary.
+fn may_open_from(
+    state: &State,
+    clock: UnixMs,
+    now: UnixMs,
+    by: &Actor,
+    id: &SessionId,
+) -> Result<(calendar::Session, approval::By), Rejection> {
+    if state.header.line != LineId::Main {
+        return Err(Rejection::MainLineOnly);
+    }
+    let (session, approved_by) = match state.plan(id) {
+        // An opening that the secondary never heard to be committed.
+        Some(plan) if plan.phase == Phase::Opening && plan.gives_way() => {
+            (plan.session.clone(), Some(plan.approved_by.clone()))
         }
-        let (session, approved_by) = match self.plan(id) {
-            // An opening that the secondary never heard to be committed.
-            Some(plan) if plan.phase == Phase::Opening && plan.gives_way() => {
-                (plan.session.clone(), Some(plan.approved_by.clone()))
-            }
-            Some(plan) => {
-                return Err(match plan.phase {
-                    Phase::Opening | Phase::Open => Rejection::AlreadySo,
-                    Phase::Closed | Phase::RolledOver | Phase::Abandoned => {
-                        Rejection::WrongPhase { phase: plan.phase }
-                    }
-                });
-            }
-            None => (planned(self, id)?, None),
-        };
-        if session.centre == *primary(self)? {
-            return Err(Rejection::NotAtSecondary);
-        }
-        if session.closes <= now {
-            return Err(Rejection::OutsideSession {
-                opens: session.opens,
-                closes: session.closes,
+        Some(plan) => {
+            return Err(match plan.phase {
+                Phase::Opening | Phase::Open => Rejection::AlreadySo,
+                Phase::Closed | Phase::RolledOver | Phase::Abandoned => {
+                    Rejection::WrongPhase { phase: plan.phase }
+                }
             });
         }
-        if let Some(pending) = self.standing_branch().filter(|standing| *standing != id) {
-            return Err(Rejection::RolloverPending {
-                session: pending.clone(),
-            });
+        None => (planned(state, id)?, None),
+    };
+    if session.centre == *primary(state)? {
+        return Err(Rejection::NotAtSecondary);
+    }
+    if session.closes <= now {
+        return Err(Rejection::OutsideSession {
+            opens: session.opens,
+            closes: session.closes,
+        });
+    }
+    if let Some(pending) = state.standing_branch().filter(|standing| *standing != id) {
+        return Err(Rejection::RolloverPending {
+            session: pending.clone(),
+        });
+    }
+    if let Some(switch) = state.centres().and_then(|centres| centres.switch.as_ref()) {
+        return Err(Rejection::CentreSwitching {
+            to: switch.to.clone(),
+        });
+    }
+    // One that the timetable has ended is over, whether its close was heard of or not.
+    let earlier = [
+        state
+            .header
+            .current
+            .as_ref()
+            .and_then(|current| state.plan(current).map(|plan| plan.session.clone())),
+        state
+            .calendar
+            .previous_session(session.opens, primary(state)?)
+            .filter(|earlier| !has_closed_plan(state, &earlier.id)),
+    ];
+    if let Some(earlier) = earlier
+        .into_iter()
+        .flatten()
+        .find(|earlier| now < earlier.closes)
+    {
+        return Err(Rejection::EarlierSessionOpen {
+            session: earlier.id,
+        });
+    }
+    let approvals = match (by, approved_by) {
+        // Those who granted it approved this very plan.
+        (Actor::Script(script), known) => {
+            let grant = script::granted(state, now, script, Some(id), Deed::OpenUnplanned)?;
+            known.unwrap_or_else(|| grant.approvals.clone())
         }
-        if let Some(switch) = self.centres().and_then(|centres| centres.switch.as_ref()) {
-            return Err(Rejection::CentreSwitching {
-                to: switch.to.clone(),
-            });
+        (Actor::Operator(_), Some(by)) => by,
+        (Actor::Operator(_), None) => approved_at(state, clock, &Act::Open(id.clone()), &session)?,
+        (Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Node(_), _) => {
+            return Err(Rejection::NotAllowed);
         }
-        // One that the timetable has ended is over, whether its close was heard of or not.
-        let earlier = [
-            self.header
-                .current
-                .as_ref()
-                .and_then(|current| self.plan(current).map(|plan| plan.session.clone())),
-            self.calendar
-                .previous_session(session.opens, primary(self)?)
-                .filter(|earlier| !self.has_closed_plan(&earlier.id)),
-        ];
-        if let Some(earlier) = earlier
-            .into_iter()
-            .flatten()
-            .find(|earlier| now < earlier.closes)
-        {
-            return Err(Rejection::EarlierSessionOpen {
-                session: earlier.id,
-            });
-        }
-        let approvals = match (by, approved_by) {
-            // Those who granted it approved this very plan.
-            (Actor::Script(script), known) => {
-                let grant = script::granted(self, now, script, Some(id), Deed::OpenUnplanned)?;
-                known.unwrap_or_else(|| grant.approvals.clone())
-            }
-            (Actor::Operator(_), Some(by)) => by,
-            (Actor::Operator(_), None) => {
-                approved_at(self, clock, &Act::Open(id.clone()), &session)?
-            }
-            (Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Node(_), _) => {
-                return Err(Rejection::NotAllowed);
-            }
-        };
-        Ok((session, approvals))
-    }
+    };
+    Ok((session, approvals))
+}
 
-    fn has_closed_plan(&self, id: &SessionId) -> bool {
-        self.plan(id).is_some_and(|plan| match plan.phase {
-            Phase::Closed | Phase::RolledOver | Phase::Abandoned => true,
-            Phase::Opening | Phase::Open => false,
-        })
-    }
-
-    /// The session whose branch stands: one that was opened without the primary and is not rolled
-    /// over yet, else the one that fences this line. A centre runs one branch at a time: what the
-    /// primary opened before it heard of an order waits for that.
-    #[must_use]
-    pub fn standing_branch(&self) -> Option<&SessionId> {
-        let unplanned = self.unplanned().next().map(|plan| &plan.session.id);
-        unplanned.or(self.header.fence.as_ref())
-    }
-
-    /// The plans that were opened without the primary and are not rolled over yet.
-    pub fn unplanned(&self) -> impl Iterator<Item = &Plan> {
-        self.plans().filter(|plan| plan.is_unplanned_and_stands())
-    }
+fn has_closed_plan(state: &State, id: &SessionId) -> bool {
+    state.plan(id).is_some_and(|plan| match plan.phase {
+        Phase::Closed | Phase::RolledOver | Phase::Abandoned => true,
+        Phase::Opening | Phase::Open => false,
+    })
 }
 
 /// The branch's first entry. It is not in the genesis that the session is open, so this says it:

@@ -23,6 +23,8 @@ use crate::topology::cluster::{Centre, Founding};
 
 pub mod nodes;
 
+pub use nodes::may_change_nodes;
+
 /// The centres of a cluster, by their roles.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Centres {
@@ -111,92 +113,45 @@ impl Centres {
     }
 }
 
-impl State {
-    /// The centres; none before the cluster is founded.
-    #[must_use]
-    pub fn centres(&self) -> Option<&Centres> {
-        self.centres.as_deref()
+/// Whether a switchover to this centre could begin.
+///
+/// # Errors
+/// Why not.
+pub fn may_switch(state: &State, to: &CentreName) -> Result<(), Rejection> {
+    let centres = state.centres().ok_or(Rejection::NotFounded)?;
+    if state.header.line != LineId::Main {
+        return Err(Rejection::MainLineOnly);
     }
-
-    /// The primary centre; none before the cluster is founded.
-    #[must_use]
-    pub fn primary(&self) -> Option<&Centre> {
-        self.centres().map(|centres| &centres.primary)
+    if let Some(session) = state.standing_branch() {
+        return Err(Rejection::BranchOpen {
+            session: session.clone(),
+        });
     }
-
-    /// The nodes of the centre of this name; none where there is no such centre.
-    pub fn nodes_of(&self, centre: &CentreName) -> impl Iterator<Item = NodeId> + '_ {
-        let centre = self.centres().and_then(|centres| centres.named(centre));
-        centre
-            .into_iter()
-            .flat_map(|centre| centre.nodes.iter().map(|node| node.id))
-    }
-
-    /// The registered nodes of the secondary centre, which protect what the primary answers; none
-    /// in a cluster of one centre.
-    pub fn secondary_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let secondary = self
-            .centres()
-            .and_then(|centres| centres.secondary.as_ref());
-        secondary
-            .into_iter()
-            .flat_map(|centre| centre.nodes.iter().map(|node| node.id))
-    }
-
-    /// The centre that serves by this line's state: the primary, or the one whose session fences
-    /// it, or on a branch the one that holds it (R18).
-    #[must_use]
-    pub fn serving_centre(&self) -> Option<&CentreName> {
-        let session = match &self.header.line {
-            LineId::Main => self.header.fence.as_ref(),
-            LineId::Branch { session, .. } => Some(session),
-        };
-        match session {
-            Some(session) => self.plan(session).map(|plan| &plan.session.centre),
-            None => self.primary().map(|primary| &primary.name),
-        }
-    }
-
-    /// Whether a switchover to this centre could begin.
-    ///
-    /// # Errors
-    /// Why not.
-    pub fn may_switch(&self, to: &CentreName) -> Result<(), Rejection> {
-        let centres = self.centres().ok_or(Rejection::NotFounded)?;
-        if self.header.line != LineId::Main {
-            return Err(Rejection::MainLineOnly);
-        }
-        if let Some(session) = self.standing_branch() {
-            return Err(Rejection::BranchOpen {
-                session: session.clone(),
+    match &centres.switch {
+        Some(switch) if switch.to == *to => return Err(Rejection::AlreadySo),
+        Some(switch) => {
+            return Err(Rejection::CentreSwitching {
+                to: switch.to.clone(),
             });
         }
-        match &centres.switch {
-            Some(switch) if switch.to == *to => return Err(Rejection::AlreadySo),
-            Some(switch) => {
-                return Err(Rejection::CentreSwitching {
-                    to: switch.to.clone(),
-                });
-            }
-            None => {}
-        }
-        if centres.former.is_some() {
-            return Err(Rejection::TooMany);
-        }
-        if centres.primary.name == *to {
-            return Err(Rejection::AlreadySo);
-        }
-        if centres
-            .named(to)
-            .is_none_or(|centre| centre.nodes.is_empty())
-        {
-            return Err(Rejection::NoSuchCentre);
-        }
-        // What the other centre lacks would have to reach it first.
-        match self.header.protection.degraded_since {
-            Some(since) => Err(Rejection::Degraded { since }),
-            None => Ok(()),
-        }
+        None => {}
+    }
+    if centres.former.is_some() {
+        return Err(Rejection::TooMany);
+    }
+    if centres.primary.name == *to {
+        return Err(Rejection::AlreadySo);
+    }
+    if centres
+        .named(to)
+        .is_none_or(|centre| centre.nodes.is_empty())
+    {
+        return Err(Rejection::NoSuchCentre);
+    }
+    // What the other centre lacks would have to reach it first.
+    match state.header.protection.degraded_since {
+        Some(since) => Err(Rejection::Degraded { since }),
+        None => Ok(()),
     }
 }
 
@@ -290,7 +245,7 @@ fn start(
             return Err(Rejection::NotAllowed);
         }
     }
-    state.may_switch(to)?;
+    may_switch(state, to)?;
     let centres = state.centres().ok_or(Rejection::NotFounded)?;
     let centres = Centres {
         switch: Some(Switch {

@@ -234,31 +234,29 @@ impl Centres {
     }
 }
 
-impl State {
-    /// Whether the nodes could be changed so.
-    ///
-    /// # Errors
-    /// Why not.
-    pub fn may_change_nodes(&self, change: &Change) -> Result<(), Rejection> {
-        let centres = self.centres().ok_or(Rejection::NotFounded)?;
-        if let Some(switch) = &centres.switch {
-            return Err(Rejection::CentreSwitching {
-                to: switch.to.clone(),
-            });
-        }
-        // One after the other: what protects an answer is clear for two sets at a time.
-        if centres.former.is_some() {
-            return Err(Rejection::TooMany);
-        }
-        if centres.named(&change.centre).is_none() {
-            return Err(Rejection::NoSuchCentre);
-        }
-        let problems = centres.problems(change);
-        if problems.is_empty() {
-            Ok(())
-        } else {
-            Err(Rejection::BadValues(problems))
-        }
+/// Whether the nodes could be changed so.
+///
+/// # Errors
+/// Why not.
+pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection> {
+    let centres = state.centres().ok_or(Rejection::NotFounded)?;
+    if let Some(switch) = &centres.switch {
+        return Err(Rejection::CentreSwitching {
+            to: switch.to.clone(),
+        });
+    }
+    // One after the other: what protects an answer is clear for two sets at a time.
+    if centres.former.is_some() {
+        return Err(Rejection::TooMany);
+    }
+    if centres.named(&change.centre).is_none() {
+        return Err(Rejection::NoSuchCentre);
+    }
+    let problems = centres.problems(change);
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(Rejection::BadValues(problems))
     }
 }
 
@@ -292,7 +290,7 @@ pub(super) fn change(
     let event = Event::new(Kind::ActApproved).detail(format!("centre.nodes: {detail}"));
     let judged = cluster::may_set(state, context)
         .and_then(|()| reason_fits(reason))
-        .and_then(|()| state.may_change_nodes(change))
+        .and_then(|()| may_change_nodes(state, change))
         .and_then(|()| is_of_these(state, context));
     if let Err(rejection) = judged {
         return Effect::rejected(rejection, event);
