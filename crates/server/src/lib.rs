@@ -5,6 +5,7 @@
 //! `docs/contributing.md` gives the order in which the modules may import each other.
 
 pub mod admission;
+mod card_listener;
 pub mod config;
 pub mod convert;
 pub mod edge;

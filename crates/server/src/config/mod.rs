@@ -4,6 +4,7 @@
 //! settings (policy, calendar, registrations) are in the replicated state.
 
 pub mod authenticator;
+pub mod card_login;
 pub mod deployment;
 pub mod input_file;
 pub mod reloadable;
@@ -20,6 +21,7 @@ use domain::{CentreName, NodeId};
 use serde::Deserialize;
 
 use crate::config::authenticator::AuthenticatorIssuer;
+use crate::config::card_login::CardLoginConfig;
 use crate::config::input_file::InputFile;
 use crate::config::web::WebOrigins;
 
@@ -94,6 +96,8 @@ pub struct Config {
     pub anchors: Anchors,
     /// Where in a card's certificate its identity is.
     pub card_identity: CardIdentity,
+    /// The listener at which browsers present smartcards, if there is one.
+    pub card_login: Option<CardLoginConfig>,
     /// How passwords are hashed.
     pub hashing: Hashing,
     /// The list of stolen passwords that no new one may be on (S18), if there is one.
@@ -230,6 +234,7 @@ struct File {
     fence_hook: Option<PathBuf>,
     #[serde(default)]
     card_identity: CardIdentity,
+    card_login: Option<CardLoginConfig>,
     #[serde(default)]
     peer: Vec<OtherNode>,
     listen: Listen,
@@ -338,6 +343,9 @@ impl Config {
                 cards: base.join(file.anchors.cards),
             },
             card_identity: file.card_identity,
+            card_login: (file.card_login.map(|table| table.resolve(base)))
+                .transpose()
+                .map_err(|what| wrong(&what))?,
             hashing: file.hashing,
             authenticator_issuer: file.authenticator_issuer,
             breached_passwords: file.breached_passwords.map(|path| base.join(path)),

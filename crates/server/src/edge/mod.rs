@@ -35,6 +35,7 @@ use crate::rpc::operator::centre::Waiting;
 use crate::transport::method_table::MethodTable;
 
 pub mod approvals;
+pub mod browser_card;
 pub(crate) mod card;
 pub mod factor;
 mod key_status;
@@ -73,6 +74,8 @@ pub struct EdgeParts {
     pub anchors_pem: Reloadable<String>,
     /// Where in a card's certificate its identity is.
     pub card_identity: credential::pki::card::CardIdentity,
+    /// Where browsers present their cards, if this node has a card listener.
+    pub card_urls: Option<browser_card::CardUrls>,
     /// The rpcs and their lines.
     pub table: MethodTable,
     /// What is read here, by whom.
