@@ -16,7 +16,7 @@ use proto::approval::v1::Approval;
 use proto::auth::v1::auth_service_server;
 use server::mail::post::Pace;
 use server::node::{Environment, Node};
-use tidemark::approval::Pen;
+use tidemark::approval::Signer;
 use tidemark::bootstrap::{self, Plan, PlannedNode};
 use tidemark::drill::{Clock, Connections, Mailbox, SETTLING_REASONS, at, seen};
 use tidemark::profile::Profile;
@@ -402,7 +402,7 @@ impl Cluster {
     /// # Panics
     /// If there is no such operator.
     #[must_use]
-    pub fn pen(&self, operator: usize) -> &Pen {
+    pub fn pen(&self, operator: usize) -> &Signer {
         self.connections.pen(operator).unwrap()
     }
 

@@ -20,6 +20,7 @@ mod interrupt;
 pub mod logging;
 pub mod operator;
 pub mod parser;
+mod poll;
 pub mod profile;
 pub mod render;
 mod wire;

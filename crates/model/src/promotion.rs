@@ -3,7 +3,7 @@
 //!
 //! What may be claimed of the loss is computed by `domain::topology::promotion` itself.
 
-use domain::topology::promotion::{self, Found as Judged};
+use domain::topology::promotion::{self, LossEvidence as Judged};
 use domain::topology::protection::Mode;
 
 use crate::state::{

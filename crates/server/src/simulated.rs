@@ -6,7 +6,6 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use consensus::Node;
 use credential::Entropy;
@@ -15,53 +14,29 @@ use credential::password::phc::Params;
 use credential::pki::card::Anchors;
 use domain::OperatorId;
 use futures::Stream;
-use http::Request;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
-use tonic::body::Body;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
-use crate::admission::hashing::Pool;
+use crate::admission::hashing::HashingPool;
 use crate::config::reloadable::Reloadable;
-use crate::edge::operator_read::Looked;
-use crate::edge::read_log::Reads;
-use crate::edge::{Edge, Parts};
+use crate::edge::read_log::ReadLog;
+use crate::edge::{Edge, EdgeParts};
+use crate::identity::{Caller, Listener};
 use crate::mail::Outbox;
 use crate::node::Error;
 use crate::rpc;
 pub use crate::rpc::operator::centre::promote::coordinator;
-use crate::transport::gate::{Call, Gate, Register};
-use crate::transport::identity::{Caller, Listener};
-use crate::transport::method_table::Table;
+pub use crate::transport::gate::SimulatedChain;
+use crate::transport::gate::{CallContext, Gate, StateSource};
+use crate::transport::method_table::MethodTable;
 
-/// Simulated duration of one password hash.
-pub(crate) const HASH_TAKES: Duration = Duration::from_millis(20);
 /// Length of the hashing queue.
 const QUEUE: usize = 64;
 
 /// The method table, shared by all nodes of the process.
-static TABLE: OnceLock<Table> = OnceLock::new();
-
-/// Receives each mail that is sent.
-pub type Taken = Arc<dyn Fn(&str) + Send + Sync>;
-
-/// The caller's certificate, attached to its connection.
-#[derive(Debug, Clone)]
-pub struct Shown(Arc<Vec<Vec<u8>>>);
-
-impl Shown {
-    /// A caller with this certificate, in DER.
-    #[must_use]
-    pub fn new(certificate: &[u8]) -> Self {
-        Self(Arc::new(vec![certificate.to_vec()]))
-    }
-
-    pub(crate) fn by(request: &Request<Body>) -> Option<Arc<Vec<Vec<u8>>>> {
-        let shown = request.extensions().get::<Self>();
-        shown.map(|shown| Arc::clone(&shown.0))
-    }
-}
+static TABLE: OnceLock<MethodTable> = OnceLock::new();
 
 /// Cheap password hashing parameters.
 #[must_use]
@@ -78,16 +53,16 @@ pub struct Given {
     /// Randomness derived from the seed.
     pub entropy: Arc<dyn Entropy>,
     /// Receives the node's mail.
-    pub taken: Taken,
+    pub taken: crate::mail::MailSink,
     /// True once the node stops.
     pub stopping: watch::Receiver<bool>,
 }
 
-fn table() -> Result<Table, Error> {
+fn table() -> Result<MethodTable, Error> {
     if let Some(table) = TABLE.get() {
         return Ok(table.clone());
     }
-    let table = Table::read()?;
+    let table = MethodTable::read()?;
     Ok(TABLE.get_or_init(|| table).clone())
 }
 
@@ -101,9 +76,9 @@ pub fn edge(given: Given) -> Result<Edge, Error> {
         path: PathBuf::new(),
         source,
     })?;
-    Ok(Edge::new(Parts {
-        pool: Pool::start(1, QUEUE, params, Arc::clone(&given.entropy))?,
-        reads: Reads::open(&given.node)?,
+    Ok(Edge::new(EdgeParts {
+        pool: HashingPool::start(1, QUEUE, params, Arc::clone(&given.entropy))?,
+        reads: ReadLog::open(&given.node)?,
         node: given.node,
         keyring: given.keyring,
         entropy: given.entropy,
@@ -132,10 +107,10 @@ pub async fn serve<C>(
     incoming: impl Stream<Item = io::Result<C>>,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>>
 where
-    C: AsyncRead + AsyncWrite + Connected<ConnectInfo = Shown> + Unpin + Send + 'static,
+    C: AsyncRead + AsyncWrite + Connected<ConnectInfo = SimulatedChain> + Unpin + Send + 'static,
 {
     let known = edge.clone();
-    let register: Register = Arc::new(move || known.node().main().state());
+    let register: StateSource = Arc::new(move || known.node().main().state());
     let gate = Gate::new(listener, edge.parts().table.clone(), register);
     let routes = rpc::routes(edge, listener)?;
     let mut server = Server::builder().layer(gate);
@@ -155,10 +130,10 @@ pub fn operator_request<B>(
 ) -> tonic::Request<B> {
     let path = format!("/tidemark.operator.v1.{method}");
     let mut request = tonic::Request::new(body);
-    request.extensions_mut().insert(Call {
+    request.extensions_mut().insert(CallContext {
         caller: Caller::Operator(operator),
         rpc: edge.parts().table.get(&path),
-        looked: Looked::default(),
+        looked: Arc::default(),
     });
     request
 }

@@ -157,14 +157,14 @@ fn dispensable(world: &World) -> Option<u64> {
         desk.lost.is_empty() && !desk.promotions.is_under_way()
     };
     let nodes = world.shared.nodes();
-    let main = nodes.get(&leader(world)?).map(Node::main)?;
+    let main = nodes.get(&leader(world)?).map(|node| node.main())?;
     let state = main.state();
     let centres = state.centres()?;
     let primary = centres.primary.nodes.iter().map(|node| node.id);
     let primary: BTreeSet<NodeId> = primary.collect();
     let is_whole = is_calm
         && nodes.len() == all().count()
-        && main.membership().voters == primary
+        && main.group().membership().voters == primary
         && state.secondary_nodes().count() == WEST.len()
         && centres.former.is_none()
         && centres.switch.is_none()

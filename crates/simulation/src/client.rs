@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::replication::line;
 use consensus::simulated::dice;
-use consensus::{Line, Node, Proposal, line};
+use consensus::{Line, Node, Proposal};
 use domain::apply::outcome;
 use domain::audit::{Kind, Row};
 use domain::directory::account;

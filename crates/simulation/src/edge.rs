@@ -15,8 +15,8 @@ use domain::auth::portal::Portal;
 use domain::primitives::id::{BackEndId, ClusterId, FrontEndId};
 use domain::topology::cluster::{BackEnd, FrontEnd};
 use server::edge::Edge;
-use server::simulated::{self, Given, Shown};
-use server::transport::identity::Listener;
+use server::identity::Listener;
+use server::simulated::{self, Given, SimulatedChain};
 use tokio::sync::watch;
 
 use crate::net;
@@ -109,9 +109,9 @@ pub(crate) async fn serve(edge: &Edge) -> Result<(), String> {
     } else {
         RESTORED
     };
-    let front = net::listen(FRONT, Shown::new(callers.front_end));
+    let front = net::listen(FRONT, SimulatedChain::new(callers.front_end));
     let front = front.await.map_err(text)?;
-    let back = net::listen(BACK, Shown::new(callers.back_end));
+    let back = net::listen(BACK, SimulatedChain::new(callers.back_end));
     let back = back.await.map_err(text)?;
     tokio::select! {
         served = simulated::serve(edge, Listener::Front, front) => served.map_err(text),

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use consensus::clock::{Clock, HoldoverClock};
-use consensus::node::Config;
-use consensus::service::Service;
+use consensus::cluster::node::Config;
+use consensus::cluster::service::Service;
+use consensus::replication::transport::versions::Versions;
+use consensus::runtime::clock::{Clock, HoldoverClock};
 use consensus::simulated::dice;
-use consensus::versions::Versions;
-use consensus::{Line, Node, base};
+use consensus::storage::base;
+use consensus::{Line, Node};
 use domain::{NodeId, UnixMs};
 
 use crate::world::{Shared, base_file, data};
@@ -102,7 +103,7 @@ async fn whole(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
         served = served => Err(format!("{served:?}")),
         served = edge::serve(&edge) => Err(format!("its edge: {served:?}")),
         failed = fails(&node) => Ok(failed),
-        life = node.another_life() => {
+        life = node.membership().another_life() => {
             shared.desk().emptied.insert(node.id(), node.main().reference().epoch);
             shared.starts_anew(id);
             Ok(format!("it is node {life} now"))
@@ -119,7 +120,7 @@ async fn fails(node: &Node) -> String {
             () = node.another_main(&main) => None,
         };
         match failed {
-            Some(consensus::line::Error::Stopped) => node.another_main(&main).await,
+            Some(consensus::replication::line::Error::Stopped) => node.another_main(&main).await,
             Some(failed) => return failed.to_string(),
             None => {}
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::node::FIRST_EPOCH;
+use consensus::cluster::node::FIRST_EPOCH;
 use consensus::simulated::dice;
 use consensus::{Node, Proposal};
 use domain::apply::outcome;

@@ -11,7 +11,7 @@ use prost_reflect::{
 };
 use proto::operator::v1::ReleaseSealsRequest;
 use proto::operator::v1::centre_service_client::CentreServiceClient;
-use server::transport::method_table::{Rpc, Table};
+use server::transport::method_table::{MethodTable, Rpc};
 use tests::calls::call;
 use tests::cast::{CARD, CHAN, CHEUNG, LAU, MAK, SIT};
 use tests::cluster::WEST;
@@ -60,7 +60,7 @@ const LEFT_OUT: &str = "/tidemark.operator.v1.ClockService/AdvanceClock";
 pub(crate) async fn throw(cluster: &Cluster, run: &mut Run) {
     cluster.serves_at("2023-06-10 18:00").await;
     let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
-    let table = Table::read().unwrap();
+    let table = MethodTable::read().unwrap();
     let rpcs: Vec<&Rpc> = table.rpcs().filter(|rpc| rpc.path != LEFT_OUT).collect();
     let mut tokens = Vec::new();
     let mut taken_with_token = 0_u64;
@@ -74,7 +74,7 @@ pub(crate) async fn throw(cluster: &Cluster, run: &mut Run) {
         if run.dice.below(2) == 0 {
             message = run.dice.altered(&message);
         }
-        message.truncate(server::transport::listener::MESSAGE_BYTES_MAX);
+        message.truncate(server::config::MESSAGE_BYTES_MAX);
         let token =
             (!tokens.is_empty() && run.dice.below(2) == 0).then(|| run.dice.one(&tokens).clone());
         let door = door(cluster, &run.dice, rpc, token.is_some());

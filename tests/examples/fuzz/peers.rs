@@ -35,7 +35,7 @@ const PATIENCE_MS: usize = 500;
 fn dial(cluster: &Cluster, node: u64) -> Channel {
     let file = |path: &str| fs::read_to_string(cluster.folder().join(path)).unwrap();
     let own = |kind: &str| file(&format!("nodes/{CALLER}/node.{kind}"));
-    let name = server::node::peer_name(NodeId(node));
+    let name = server::peer_name(NodeId(node));
     let tls = client::Tls::from_pem(&file("ca/peer.pem"), &own("pem"), &own("key"), &name);
     tls.channel(&cluster.node(node).addresses().peer.to_string())
         .unwrap()
@@ -50,7 +50,7 @@ struct Names {
 impl Names {
     fn of(cluster: &Cluster) -> Self {
         let line = cluster.node(CALLER).lines().main().reference();
-        let line = consensus::wire::line_ref(&line);
+        let line = consensus::replication::transport::wire::line_ref(&line);
         Self {
             cluster: line.cluster.to_vec(),
             line: line.encode_to_vec(),
@@ -155,6 +155,10 @@ pub(crate) async fn throw(cluster: &Cluster, run: &mut Run) {
 async fn released(cluster: &Cluster) {
     for node in 1..=6 {
         let lines = cluster.node(CALLER).lines();
-        lines.ask_to_release_any(NodeId(node)).await.unwrap();
+        lines
+            .failover_client()
+            .ask_to_release_any(NodeId(node))
+            .await
+            .unwrap();
     }
 }

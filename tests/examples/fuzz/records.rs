@@ -7,10 +7,10 @@ use std::io::Read as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
-use consensus::audit::Trail;
-use consensus::standing::{self, Seal, Standing};
-use consensus::store::Disk;
-use consensus::{export, genesis, image, place};
+use consensus::cluster::failover::standing::{self, Freeze, Standing};
+use consensus::storage::audit::Trail;
+use consensus::storage::store::Disk;
+use consensus::storage::{export, genesis, image, layout};
 use credential::evidence::backup::Opener;
 use credential::keys::keyring::Keyring;
 use domain::topology::promotion::SealId;
@@ -48,13 +48,13 @@ pub(crate) async fn throw(cluster: &mut Cluster, run: &mut Run) {
         line.reference()
     };
     let data = cluster.folder().join("nodes/1/data");
-    let snapshots = place::snapshots(&data, &reference);
+    let snapshots = layout::snapshots(&data, &reference);
     let snapshot = until("a snapshot is written", async || {
         only_file(&snapshots, "snapshot")
     })
     .await;
     let session = SessionId::parse(S2).unwrap();
-    let kept = place::genesis(&cluster.folder().join("nodes/4/data"), &session);
+    let kept = layout::genesis(&cluster.folder().join("nodes/4/data"), &session);
     let genesis = until("the genesis file is written", async || fs::read(&kept).ok()).await;
     // What it reads is not written meanwhile.
     cluster.stop(1).await;
@@ -65,7 +65,7 @@ pub(crate) async fn throw(cluster: &mut Cluster, run: &mut Run) {
         exported_log(&folder, fs::read(log).unwrap()),
         genesis_file(&folder, genesis),
         snapshot_file(&folder, fs::read(snapshot).unwrap()),
-        segment(&folder, &place::audit(&data, &reference), &reference),
+        segment(&folder, &layout::audit(&data, &reference), &reference),
         promise(&folder),
         sealed_backup(&folder, backup, &cluster.key_file(1)),
     ];
@@ -144,7 +144,7 @@ fn snapshot_file(folder: &Path, whole: Vec<u8>) -> Kept {
 
 /// Of a trail whose last row was torn, the rows before it are good.
 fn segment(folder: &Path, trail: &Path, reference: &LineRef) -> Kept {
-    let name = place::line_name(reference);
+    let name = layout::line_name(reference);
     let folder = folder.join("trail");
     fs::create_dir(&folder).unwrap();
     let file = files(trail)
@@ -173,7 +173,7 @@ fn promise(folder: &Path) -> Kept {
     let folder = folder.join("promise");
     fs::create_dir(&folder).unwrap();
     let promised = Standing {
-        sealed: Some(Seal {
+        sealed: Some(Freeze {
             epoch: 7,
             id: SealId([5; 16]),
         }),
@@ -225,8 +225,8 @@ struct Store {
 
 impl Store {
     fn of(data: &Path, folder: &Path, reference: LineRef) -> Self {
-        let own = files(&place::store(data));
-        let own = own.into_iter().chain([place::witness(data)]);
+        let own = files(&layout::store(data));
+        let own = own.into_iter().chain([layout::witness(data)]);
         let files = own.filter(|path| path.is_file()).map(|path| {
             let bytes = fs::read(&path).unwrap();
             (path.strip_prefix(data).unwrap().to_owned(), bytes)

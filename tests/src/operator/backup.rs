@@ -6,8 +6,8 @@ use clap::Parser as _;
 use client::rpc;
 use proto::operator::v1::TakeBackupRequest;
 use proto::operator::v1::backup_service_client::BackupServiceClient;
-use tidemark::args::Tidemark;
 use tidemark::exit::Exit;
+use tidemark::parser::Tidemark;
 use tonic::Status;
 
 use crate::Cluster;

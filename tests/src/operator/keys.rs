@@ -204,7 +204,7 @@ impl Cluster {
         };
         let (own, other) = (config(from), config(to));
         let text = |path: &std::path::Path| std::fs::read_to_string(path).unwrap();
-        let name = server::node::peer_name(NodeId(to));
+        let name = server::peer_name(NodeId(to));
         let tls = client::Tls::from_pem(
             &text(&own.anchors.peer),
             &text(&own.certificate),

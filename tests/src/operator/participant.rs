@@ -2,7 +2,7 @@
 
 use client::rpc;
 use domain::access::approval::Act as Signed;
-use domain::directory::participant::{Act, Wanted};
+use domain::directory::participant::{Act, ParticipantChange};
 use proto::admin::v1::participant_service_client::ParticipantServiceClient;
 use proto::admin::v1::{
     CreateParticipantRequest, DeleteParticipantRequest, GetParticipantRequest, Participant,
@@ -117,7 +117,7 @@ impl Cluster {
     ) -> Result<(u32, u32), Status> {
         let act = Act {
             participant: id.parse().unwrap(),
-            wanted: Wanted::Resume,
+            wanted: ParticipantChange::Resume,
             seen: etag.parse().ok(),
         };
         let approval = self.signed(operator, &Signed::Participant(act)).await;
@@ -145,7 +145,7 @@ impl Cluster {
     pub async fn delete_firm(&self, operator: usize, id: &str) -> Result<(u32, u32), Status> {
         let act = Act {
             participant: id.parse().unwrap(),
-            wanted: Wanted::Delete,
+            wanted: ParticipantChange::Delete,
             seen: None,
         };
         let approval = self.signed(operator, &Signed::Participant(act)).await;

@@ -1,6 +1,7 @@
 //! The life of an account through the gRPC API: made, changed, reset, deleted, by two people where
 //! it takes two (S25, S26, S34; R9, R10).
 
+use client::request;
 use prost_types::FieldMask;
 use proto::account::v1::{Account, AccountStatus, Channel, Method, Reset, Stage};
 use proto::admin::v1::account_service_client::AccountServiceClient;
@@ -13,11 +14,11 @@ use proto::admin::v1::{
 use proto::auth::v1::SetUp;
 use proto::auth::v1::begin_initiation_request::Proof;
 use tests::administration::Admin;
+use tests::calls::call;
 use tests::cast::{APP, CARD, CCMS_OTP, CHAN, CHEUNG, HO, LEE, MAK, NG, OTP, OTP_S2, SIT, WONG};
 use tests::cluster::{cheap, refused};
 use tests::import::verifier;
 use tests::{By, Cluster};
-use tidemark::drill::{call, request};
 
 const PLAIN: Plain = Plain {};
 

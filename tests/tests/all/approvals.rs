@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use client::{request, rpc};
 use domain::UnixMs;
 use domain::access::approval::{Act, Statement};
 use domain::access::registration::{Holder, Registering};
@@ -19,16 +20,17 @@ use proto::operator::v1::{
     RetireCallerRequest, SetPolicyRequest, SetTimetableRequest,
 };
 use tests::Cluster;
+use tests::calls::{call, send};
 use tests::cast::{CHAN, WONG};
 use tests::cluster::{S1, S2, refused};
-use tidemark::approval::Seen;
+use tidemark::approval::LinePosition;
 use tidemark::args::{Change, Confirm, Connection};
 use tidemark::commands;
 use tidemark::commands::access::caller::args as caller;
 use tidemark::commands::access::script::args as script;
 use tidemark::commands::sessions::session::args as session;
 use tidemark::commands::setup::certificate::args as certificate;
-use tidemark::drill::{call, request, seen};
+use tidemark::drill::seen;
 use tidemark::exit::{Exit, Failure};
 use tidemark::profile::Identity;
 use tidemark::render::refusal::reason;
@@ -50,14 +52,11 @@ async fn hand_in(
         approval,
         validate_only: false,
     };
-    let answer = call(cluster.operators(sender), |channel| {
-        let message = message.clone();
-        async move {
-            SessionServiceClient::new(channel)
-                .approve_plan(request(message))
-                .await
-        }
-    })
+    let answer = send(
+        cluster.operators(sender),
+        &message,
+        rpc!(SessionServiceClient::approve_plan),
+    )
     .await?;
     Ok(answer.approval_count)
 }
@@ -82,7 +81,7 @@ async fn s34_over_the_api_an_approval_counts_only_as_the_operators_own_signed_st
     let act = opening(S2, &plan);
     let open = (PlanAct::Open, plan.as_str());
     let right = cluster.signed(1, &act).await;
-    let now: Seen = seen(cluster.operators(1)).await.unwrap();
+    let now: LinePosition = seen(cluster.operators(1)).await.unwrap();
     let pen = cluster.pen(1);
 
     let unsigned = hand_in(&cluster, 1, open, None).await;
@@ -100,21 +99,21 @@ async fn s34_over_the_api_an_approval_counts_only_as_the_operators_own_signed_st
         (&tampered, now),
         (
             &act,
-            Seen {
+            LinePosition {
                 epoch: now.epoch + 1,
                 ..now
             },
         ),
         (
             &act,
-            Seen {
+            LinePosition {
                 cluster: domain::ClusterId([1; 16]),
                 ..now
             },
         ),
         (
             &act,
-            Seen {
+            LinePosition {
                 index: now.index + 1_000_000,
                 ..now
             },
@@ -412,14 +411,11 @@ async fn a_retired_caller_is_refused_on_every_node_within_a_second_and_its_token
             approval: Some(cluster.signed(1, act).await),
             validate_only: false,
         };
-        let done = call(cluster.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                RegistrationServiceClient::new(channel)
-                    .register_script(request(message))
-                    .await
-            }
-        })
+        let done = send(
+            cluster.operators(1),
+            &message,
+            rpc!(RegistrationServiceClient::register_script),
+        )
         .await;
         assert_eq!(refused(done), expected);
     }
@@ -495,14 +491,11 @@ async fn retire(cluster: &Cluster, caller: &str) -> Result<u32, Status> {
         reason: "test".to_owned(),
         validate_only: false,
     };
-    let answer = call(cluster.operators(1), |channel| {
-        let message = message.clone();
-        async move {
-            RegistrationServiceClient::new(channel)
-                .retire_caller(request(message))
-                .await
-        }
-    })
+    let answer = send(
+        cluster.operators(1),
+        &message,
+        rpc!(RegistrationServiceClient::retire_caller),
+    )
     .await?;
     Ok(answer.ended_token_count)
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use client::{Endpoint, request, request_as};
 use credential::keys::checkpoint::{Checkpoint, Claim, PublicKey};
 use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::audit::v1::watch_audit_events_response::What;
@@ -15,14 +16,13 @@ use proto::operator::v1::Answer;
 use tests::cast::{CHEUNG, LAU, NG};
 use tests::cluster::{S1, S2, refused, until};
 use tests::{Cluster, Token};
-use tidemark::drill::{Door, request, request_as};
 use tonic::{Request, Status, Streaming};
 
 /// How long a watch may take to tell something.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 async fn list(
-    door: &Door,
+    door: &Endpoint,
     token: Option<&Token>,
     line: &str,
     filter: AuditFilter,
@@ -152,7 +152,7 @@ async fn each_filter_leaves_the_records_that_fit_and_no_other() {
     cluster.end().await;
 }
 
-async fn watch(door: &Door, position: &str) -> Streaming<WatchAuditEventsResponse> {
+async fn watch(door: &Endpoint, position: &str) -> Streaming<WatchAuditEventsResponse> {
     let message = WatchAuditEventsRequest {
         line: String::new(),
         position: position.to_owned(),
@@ -227,7 +227,7 @@ async fn an_administrator_reads_about_its_own_participant_alone_and_each_read_is
     assert_eq!(refused(exported), "NOT_ALLOWED");
 
     // The two lists that were answered are noted at the node that answered them, with the person.
-    let here = |door: &&Door| door.node == front.node;
+    let here = |door: &&Endpoint| door.node == front.node;
     let door = cluster.operators(1).iter().find(here).unwrap();
     let noted = list(door, None, "reads", none()).await.unwrap().events;
     let by: Vec<_> = noted
@@ -343,7 +343,7 @@ async fn a_checkpoint_is_believed_by_the_clusters_public_key() {
 }
 
 /// The first error of an export.
-async fn damage(door: &Door, line: &str) -> Option<Status> {
+async fn damage(door: &Endpoint, line: &str) -> Option<Status> {
     let message = ExportAuditRequest {
         line: line.to_owned(),
         all_epochs: true,

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use consensus::export::{self, Start};
+use consensus::storage::export::{self, Start};
 use credential::keys::keyring::Keyring;
 use domain::State;
 use domain::topology::backup::Backup;
@@ -15,7 +15,6 @@ use tests::cast::{CHAN, CHEUNG, LEE, OTP, WONG};
 use tests::cluster::{refused, settled, until};
 use tests::{By, Cluster};
 use tidemark::exit::Exit;
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 /// What is in a backup, opened with a cluster's key file.
 fn opened(cluster: &Cluster, file: &[u8]) -> (Backup, State) {
@@ -25,7 +24,7 @@ fn opened(cluster: &Cluster, file: &[u8]) -> (Backup, State) {
         .ok()
         .unwrap();
     let backup = opener.backup().clone();
-    let image = consensus::image::read_from(Path::new("backup"), opener).unwrap();
+    let image = consensus::storage::image::read_from(Path::new("backup"), opener).unwrap();
     assert_eq!(image.digests, backup.digests);
     (backup, image.state)
 }
@@ -137,12 +136,8 @@ async fn nobody_of_the_old_cluster_gets_in(old: &Cluster, new: &Cluster) {
     let text = |cluster: &Cluster, path: &str| fs::read_to_string(cluster.folder().join(path));
     let anchor = text(new, "ca/peer.pem").unwrap();
     let dial = |certificate: String, key: String, to: &str| {
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(&anchor))
-            .identity(Identity::from_pem(certificate, key))
-            .domain_name("www.ccass.com");
-        let endpoint = Endpoint::from_shared(format!("https://{to}")).unwrap();
-        endpoint.tls_config(tls).unwrap().connect_lazy()
+        let tls = client::Tls::from_pem(&anchor, &certificate, &key, "www.ccass.com");
+        tls.channel(to).unwrap()
     };
     let asked = |cluster: &Cluster| GetNodeStatusRequest {
         cluster: cluster.profile().cluster().0.to_vec().into(),
@@ -214,7 +209,7 @@ async fn a_node_starts_on_what_its_cluster_was_restored_from_and_on_nothing_else
     fs::rename(old.folder().join("nodes/6/data"), &data).unwrap();
     let refusal = starts(&node).await;
     assert!(
-        refusal.contains("is it the file of another cluster?"),
+        refusal.contains("check that the file belongs to this cluster"),
         "{refusal}"
     );
     fs::remove_file(data.join("keys.json")).unwrap();

@@ -1,5 +1,6 @@
 //! The primary's role moves, planned and not (LINES.md, "Switchover", "Promotion"; I11, I12).
 
+use client::{Endpoint, request};
 use domain::NodeId;
 use domain::access::approval::Act;
 use domain::topology::promotion::SealId;
@@ -12,16 +13,16 @@ use proto::operator::v1::{
     ReleaseSealsRequest, SwitchoverRequest, SwitchoverResponse, Verdict,
 };
 use tests::Cluster;
+use tests::calls::call;
 use tests::cast::{CARD, CHAN, LEE, TAM, WONG};
 use tests::cluster::{EAST, WEST, refused, until};
 use tests::login::By;
 use tidemark::commands::cluster::centre::terms;
-use tidemark::drill::{Door, call, request};
 use tonic::Status;
 
 use crate::requirements::landing;
 
-fn door(cluster: &Cluster, operator: usize, node: u64) -> &Door {
+fn door(cluster: &Cluster, operator: usize, node: u64) -> &Endpoint {
     let doors = cluster.operators(operator);
     doors.iter().find(|door| door.node == node).unwrap()
 }
@@ -147,7 +148,7 @@ pub(crate) async fn promote(
     promotion: &PromotionTerms,
 ) -> Result<PromoteResponse, Status> {
     let act = Act::Promotion(Box::new(terms::read(promotion).unwrap()));
-    let seen = tidemark::approval::Seen::of(&status(cluster, node).await).unwrap();
+    let seen = tidemark::approval::LinePosition::from_status(&status(cluster, node).await).unwrap();
     let message = PromoteRequest {
         terms: Some(promotion.clone()),
         approval: Some(cluster.pen(operator).sign(&act, &seen).unwrap()),
@@ -255,7 +256,7 @@ async fn a_status_names_nobody_as_serving_where_no_leader_is_heard() {
     }
     until("node 4 hears nobody who serves", async || {
         let told = status(&cluster, 4).await;
-        let is_told = told.summary.contains("nobody is heard who serves it");
+        let is_told = told.summary.contains("no reachable node serves it");
         (is_told && told.centres.iter().all(|centre| !centre.serving)).then_some(())
     })
     .await;
@@ -303,7 +304,10 @@ async fn a_primary_that_a_lost_promotion_left_sealed_is_released_at_home_and_ser
     // The second signature has the old primary read, and the node where it was given is lost then.
     let nodes = (1..=3).map(NodeId).collect();
     let node = cluster.node(4).lines();
-    let read = node.collect_seals(nodes, 2, SealId([7; 16])).await;
+    let read = node
+        .failover_client()
+        .collect_seals(nodes, 2, SealId([7; 16]))
+        .await;
     assert!(read.iter().all(|(_, report)| report.is_ok()), "{read:?}");
     cluster.stop(4).await;
     let login = cluster.log_in(&CHAN, CHAN.card_option(), CARD, By::Card);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use client::{Endpoint, request};
 use futures::future::join_all;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
@@ -9,13 +10,12 @@ use proto::auth::v1::{VerifyFactorRequest, VerifyFactorResponse};
 use tests::cast::{APP, CARD, CCMS_OTP, CHAN, HO, LAU, NG, OTP, TAM, WONG};
 use tests::cluster::{EAST, WEST, refused};
 use tests::{By, Cluster};
-use tidemark::drill::{Door, request};
 use tidemark::render::refusal;
 use tonic::Status;
 
 /// Submits each message at once, spread over the doors.
 async fn submit(
-    doors: &[Door],
+    doors: &[Endpoint],
     messages: Vec<VerifyFactorRequest>,
 ) -> Vec<Result<VerifyFactorResponse, Status>> {
     let all = messages.into_iter().zip(doors.iter().cycle());
@@ -70,7 +70,7 @@ async fn one_of_a_hundred_submissions_of_a_valid_code_succeeds_s5_s6() {
 }
 
 /// One submission of a hundred passed, and each node that does not serve said so.
-fn one_succeeded(doors: &[Door], answers: &[Result<VerifyFactorResponse, Status>]) {
+fn one_succeeded(doors: &[Endpoint], answers: &[Result<VerifyFactorResponse, Status>]) {
     assert_eq!(answers.len(), 100);
     let passed = answers.iter().filter(|answer| answer.is_ok()).count();
     assert_eq!(passed, 1);

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use client::request;
 use domain::access::approval::Act;
 use domain::topology::centre::nodes::Change;
 use domain::{NodeId, State};
@@ -18,7 +19,6 @@ use proto::operator::v1::{
 use tests::cluster::{EAST, S2, WEST, refused, until};
 use tests::record::Answer;
 use tests::{Cluster, Recorder};
-use tidemark::drill::request;
 use tokio::time::Duration;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -369,7 +369,7 @@ async fn of_two_promotions_at_two_nodes_one_is_done_and_the_other_told() {
     })
     .await;
     for node in 4..=6 {
-        let standing = cluster.node(node).lines().standing();
+        let standing = cluster.node(node).lines().failover().standing();
         assert!(standing.conflicting.is_none(), "I12: one certificate");
     }
     cluster.end().await;
@@ -404,7 +404,7 @@ async fn of_a_promotion_and_a_release_one_is_done_and_the_other_told() {
                 }
                 let free = |node| {
                     let node = cluster.node(node).lines();
-                    let standing = node.standing();
+                    let standing = node.failover().standing();
                     standing.sealed.is_none()
                         && standing.accepted.is_none()
                         && node.main().running().is_ok()

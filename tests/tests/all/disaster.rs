@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use client::rpc;
 use domain::AccountId;
 use proto::operator::v1::session_service_client::SessionServiceClient;
 use proto::operator::v1::{
@@ -11,10 +12,10 @@ use proto::operator::v1::{
     PlanStage, PromotionTerms, Session,
 };
 use tests::Cluster;
+use tests::calls::send;
 use tests::cast::{CARD, CARD_S2, CHAN, LEE, NG, Person, TAM, WONG};
 use tests::cluster::{EAST, S2, WEST, refused, until};
 use tests::login::By;
-use tidemark::drill::{call, request};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -141,14 +142,7 @@ async fn a_promotion_in_the_middle_of_session_2_is_as_fast_as_any_and_seals_what
         answers,
     };
     let doors = cluster.operators_at(WEST);
-    let answer = call(&doors, |channel| {
-        let message = message.clone();
-        async move {
-            SessionServiceClient::new(channel)
-                .answer_holds(request(message))
-                .await
-        }
-    });
+    let answer = send(&doors, &message, rpc!(SessionServiceClient::answer_holds));
     answer.await.unwrap();
     let state = cluster.node(4).lines().main().state();
     assert_eq!(state.holds().count(), 0);
@@ -181,14 +175,11 @@ async fn a_secondary_lost_for_good_in_the_middle_of_a_drill_is_given_up_and_mond
             session: S2.to_owned(),
             reason: "the west is on fire".to_owned(),
         };
-        call(&cluster.operators_at(EAST), |channel| {
-            let message = message.clone();
-            async move {
-                SessionServiceClient::new(channel)
-                    .abandon_session(request(message))
-                    .await
-            }
-        })
+        send(
+            &cluster.operators_at(EAST),
+            &message,
+            rpc!(SessionServiceClient::abandon_session),
+        )
         .await
     };
     cluster.at("2023-06-10 23:05").await;

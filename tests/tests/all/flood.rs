@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use client::{Endpoint, request, request_as};
 use credential::password::phc::Params;
 use futures::future::join_all;
 use proto::account::v1::{Channel as OtpChannel, Portal};
@@ -19,7 +20,6 @@ use tests::Cluster;
 use tests::cast::{CARD, CCMS_CARD, CHAN, NG, OTP};
 use tests::cluster::{TIMETABLE, refused};
 use tests::token::ADDRESS;
-use tidemark::drill::{Door, request, request_as};
 use tidemark::render::refusal;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
@@ -295,10 +295,10 @@ async fn an_address_that_spent_its_allowance_fills_no_log_and_others_log_in_s13_
 }
 
 /// Node 1 alone, whose allowances are spent here.
-fn first_door(cluster: &Cluster) -> [Door; 1] {
-    [Door {
+fn first_door(cluster: &Cluster) -> [Endpoint; 1] {
+    [Endpoint {
         node: 1,
-        centre: cluster.centre(),
+        centre: cluster.centre().to_string(),
         channel: cluster.dial_front("web-1", 1),
     }]
 }
@@ -308,7 +308,7 @@ async fn an_office_that_came_before_the_session_opened_logs_in_when_it_does() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.at("2023-06-10 17:59").await;
     let door = first_door(&cluster);
-    let [Door { channel, .. }] = &door;
+    let [Endpoint { channel, .. }] = &door;
     let early = cluster.begin(&door, &CHAN, CCMS_CARD, CARD).await;
     assert_eq!(refused(early), "SESSION_CLOSED");
     let person = |number| (format!("OFFICE{number}"), ADDRESS);

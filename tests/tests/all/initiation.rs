@@ -1,18 +1,19 @@
 //! Initiations over the API: what goes with the mailed code, and who has one mailed.
 
+use client::rpc;
 use domain::auth::attempts::FREE_FAILURES;
 use proto::account::v1::Channel;
 use proto::auth::v1::RequestActivationRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;
 use tests::Cluster;
+use tests::calls::send;
 use tests::cast::{APP, CARD, CARD_S2, CHAN, CHEUNG, NG, OTP, WONG, YIP};
-use tests::client::door;
 use tests::cluster::{EAST, refused};
+use tests::front_end::door;
 use tests::token::ADDRESS;
 use tidemark::commands;
 use tidemark::commands::access::caller::args;
-use tidemark::drill::{call, request};
 
 use crate::approvals::{change, connection, output};
 use crate::metrics::figures;
@@ -133,14 +134,11 @@ async fn a_front_end_for_users_alone_does_nothing_for_an_administrator_r50() {
             portal: CHEUNG.portal().into(),
             client_address: ADDRESS.to_owned(),
         };
-        let asked = call(&users, |channel| {
-            let message = message.clone();
-            async move {
-                AuthServiceClient::new(channel)
-                    .request_activation(request(message))
-                    .await
-            }
-        });
+        let asked = send(
+            &users,
+            &message,
+            rpc!(AuthServiceClient::request_activation),
+        );
         assert!(asked.await.unwrap().card_challenge.is_some());
     }
     cluster.ask_activation(&CHEUNG).await.unwrap();

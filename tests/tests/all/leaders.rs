@@ -1,6 +1,7 @@
 //! The node that leads is stopped in each phase of the circular's Saturday, and started again:
 //! the story goes on, and what session 1 set up is there in session 2 and on Monday (I3, I9).
 
+use client::request;
 use proto::account::v1::Channel;
 use proto::auth::v1::ConfirmInitiationRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
@@ -10,7 +11,6 @@ use tests::cast::{APP, CARD, CCMS_OTP, CHEUNG, DMS_OTP, LAU, OTP, OTP_S2, WONG};
 use tests::cluster::{refused, settled};
 use tests::token::ADDRESS;
 use tests::{By, Cluster};
-use tidemark::drill::request;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_stops_in_each_phase_and_s1_initiations_work_in_s2_and_on_monday_i3_i9() {
@@ -137,6 +137,6 @@ async fn an_initiation_whose_leader_stops_half_way_is_whole_or_not_there_r30_r31
 /// The account digest of a replay of the log that a node exports.
 async fn replayed(cluster: &Cluster, node: u64) -> String {
     let log = cluster.export(node).await;
-    let replayed = consensus::export::replay(&log, None).unwrap();
+    let replayed = consensus::storage::export::replay(&log, None).unwrap();
     replayed.state.digests().account.to_string()
 }

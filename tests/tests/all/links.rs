@@ -1,13 +1,14 @@
 //! Help texts and links are data with a release date: landing pages get each from its day on.
 
+use client::{request, rpc};
 use proto::account::v1::Portal;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::{Link, ListLandingOptionsRequest};
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
 use proto::operator::v1::{GetCalendarRequest, SetTimetableRequest};
 use tests::Cluster;
+use tests::calls::{call, send};
 use tests::cluster::{TIMETABLE, refused};
-use tidemark::drill::{call, request};
 use tonic::Status;
 
 /// Beside the timetable's own links, which were released before the clock begins.
@@ -39,11 +40,11 @@ async fn ids(cluster: &Cluster, portal: Portal) -> Vec<String> {
 }
 
 async fn timetable(cluster: &Cluster) -> String {
-    let answer = call(cluster.operators(1), |channel| async move {
-        CalendarServiceClient::new(channel)
-            .get_calendar(request(GetCalendarRequest {}))
-            .await
-    });
+    let answer = send(
+        cluster.operators(1),
+        &GetCalendarRequest {},
+        rpc!(CalendarServiceClient::get_calendar),
+    );
     answer.await.unwrap().timetable_toml
 }
 
@@ -53,14 +54,11 @@ async fn set(cluster: &Cluster, timetable: String) -> Result<(), Status> {
         timetable_toml: timetable,
         ..SetTimetableRequest::default()
     };
-    let answer = call(cluster.operators(1), |channel| {
-        let message = message.clone();
-        async move {
-            CalendarServiceClient::new(channel)
-                .set_timetable(request(message))
-                .await
-        }
-    });
+    let answer = send(
+        cluster.operators(1),
+        &message,
+        rpc!(CalendarServiceClient::set_timetable),
+    );
     answer.await.map(drop)
 }
 

@@ -16,10 +16,10 @@ use proto::admin::v1::{
 use proto::operator::v1::registration_service_client::RegistrationServiceClient;
 use proto::operator::v1::{ListRegistrationsRequest, RetireCallerRequest};
 use tests::administration::Admin;
+use tests::calls::call;
 use tests::cast::{ALL, CHAN, CHEUNG, HO, LEE, MAK, NG, SIT, WONG, YIP};
 use tests::cluster::refused;
 use tests::{Cluster, Person};
-use tidemark::drill::call;
 use tonic::Status;
 
 /// Most pages that any list here has.

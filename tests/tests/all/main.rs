@@ -36,6 +36,7 @@ mod one_client;
 mod participants;
 mod partition;
 mod passwords;
+mod portal;
 mod power;
 mod promotion;
 mod protection;

@@ -1,11 +1,11 @@
 //! Messages that are not what an rpc asks for: each gets a clear refusal, and nothing is changed.
 
+use client::Endpoint;
 use credential::pki::revocation::LIST_BYTES_MAX;
 use proto::operator::v1::session_service_client::SessionServiceClient;
-use server::transport::method_table::{Rpc, Table};
+use server::transport::method_table::{MethodTable, Rpc};
 use tests::Cluster;
 use tests::raw::send;
-use tidemark::drill::Door;
 use tidemark::render::refusal;
 use tonic::{Code, Request};
 
@@ -16,9 +16,9 @@ const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionI
 /// Its request for the names of all services: field 7, an empty text.
 const LIST_SERVICES: [u8; 2] = [0x3a, 0];
 /// More than a listener takes.
-const TOO_LARGE: usize = 2 * server::transport::listener::MESSAGE_BYTES_MAX;
+const TOO_LARGE: usize = 2 * server::config::MESSAGE_BYTES_MAX;
 
-fn door(cluster: &Cluster, rpc: &Rpc) -> Door {
+fn door(cluster: &Cluster, rpc: &Rpc) -> Endpoint {
     let doors = match rpc.service.as_str() {
         "tidemark.auth.v1.AuthService" => cluster.front(),
         "tidemark.token.v1.TokenService" => cluster.back().to_vec(),
@@ -32,7 +32,7 @@ async fn a_message_that_cannot_be_read_is_refused_and_changes_nothing() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let before = cluster.agreed_digests().await;
-    let table = Table::read().unwrap();
+    let table = MethodTable::read().unwrap();
     for rpc in table.rpcs() {
         let door = door(&cluster, rpc);
         let too_large = match rpc.service.as_str() {
@@ -78,7 +78,7 @@ async fn an_rpc_of_another_listener_is_unknown() {
     assert_eq!(refusal::reason(&refused).as_deref(), Some("UNKNOWN_RPC"));
 
     // What there is to call is told to operators alone (LOGIN.md, "Who calls").
-    let reflected = async |door: &Door| send(door, REFLECTION, LIST_SERVICES.to_vec()).await;
+    let reflected = async |door: &Endpoint| send(door, REFLECTION, LIST_SERVICES.to_vec()).await;
     reflected(&cluster.operators(1)[0]).await.unwrap();
     for door in [&cluster.front()[0], &cluster.back()[0]] {
         let refused = reflected(door).await.unwrap_err();

@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use client::Endpoint;
 use domain::access::policy::Policy;
 use domain::topology::protection::Mode;
 use proto::operator::v1::{Fence, Loss, PromotionTerms};
@@ -17,7 +18,6 @@ use tests::{Cluster, Recorder};
 use tidemark::args::{Change, Confirm, Connection};
 use tidemark::commands;
 use tidemark::commands::cluster::centre::args::{Centre, Reinstate};
-use tidemark::drill::Door;
 use tidemark::render::refusal;
 use tidemark::render::{Format, Output};
 
@@ -28,7 +28,7 @@ const GAP_MAX: Duration = Duration::from_secs(10);
 /// How soon a node must hear that it has another life, once that is decided.
 const BACK_MAX: Duration = Duration::from_secs(60);
 
-pub(crate) fn everywhere(cluster: &Cluster) -> Vec<Door> {
+pub(crate) fn everywhere(cluster: &Cluster) -> Vec<Endpoint> {
     [cluster.front_at(EAST), cluster.front_at(WEST)].concat()
 }
 

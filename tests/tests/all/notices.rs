@@ -52,7 +52,7 @@ async fn a_change_of_session_2_is_told_as_a_drill_and_then_as_not_carried_forwar
     cluster.session_2().await;
     changes_card_password(&cluster, &CHAN).await;
     let drill = cluster.notice(&CHAN, CARD_CHANGED).await;
-    assert!(drill.drill && drill.text.contains("DRILL: what is changed"));
+    assert!(drill.drill && drill.text.contains("DRILL: changes made"));
     let token = cluster.with_app(&WONG).await;
     let changed = cluster.change_password(&token, OTP, OTP_S2).await;
     changed.unwrap();
@@ -70,7 +70,7 @@ async fn a_change_of_session_2_is_told_as_a_drill_and_then_as_not_carried_forwar
     for person in [&CHAN, &WONG] {
         let told = cluster.notice(person, "was not carried forward").await;
         assert!(!told.drill, "{}", told.text);
-        assert!(told.text.contains("Your change of 22:"), "{}", told.text);
+        assert!(told.text.contains("Your change at 22:"), "{}", told.text);
         assert!(told.text.contains("Use your earlier password"));
         assert!(told.text.contains("Reference: "), "R11: {}", told.text);
         assert!(told.text.contains("hotline"), "R11: {}", told.text);
@@ -133,7 +133,7 @@ async fn mail_that_is_down_for_an_hour_delays_notices_and_loses_none() {
     // Operators are told, and nothing of mail holds up a login.
     until("the status says it", async || {
         let reasons = cluster.warnings().await;
-        let told = |text: &String| text.starts_with("5 notices of main wait for their mail");
+        let told = |text: &String| text.starts_with("5 notices of main are waiting to be mailed");
         reasons.iter().any(told).then_some(())
     })
     .await;

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use client::request;
 use proto::auth::v1::ListLandingOptionsRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use tests::cast::{CARD, CCMS_CARD, CHAN};
-use tests::client::{Client, door};
 use tests::cluster::{EAST, S1, S2, WEST, settled, until};
+use tests::front_end::{Client, door};
 use tests::{By, Cluster};
-use tidemark::drill::request;
 use tidemark::render::refusal;
 use tonic::Status;
 use tonic::transport::Channel;

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use client::request;
 use proto::account::v1::{AccountStatus, Channel};
 use proto::admin::v1::ParticipantState;
 use proto::auth::v1::begin_initiation_request::Proof;
@@ -16,7 +17,7 @@ use tests::cast::{APP, CARD, CCMS_OTP, CHAN, CHEUNG, LAU, LEE, MAK, NG, OTP, TAM
 use tests::cluster::{refused, until};
 use tests::token::EVERYWHERE_WITHIN;
 use tests::{By, Cluster, Person, Token};
-use tidemark::drill::{at, request};
+use tidemark::drill::at;
 use tonic::Streaming;
 
 /// How long a stream may take to tell what it must.
@@ -305,10 +306,8 @@ async fn a_method_that_is_off_is_told_to_who_proved_a_factor_and_stands_in_the_a
     let right = cluster.log_in(&WONG, CCMS_OTP, OTP, By::App(APP)).await;
     let status = right.err().unwrap();
     assert!(
-        status
-            .message()
-            .contains("one-time password is switched off")
-            && status.message().contains("log in with the smartcard"),
+        status.message().contains("one-time password is disabled")
+            && status.message().contains("log in with your smartcard"),
         "{}",
         status.message()
     );

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use crate::centres::switch;
 use crate::moves::everywhere;
+use client::request;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use proto::operator::v1::{CentreRole, CentreStatus, GetStatusRequest, GetStatusResponse, Verdict};
 use tests::cast::{CARD, CHAN, CHEUNG, HO, LAU, LEE, MAK, SIT, TAM, WONG};
@@ -23,7 +24,6 @@ use tests::cluster::{EAST, WEST, until, until_said};
 use tests::login::By;
 use tests::record::Answer;
 use tests::{Cluster, Recorder};
-use tidemark::drill::request;
 
 mod back;
 mod drill;
@@ -84,7 +84,7 @@ pub(crate) async fn healed(cluster: &Cluster, after: &str) {
             // Where the role has moved, sessions that name a centre are of another kind: that stays.
             // So does an act that nobody has looked at yet.
             let is_of_people = |reason: &String| {
-                reason.starts_with("calendar: ") || reason.contains("took access away")
+                reason.starts_with("calendar: ") || reason.contains("of access await")
             };
             let well = status.reasons.iter().all(is_of_people) && !status.digests_differ;
             if !well || status.nodes.iter().any(|node| !node.reachable) {

@@ -1,5 +1,6 @@
 //! New passwords, wrong ones and mailed codes, over the API (S10, S15, S17, S18, S19, S40).
 
+use client::{request, rpc};
 use domain::access::policy::Policy;
 use domain::auth::attempts::FREE_FAILURES;
 use proto::account::v1::Channel;
@@ -8,10 +9,10 @@ use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{BeginLoginRequest, ResendCodeRequest};
 use tests::administration::Admin;
+use tests::calls::send;
 use tests::cast::{APP, CARD, CARD_S2, CCMS_OTP, CHAN, LEE, OTP, OTP_S2, WONG};
 use tests::cluster::{refused, settled};
 use tests::{By, Cluster, Person, Token};
-use tidemark::drill::{call, request};
 use tonic::Status;
 
 /// A password that was stolen elsewhere, and a list that has its SHA-1.
@@ -163,14 +164,7 @@ async fn resend(cluster: &Cluster, login_id: &str) -> Result<(), Status> {
         client_address: tests::token::ADDRESS.to_owned(),
     };
     let front = cluster.front();
-    let answer = call(&front, |channel| {
-        let message = message.clone();
-        async move {
-            AuthServiceClient::new(channel)
-                .resend_code(request(message))
-                .await
-        }
-    });
+    let answer = send(&front, &message, rpc!(AuthServiceClient::resend_code));
     answer.await.map(drop)
 }
 

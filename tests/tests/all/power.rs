@@ -15,11 +15,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
+use client::Endpoint;
 use tests::cast::{CHAN, LAU, TAM, WONG};
 use tests::cluster::until;
 use tests::record::{Answer, Record};
 use tests::{Cluster, Recorder};
-use tidemark::drill::Door;
 
 /// The node whose files rot.
 const ROTTEN: &str = "3";
@@ -213,7 +213,7 @@ async fn a_node_with_a_damaged_byte_says_so_or_has_the_state_of_the_others_i4() 
         .await;
     is_whole(&cluster, &clients.end().await).await;
     let others = cluster.operators(1).iter();
-    let others: Vec<Door> = others.filter(|door| door.node != 3).cloned().collect();
+    let others: Vec<Endpoint> = others.filter(|door| door.node != 3).cloned().collect();
     let mut came: BTreeMap<&str, u64> = BTreeMap::new();
     let mut is_mended = true;
     power(&["kill", ROTTEN]);

@@ -82,7 +82,7 @@ async fn nothing_is_lost_where_the_old_primary_stops_and_had_not_given_the_other
     cluster.send_to(WEST);
     cluster.with_card(&CHAN).await;
     for node in 1..=3 {
-        let standing = cluster.node(node).lines().standing();
+        let standing = cluster.node(node).lines().failover().standing();
         assert!(standing.accepted.is_some(), "node {node}");
     }
 }
@@ -170,7 +170,7 @@ async fn a_strict_line_loses_nothing_with_two_of_three_and_claims_nothing_with_o
     let without = with_split_brain(accepting(&alone, Loss::Unknown, 0));
     promote(&cluster, 1, 6, &without).await.unwrap();
     let late = promote(&cluster, 2, 6, &without).await.unwrap_err();
-    assert!(late.message().contains("assess anew"), "{late:?}");
+    assert!(late.message().contains("assess again"), "{late:?}");
     assert_eq!(refused::<()>(Err(late)), "NOT_PROMOTED");
     let found = assess(&cluster, 6).await.unwrap();
     let zero = with_split_brain(accepting(&found, Loss::None, 0));
@@ -193,7 +193,7 @@ async fn a_sync_line_whose_primary_is_dead_claims_no_zero_whoever_holds_the_chan
     assert_eq!(found.terms.clone().unwrap().accepted_loss(), Loss::Unknown);
     assert_eq!(found.best_loss(), Loss::Unknown);
     assert!(
-        found.claim_reason.contains("may have given"),
+        found.claim_reason.contains("may have degraded"),
         "{}",
         found.claim_reason
     );
@@ -252,7 +252,7 @@ async fn a_line_that_was_degraded_and_then_burnt_claims_no_bound_i11() {
     assert_eq!(found.terms.clone().unwrap().accepted_loss(), Loss::Unknown);
     assert_eq!(found.best_loss(), Loss::Unknown);
     let why = &found.claim_reason;
-    assert!(why.contains("had given this centre up"), "{why}");
+    assert!(why.contains("replication was degraded"), "{why}");
     let zero = with_split_brain(accepting(&found, Loss::None, 0));
     promote(&cluster, 1, 5, &zero).await.unwrap();
     assert_eq!(
@@ -280,7 +280,7 @@ async fn a_forged_certificate_stops_nobody_s34() {
     let found = assess(&cluster, 4).await.unwrap();
     let wanted = terms::read(&accepting(&found, Loss::Unknown, 0)).unwrap();
     let act = Act::Promotion(Box::new(wanted.clone()));
-    let seen = tidemark::approval::Seen::of(&status(&cluster, 4).await).unwrap();
+    let seen = tidemark::approval::LinePosition::from_status(&status(&cluster, 4).await).unwrap();
     let of = |operator: usize, act: &Act| {
         let signed = cluster.pen(operator).sign(act, &seen).unwrap();
         let expires = signed.expire_time.unwrap();
@@ -341,7 +341,7 @@ async fn a_forged_certificate_stops_nobody_s34() {
         for node in [1, 5] {
             let refused = shown(&cluster, node, certificate).await;
             assert!(refused.is_err(), "{what} at node {node}: {refused:?}");
-            let standing = cluster.node(node).lines().standing();
+            let standing = cluster.node(node).lines().failover().standing();
             assert!(
                 standing.accepted.is_none() && standing.conflicting.is_none(),
                 "{what}"
@@ -355,7 +355,15 @@ async fn a_forged_certificate_stops_nobody_s34() {
     let mut second = right.clone();
     second.terms.reason = "another one".to_owned();
     assert!(shown(&cluster, 1, &second).await.is_err());
-    assert!(cluster.node(1).lines().standing().conflicting.is_none());
+    assert!(
+        cluster
+            .node(1)
+            .lines()
+            .failover()
+            .standing()
+            .conflicting
+            .is_none()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -372,7 +380,15 @@ async fn a_seal_of_another_main_line_of_the_same_epoch_is_refused() {
         refused.message().contains("another main line"),
         "{refused:?}"
     );
-    assert!(cluster.node(5).lines().standing().sealed.is_none());
+    assert!(
+        cluster
+            .node(5)
+            .lines()
+            .failover()
+            .standing()
+            .sealed
+            .is_none()
+    );
     cluster.send_to(EAST);
     cluster.with_card(&CHAN).await;
 }

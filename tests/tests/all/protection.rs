@@ -1,8 +1,9 @@
 //! What people and operators are told when the secondary centre confirms nothing (LINES.md,
 //! "Protection").
 
+use client::request;
 use consensus::Proposal;
-use consensus::line::Error;
+use consensus::replication::line::Error;
 use domain::access::policy::Policy;
 use domain::topology::protection::Mode;
 use domain::{Actor, Command};
@@ -17,7 +18,6 @@ use tests::cast::{CHAN, LAU, LEE, OTP, Person, TAM};
 use tests::cluster::{EAST, refused, settled, until};
 use tests::token::ADDRESS;
 use tests::{By, Cluster};
-use tidemark::drill::request;
 
 const SUSPENDED: &str = "Your account was suspended.";
 

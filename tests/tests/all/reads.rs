@@ -1,6 +1,7 @@
 //! One record a read call (LOGIN.md, "Audit"): every rpc that reads is called here, by the list in
 //! the proto descriptors. A new one fails this test until it says here whether it leaves a record.
 
+use client::{Endpoint, request, request_as};
 use prost::Message;
 use proto::admin::v1 as admin;
 use proto::admin::v1::Plain;
@@ -9,13 +10,12 @@ use proto::audit::v1 as audit;
 use proto::auth::v1 as auth;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::operator::v1 as operator;
-use server::transport::method_table::{Rpc, Table};
+use server::transport::method_table::{MethodTable, Rpc};
 use tests::administration::Admin;
 use tests::cast::{CHAN, CHEUNG, LEE};
 use tests::cluster::{S1, S2};
 use tests::raw::send;
 use tests::{Cluster, Token};
-use tidemark::drill::{Door, request, request_as};
 
 /// Whether a call leaves a record, and what is sent.
 enum Reads {
@@ -175,7 +175,7 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
 }
 
 /// The door of one node that the rpc is behind.
-fn door(cluster: &Cluster, rpc: &Rpc, node: u64) -> Door {
+fn door(cluster: &Cluster, rpc: &Rpc, node: u64) -> Endpoint {
     let doors = match rpc.service.as_str() {
         "tidemark.auth.v1.AuthService" => cluster.front(),
         "tidemark.token.v1.TokenService" => cluster.back().to_vec(),
@@ -207,7 +207,7 @@ async fn noted(cluster: &Cluster, node: u64, rpc: &Rpc) -> usize {
     of_rpc.count()
 }
 
-async fn own_tokens(door: &Door, token: &Token) {
+async fn own_tokens(door: &Endpoint, token: &Token) {
     let message = request_as(auth::ListOwnTokensRequest::default(), &token.text);
     let mut client = AuthServiceClient::new(door.channel.clone());
     client.list_own_tokens(message).await.unwrap();
@@ -231,7 +231,7 @@ async fn every_read_that_can_name_a_person_leaves_one_record_and_no_other_does()
         token_id: live.unwrap()[0].token_id.clone(),
     };
     let node = cluster.front()[0].node;
-    let table = Table::read().unwrap();
+    let table = MethodTable::read().unwrap();
     let (after_close, now): (Vec<&Rpc>, Vec<&Rpc>) = {
         // What goes on without the main line, or with what a promotion left, is tried where that
         // is so.

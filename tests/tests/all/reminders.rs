@@ -7,7 +7,7 @@ use tests::Cluster;
 use tests::cast::{CHAN, CHEUNG, HO, LAU, LEE, NG, SIT, TAM, WONG, YIP};
 use tests::cluster::refused;
 
-const WORDS: &str = "has yet to be set up";
+const WORDS: &str = "have not set up two-factor";
 const ALL: &str = "participants/-";
 
 /// Whom a dry run names, page by page.

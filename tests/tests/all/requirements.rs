@@ -4,18 +4,19 @@
 use std::path::Path;
 use std::time::Instant;
 
+use client::request;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::{ListLandingOptionsRequest, ListLandingOptionsResponse};
 use proto::line::v1::CarryForward;
 use proto::operator::v1::Answer;
+use tests::calls::call;
 use tests::cast::{
     APP, CARD, CARD_S2, CCMS_CARD, CCMS_OTP, CCMS_REPORTS, CHAN, CHEUNG, DMS_CARD, DMS_OTP, HO,
     LAU, LEE, MAK, NG, OTP, OTP_S2, TAM, WONG,
 };
 use tests::cluster::{EAST, S1, S2, TIMETABLE, WEST, refused, settled};
 use tests::{By, Cluster, Person};
-use tidemark::drill::{call, request};
 use tidemark::render::refusal;
 
 const NOT_AVAILABLE: &str = "Function not available";

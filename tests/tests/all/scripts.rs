@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use client::{request, rpc};
 use domain::UnixMs;
 use domain::access::approval::Act;
 use domain::access::script::{Deed, Terms};
@@ -14,8 +15,8 @@ use proto::operator::v1::{
     PlanStage, ScriptAct, SetTimetableRequest, WithdrawGrantRequest,
 };
 use tests::Cluster;
+use tests::calls::{call, send};
 use tests::cluster::{S2, local, refused};
-use tidemark::drill::{call, request};
 use tidemark::profile::Identity;
 use tidemark::render::refusal::fact;
 use tonic::transport::Channel;
@@ -91,14 +92,11 @@ async fn granted(cluster: &Cluster, terms: &Terms) -> String {
             approval: Some(cluster.signed(operator, &act).await),
             validate_only: false,
         };
-        let answer = call(cluster.operators(operator), |channel| {
-            let message = message.clone();
-            async move {
-                ScriptServiceClient::new(channel)
-                    .approve_grant(request(message))
-                    .await
-            }
-        });
+        let answer = send(
+            cluster.operators(operator),
+            &message,
+            rpc!(ScriptServiceClient::approve_grant),
+        );
         named = answer.await.unwrap().grant;
     }
     named
@@ -111,14 +109,11 @@ async fn withdrawn(cluster: &Cluster, grant: &str) {
         reason: "by hand this time".to_owned(),
         validate_only: false,
     };
-    let answer = call(cluster.operators(1), |channel| {
-        let message = message.clone();
-        async move {
-            ScriptServiceClient::new(channel)
-                .withdraw_grant(request(message))
-                .await
-        }
-    });
+    let answer = send(
+        cluster.operators(1),
+        &message,
+        rpc!(ScriptServiceClient::withdraw_grant),
+    );
     answer.await.unwrap();
 }
 
@@ -142,14 +137,11 @@ async fn reschedules(cluster: &Cluster, from: &str, to: &str) {
         timetable_toml: timetable,
         ..SetTimetableRequest::default()
     };
-    let answer = call(cluster.operators(1), |channel| {
-        let message = message.clone();
-        async move {
-            CalendarServiceClient::new(channel)
-                .set_timetable(request(message))
-                .await
-        }
-    });
+    let answer = send(
+        cluster.operators(1),
+        &message,
+        rpc!(CalendarServiceClient::set_timetable),
+    );
     answer.await.unwrap();
 }
 

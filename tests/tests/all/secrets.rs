@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use client::{request, rpc};
 use credential::keys::key_file::Purpose;
 use data_encoding::BASE32_NOPAD;
 use proto::admin::v1::change_act::Act;
@@ -18,6 +19,7 @@ use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::operator::v1::Answer;
 use tests::administration::Admin;
+use tests::calls::{call, send};
 use tests::cast::{
     ALL, APP, CARD, CARD_S2, CHAN, CHEUNG, LEE, MAK, NG, OTP, OTP_S2, SIT, WONG, YIP,
 };
@@ -28,7 +30,6 @@ use tests::{By, Cluster, Person, Token};
 use tidemark::args::Connection;
 use tidemark::commands;
 use tidemark::commands::sessions::session::args;
-use tidemark::drill::{call, request};
 use tidemark::render::{Format, Output};
 
 /// A password of a card that is asked for in a change request.
@@ -90,14 +91,11 @@ async fn exported(cluster: &Cluster) {
             all_epochs: true,
             line: line.to_owned(),
         };
-        let mut parts = call(cluster.operators(1), |channel| {
-            let message = message.clone();
-            async move {
-                AuditServiceClient::new(channel)
-                    .export_audit(request(message))
-                    .await
-            }
-        })
+        let mut parts = send(
+            cluster.operators(1),
+            &message,
+            rpc!(AuditServiceClient::export_audit),
+        )
         .await
         .unwrap();
         let mut file = std::fs::File::create(cluster.folder().join(format!("nodes/{line}.audit")));

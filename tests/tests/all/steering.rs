@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use crate::centres::{protected, switch};
+use client::request;
 use proto::auth::v1::ListLandingOptionsRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use tests::cast::{CARD, CCMS_CARD, CHAN, LAU, Person};
-use tests::client::{Client, Resolver, door};
 use tests::cluster::{EAST, S1, S2, WEST, balancer, refused, until};
+use tests::front_end::{Client, Resolver, door};
 use tests::{By, Cluster};
-use tidemark::drill::request;
 use tidemark::render::refusal;
 use tonic::transport::Channel;
 

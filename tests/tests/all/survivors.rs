@@ -13,7 +13,7 @@ use tests::cast::CHAN;
 use tests::cluster::{EAST, WEST, refused, until_said};
 use tests::record::{Answer, Kept, listed};
 use tests::{Cluster, Recorder};
-use tidemark::approval::Seen;
+use tidemark::approval::LinePosition;
 use tidemark::commands;
 use tidemark::commands::cluster::centre::args::{Centre, Reinstate};
 use tidemark::commands::cluster::centre::terms;
@@ -39,7 +39,7 @@ async fn certificate(cluster: &Cluster, asked: &PromotionTerms) -> Certificate {
     let act = Act::Promotion(Box::new(terms.clone()));
     let state = cluster.node(4).lines().main().state();
     let place = (state.cluster().unwrap(), state.header().epoch);
-    let seen = Seen::of(&status(cluster, 4).await).unwrap();
+    let seen = LinePosition::from_status(&status(cluster, 4).await).unwrap();
     let by = [(1, "alice"), (2, "bob")].map(|(operator, name)| {
         let said = cluster.pen(operator).sign(&act, &seen).unwrap();
         let expires_at = convert::read_time(&said.expire_time.unwrap()).unwrap();
@@ -86,13 +86,13 @@ async fn seals_taken_back_after_the_fence_leave_the_loss_known_and_raise_no_alar
     cluster.send_to(WEST);
     cluster.with_card(&CHAN).await;
     for node in 1..=6 {
-        let standing = cluster.node(node).lines().standing();
+        let standing = cluster.node(node).lines().failover().standing();
         assert_eq!(standing.conflicting, None, "node {node}");
         let told = status(&cluster, node).await;
         let alarm = told
             .reasons
             .iter()
-            .find(|one| one.contains("two certificates"));
+            .find(|one| one.contains("two promotion orders"));
         assert_eq!(alarm, None, "node {node}");
     }
 }
@@ -203,7 +203,7 @@ async fn a_lone_survivor_tells_what_it_has_beside_a_new_machine_i12() {
     assert_eq!(some.unwrap_err().exit, Exit::PreCheck);
     let alive = said(&back(&cluster, "alice", &out, &[1, 2, 3])).await;
     let alive = alive.unwrap_err().to_string();
-    assert!(alive.contains("node 1 answers"), "{alive}");
+    assert!(alive.contains("node 1 is reachable"), "{alive}");
 
     said(&back(&cluster, "alice", &out, &[2, 3])).await.unwrap();
     let rows = listed(&std::fs::read_to_string(&out).unwrap());

@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use client::{Endpoint, request, request_as, rpc};
 use proto::account::v1::Portal;
 use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::admin::v1::change_act::Act;
@@ -17,11 +18,11 @@ use proto::token::v1::{
     BatchIntrospectTokensRequest, Freshness, IntrospectTokenRequest, Introspection,
     WatchRevocationsRequest, WatchRevocationsResponse,
 };
+use tests::calls::{call, send};
 use tests::cast::{CARD, CHAN, CHEUNG, LAU, LEE, NG, SIT, TAM, WONG};
 use tests::cluster::{EAST, refused};
 use tests::token::{ADDRESS, EVERYWHERE_WITHIN, Token};
-use tests::{Cluster, Person, client};
-use tidemark::drill::{Door, call, request, request_as};
+use tests::{Cluster, Person, front_end};
 use tidemark::render::refusal;
 use tonic::{Code, Status, Streaming};
 
@@ -31,11 +32,11 @@ const BEAT_WITHIN: Duration = Duration::from_secs(2);
 const TOLD_WITHIN: Duration = Duration::from_secs(20);
 
 /// The back ends' doors of the centre that serves: one a node.
-fn doors(cluster: &Cluster) -> Vec<Door> {
+fn doors(cluster: &Cluster) -> Vec<Endpoint> {
     tidemark::drill::at(cluster.back(), &cluster.centre())
 }
 
-async fn introspected(door: &Door, question: IntrospectTokenRequest) -> Introspection {
+async fn introspected(door: &Endpoint, question: IntrospectTokenRequest) -> Introspection {
     let mut client = TokenServiceClient::new(door.channel.clone());
     let answer = client.introspect_token(request(question)).await.unwrap();
     answer.into_inner().introspection.unwrap()
@@ -87,7 +88,10 @@ async fn logout_suspension_deletion_and_an_administrators_word_are_seen_everywhe
     cluster.end().await;
 }
 
-async fn watch(door: &Door, position: &str) -> Result<Streaming<WatchRevocationsResponse>, Status> {
+async fn watch(
+    door: &Endpoint,
+    position: &str,
+) -> Result<Streaming<WatchRevocationsResponse>, Status> {
     let message = WatchRevocationsRequest {
         position: position.to_owned(),
     };
@@ -308,8 +312,8 @@ async fn end_own(cluster: &Cluster, token: &Token, id: &str) -> Result<u32, Stat
 /// and a login does not end.
 async fn bound_to_a_front_end(cluster: &Cluster, token: &Token) {
     let ours = cluster.front();
-    let others = client::door(cluster.dial_front("web-2", ours[0].node), EAST);
-    let tokens = async |at: &Door| {
+    let others = front_end::door(cluster.dial_front("web-2", ours[0].node), EAST);
+    let tokens = async |at: &Endpoint| {
         let message = request_as(ListOwnTokensRequest::default(), &token.text);
         let mut client = AuthServiceClient::new(at.channel.clone());
         client.list_own_tokens(message).await
@@ -318,7 +322,7 @@ async fn bound_to_a_front_end(cluster: &Cluster, token: &Token) {
     assert_eq!(refused(tokens(&others[0]).await), "TOKEN_EXPIRED");
 
     let cheung = cluster.with_card(&CHEUNG).await;
-    let users = async |at: &Door| {
+    let users = async |at: &Endpoint| {
         let message = ListAccountsRequest {
             parent: "participants/C00001".to_owned(),
             ..ListAccountsRequest::default()
@@ -392,14 +396,11 @@ async fn batch(
         ..BatchIntrospectTokensRequest::default()
     };
     let doors = doors(cluster);
-    let answer = call(&doors, |channel| {
-        let message = message.clone();
-        async move {
-            TokenServiceClient::new(channel)
-                .batch_introspect_tokens(request(message))
-                .await
-        }
-    });
+    let answer = send(
+        &doors,
+        &message,
+        rpc!(TokenServiceClient::batch_introspect_tokens),
+    );
     Ok(answer.await?.introspections)
 }
 

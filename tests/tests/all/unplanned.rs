@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use client::{Endpoint, request};
 use consensus::Proposal;
 use domain::{Actor, Command, Digest};
 use proto::operator::v1::session_service_client::SessionServiceClient;
@@ -10,13 +11,13 @@ use proto::operator::v1::{
     Answer, BoundaryFinding, GetStatusRequest, OpenUnplannedRequest, PlanStage, Session, Verdict,
 };
 use tests::Cluster;
+use tests::calls::call;
 use tests::cast::{CHAN, LEE, OTP, OTP_S2, WONG};
 use tests::cluster::{EAST, S2, WEST, local, refused, until};
 use tests::login::By;
 use tidemark::args::{Change, Confirm, Connection};
 use tidemark::commands;
 use tidemark::commands::sessions::session::args;
-use tidemark::drill::{Door, call, request};
 use tidemark::exit::{Exit, Failure};
 use tidemark::render::{Format, Output};
 use tonic::Status;
@@ -24,7 +25,7 @@ use tonic::Status;
 /// An operator orders the opening at the first node that answers, of one centre.
 async fn open(cluster: &Cluster, centre: &str) -> Result<Session, Status> {
     let running: Vec<u64> = cluster.running().collect();
-    let doors: Vec<Door> = cluster
+    let doors: Vec<Endpoint> = cluster
         .operators_at(centre)
         .into_iter()
         .filter(|door| running.contains(&door.node))

@@ -2,6 +2,7 @@
 //! the serving line is called there, by the list in the proto descriptors, and none leaves a
 //! trace. A new rpc fails this test until somebody tries it here.
 
+use client::{request, request_as};
 use proto::account::v1::{Channel as OtpChannel, Method};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{ActReviewState, NewAccount, ParticipantState, Plain};
@@ -14,8 +15,9 @@ use proto::operator::v1::Answer;
 use proto::token::v1::BatchIntrospectTokensRequest;
 use proto::token::v1::IntrospectTokenRequest;
 use proto::token::v1::token_service_client::TokenServiceClient;
-use server::transport::method_table::{Table, Target};
+use server::transport::method_table::{MethodTable, Target};
 use tests::administration::Admin;
+use tests::calls::call;
 use tests::cast::{
     APP, CARD, CARD_S2, CCMS_CARD, CCMS_OTP, CCMS_REPORTS, CHAN, CHEUNG, HO, LAU, LEE, MAK, NG,
     OTP, OTP_S2, SIT, TAM, WONG, YIP,
@@ -23,7 +25,7 @@ use tests::cast::{
 use tests::cluster::{S2, refused};
 use tests::token::ADDRESS;
 use tests::{By, Cluster, Token};
-use tidemark::drill::{at, call, request, request_as};
+use tidemark::drill::at;
 
 /// A participant without people.
 const LONE_FIRM: &str = "C00009";
@@ -88,7 +90,7 @@ async fn every_serving_write_works_in_session_2_and_none_leaves_a_trace_r46_i6()
     assert_eq!(digests.account, boundary.digests.unwrap().account);
     for node in [1, 4] {
         let log = cluster.export(node).await;
-        let replayed = consensus::export::replay(&log, None).unwrap();
+        let replayed = consensus::storage::export::replay(&log, None).unwrap();
         let account = replayed.state.digests().account.to_string();
         assert_eq!(account, digests.account, "node {node}");
     }
@@ -106,7 +108,7 @@ async fn every_serving_write_works_in_session_2_and_none_leaves_a_trace_r46_i6()
 
 /// The paths of all rpcs that can change the serving line; closing the session comes last.
 fn serving_writes() -> Vec<String> {
-    let table = Table::read().unwrap();
+    let table = MethodTable::read().unwrap();
     let rpcs = table
         .rpcs()
         .filter(|rpc| rpc.writes && rpc.line == Target::Serving);

@@ -22,13 +22,13 @@ use proto::auth::v1::{BeginInitiationRequest, ConfirmInitiationRequest, RequestA
 use proto::operator::v1::GetStatusRequest;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use tokio::sync::Mutex;
-use tokio::time::Instant;
 use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::drill::{Clock, Connections, Mailbox, at, import_rows, pool};
 use crate::exit::{Exit, Failure};
 use crate::import::{ROWS_MAX, Rows};
+use crate::poll::Poller;
 use crate::profile::Profile;
 use crate::render::Output;
 use crate::render::refusal;
@@ -224,7 +224,7 @@ impl Population {
             self.people.lock().await.push_back(person);
             there += 1;
             if there % 100 == 0 || there == count {
-                output.talk(&format!("set up 2FA for {there} of {count} users"));
+                output.note(&format!("set up 2FA for {there} of {count} users"));
             }
         }
         Ok(())
@@ -273,9 +273,9 @@ impl Population {
     }
 
     async fn mailed(&self, user_id: &str, kind: &str) -> Result<String, String> {
-        let deadline = Instant::now() + MAIL_DEADLINE;
         let wanted = (email(user_id), kind.to_owned());
-        while Instant::now() < deadline {
+        let mut poller = Poller::new(MAIL_DEADLINE, MAIL_POLL_INTERVAL);
+        while poller.tick().await {
             {
                 let mut inbox = self.inbox.lock().await;
                 let came = inbox.mailbox.codes();
@@ -284,7 +284,6 @@ impl Population {
                     return Ok(code);
                 }
             }
-            tokio::time::sleep(MAIL_POLL_INTERVAL).await;
         }
         Err("NO_MAIL".to_owned())
     }

@@ -412,7 +412,7 @@ impl Writer<'_> {
         keys: &str,
         validity: Validity,
     ) -> Result<(), Failure> {
-        let peer_name = server::node::peer_name(node.id);
+        let peer_name = server::peer_name(node.id);
         let mut addresses: Vec<IpAddr> = node.listen.iter().map(SocketAddr::ip).collect();
         addresses.dedup();
         let issued = all
@@ -451,14 +451,14 @@ impl Writer<'_> {
         let mut written: Option<PathBuf> = None;
         for node in &self.plan.nodes {
             let folder = self.folder.join(format!("nodes/{}", node.id));
-            let path = folder.join(consensus::base::FILE);
+            let path = folder.join(consensus::storage::base::FILE);
             match &written {
                 Some(first) => {
                     let copied = fs::copy(first, &path);
                     copied.map_err(|error| file_failure("write", &path, &error))?;
                 }
                 None => {
-                    let done = consensus::base::write(&path, cluster, state);
+                    let done = consensus::storage::base::write(&path, cluster, state);
                     done.map_err(|error| Failure::pre_check(error.to_string()))?;
                     written = Some(path);
                 }

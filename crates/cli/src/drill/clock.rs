@@ -10,8 +10,8 @@ use proto::operator::v1::{AdvanceClockRequest, GetClockRequest};
 
 use super::connections::pool;
 use super::step::{POLL_INTERVAL, StepError};
-use super::words;
 use crate::exit::Failure;
+use crate::wire;
 
 /// How long a node may take to apply a clock change, including a restart.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(20);
@@ -73,7 +73,7 @@ impl Clock {
         }
         let message = AdvanceClockRequest {
             request_id: self.request_id(),
-            clock_time: Some(words::timestamp(at)),
+            clock_time: Some(wire::timestamp(at)),
         };
         let advanced = pool(&self.endpoints)
             .send(message, rpc!(ClockServiceClient::advance_clock))
@@ -111,7 +111,7 @@ impl Clock {
             .send(GetClockRequest {}, rpc!(ClockServiceClient::get_clock))
             .await;
         let response = response.map_err(StepError::from)?;
-        let now = words::unix_ms(response.clock_time.as_ref());
+        let now = wire::unix_ms(response.clock_time.as_ref());
         // A simulated clock may start in the past. After that it never goes back.
         self.first_reading
             .call_once(|| self.ids.set_cluster_time(now.0));

@@ -10,7 +10,7 @@ use proto::operator::v1::GetStatusRequest;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 
 use super::step::StepError;
-use crate::approval::{Pen, Seen};
+use crate::approval::{LinePosition, Signer};
 use crate::exit::Failure;
 use crate::operator;
 use crate::profile::{Identity, Node, Profile};
@@ -34,7 +34,7 @@ pub struct Connections {
 struct OperatorConnections {
     id: OperatorId,
     endpoints: Vec<Endpoint>,
-    pen: Pen,
+    pen: Signer,
 }
 
 impl Connections {
@@ -64,7 +64,7 @@ impl Connections {
             operators.push(OperatorConnections {
                 id: id.clone(),
                 endpoints: endpoints(identity, |node| &node.operator)?,
-                pen: Pen::read(profile, identity)?,
+                pen: Signer::read(profile, identity)?,
             });
         }
         if operators.is_empty() {
@@ -113,7 +113,7 @@ impl Connections {
     }
 
     /// Returns the signing key of an operator, counted from 1.
-    pub fn pen(&self, number: usize) -> Result<&Pen, Failure> {
+    pub fn pen(&self, number: usize) -> Result<&Signer, Failure> {
         Ok(&self.numbered(number)?.pen)
     }
 
@@ -137,12 +137,13 @@ impl Connections {
 ///
 /// # Errors
 /// If no node responds, or the node has no main line yet.
-pub async fn seen(endpoints: &[Endpoint]) -> Result<Seen, tonic::Status> {
+pub async fn seen(endpoints: &[Endpoint]) -> Result<LinePosition, tonic::Status> {
     let nodes = pool(endpoints);
     let status = nodes
         .send(GetStatusRequest {}, rpc!(ClusterServiceClient::get_status))
         .await?;
-    Seen::of(&status).map_err(|failure| tonic::Status::failed_precondition(failure.what))
+    LinePosition::from_status(&status)
+        .map_err(|failure| tonic::Status::failed_precondition(failure.what))
 }
 
 /// Returns the endpoints of one centre.

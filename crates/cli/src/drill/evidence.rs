@@ -5,15 +5,14 @@ use proto::account::v1::{AccountClass, Method};
 use proto::audit::v1::GetCompletionMatrixRequest;
 use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
-use proto::operator::v1::{
-    Answer, Evidence, GetEvidenceRequest, ListSessionsRequest, SessionEntry,
-};
+use proto::operator::v1::{Evidence, GetEvidenceRequest, ListSessionsRequest, SessionEntry};
 
 use super::context::DrillContext;
 use super::report::{Answered, Boundary, Cell, Change, SessionRow};
 use super::step::StepError;
-use super::words;
 use crate::exit::Failure;
+use crate::render::evidence::{answered, change, session_row};
+use crate::wire;
 
 /// The most sessions or accounts that a drill lists.
 pub(super) const PAGE_SIZE: i32 = 500;
@@ -96,9 +95,9 @@ pub(super) async fn matrix(nodes: &Pool) -> Result<Vec<Cell>, StepError> {
         .await?;
     let cells = response.completions.iter().map(|completion| Cell {
         session: completion.session.clone(),
-        participant: words::last(&completion.participant).to_owned(),
+        participant: wire::last(&completion.participant).to_owned(),
         class: class(completion.account_class()).to_owned(),
-        account: words::last(&completion.account).to_owned(),
+        account: wire::last(&completion.account).to_owned(),
         method: method(completion.method()).to_owned(),
         tried: completion.tried_count,
         passed: completion.passed_count,
@@ -115,7 +114,7 @@ pub(super) fn boundary(boundary: &proto::line::v1::Boundary) -> Boundary {
         log_id: boundary
             .log_id
             .as_ref()
-            .map(words::log_id)
+            .map(wire::log_id)
             .unwrap_or_default(),
         epoch: boundary.line.as_ref().map_or(0, |line| line.epoch),
         digest: boundary.digests.clone().unwrap_or_default().full,
@@ -138,55 +137,4 @@ fn method(method: Method) -> &'static str {
         Method::Otp => "OTP",
         Method::Unspecified => "-",
     }
-}
-
-/// Converts a listed session to a report row.
-pub(crate) fn session_row(entry: &SessionEntry) -> Option<SessionRow> {
-    let session = entry.session.as_ref()?;
-    Some(SessionRow {
-        session: session.session.clone(),
-        centre: session.centre.clone(),
-        role: words::centre_role(session.centre_role).to_owned(),
-        opens: words::local(session.open_time.as_ref()),
-        closes: words::local(session.close_time.as_ref()),
-        source: session.source.clone(),
-        stage: words::stage(session.stage).to_owned(),
-    })
-}
-
-/// Converts a discarded change to a report row.
-pub(crate) fn change(change: &proto::operator::v1::Change) -> Change {
-    Change {
-        kind: change.kind.clone(),
-        account: change.account.clone(),
-        at: words::local(change.time.as_ref()),
-        by: change.actor.clone(),
-    }
-}
-
-/// Converts the must-repeat list and its answers to report rows.
-pub(crate) fn answered(evidence: &Evidence) -> Vec<Answered> {
-    evidence
-        .answered
-        .iter()
-        .filter_map(|row| {
-            let item = row.item.as_ref()?;
-            Some(Answered {
-                item: item.item.clone(),
-                change: item.change.as_ref().map(change).unwrap_or(Change {
-                    kind: String::new(),
-                    account: String::new(),
-                    at: String::new(),
-                    by: String::new(),
-                }),
-                answer: match row.answer() {
-                    Answer::Repeat => "repeated",
-                    Answer::Waive => "waived",
-                    Answer::Unspecified => "unanswered",
-                }
-                .to_owned(),
-                reason: row.reason.clone(),
-            })
-        })
-        .collect()
 }

@@ -28,9 +28,9 @@ use super::file::action::{
 };
 use super::journal::Journal;
 use super::step::{StepError, StepOutput, StepResult};
-use super::words;
 use crate::exit::Failure;
 use crate::import::{self, Rows};
+use crate::wire;
 
 /// Performs steps as the profile's operators.
 pub(super) struct Operators<'a> {
@@ -213,7 +213,7 @@ impl<'a> Operators<'a> {
             .await
         {
             Ok(response) => {
-                let entry = response.closed_log_id.as_ref().map(words::log_id);
+                let entry = response.closed_log_id.as_ref().map(wire::log_id);
                 format!("closed at entry {}", entry.unwrap_or_default())
             }
             Err(error)
@@ -279,7 +279,7 @@ impl<'a> Operators<'a> {
             let account = item.change.map(|change| change.account).unwrap_or_default();
             let owns_item = |id: &String| {
                 let person = self.context.drill.person(id);
-                person.is_ok_and(|person| person.account.as_str() == words::last(&account))
+                person.is_ok_and(|person| person.account.as_str() == wire::last(&account))
             };
             let (answer, reason) = if args.repeat.iter().any(owns_item) {
                 (Answer::Repeat, "")

@@ -193,7 +193,7 @@ impl<'a> DrillRunner<'a> {
 /// If the drill cannot be run at all. Failed steps are in the report.
 pub async fn play(file: &Path, setting: Setting, output: Output) -> Result<Report, Failure> {
     let drill = Drill::read(file)?;
-    output.talk(&format!("{} ({})", drill.title, drill.source));
+    output.note(&format!("{} ({})", drill.title, drill.source));
     let context = DrillContext::new(drill, setting)?;
     let runner = DrillRunner::new(&context)?;
     if !context.clock.is_simulated().await? {

@@ -8,7 +8,7 @@ use super::Command;
 pub const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Get started",
-        &["demo", "init", "serve", "login", "completions"],
+        &["demo", "init", "serve", "portal", "login", "completions"],
     ),
     (
         "Monitor and audit",

@@ -34,6 +34,11 @@ pub enum Command {
     /// Run one node.
     #[command(after_help = "Example:\n  tidemark serve --config cluster/nodes/1/node.toml")]
     Serve(serve::Serve),
+    /// Run the web portal: login pages and the administrators' console.
+    #[command(
+        after_help = "Examples:\n  tidemark portal --config portal.toml --init cluster/profile.toml\n  tidemark portal --config portal.toml"
+    )]
+    Portal(crate::commands::setup::portal::Portal),
     /// Run a complete drill on a temporary six-node cluster.
     #[command(after_help = "Example:\n  tidemark demo --report evidence")]
     Demo(demo::Demo),
@@ -134,6 +139,9 @@ impl Command {
         match self {
             Self::Init(flags) => init::run(&flags, output),
             Self::Serve(flags) => Box::pin(serve::run(&flags, output)).await,
+            Self::Portal(flags) => {
+                Box::pin(crate::commands::setup::portal::run(&flags, output)).await
+            }
             Self::Demo(flags) => Box::pin(demo::run(&flags, output)).await,
             Self::Login(flags) => Box::pin(login::run(&flags, output)).await,
             Self::Status(flags) => status::run(&flags, output).await,

@@ -12,6 +12,7 @@ use serde::Serialize;
 use crate::exit::Failure;
 use crate::logging;
 
+pub mod evidence;
 pub(crate) mod progress;
 pub mod refusal;
 pub mod stdout;

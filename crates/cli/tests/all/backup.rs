@@ -136,13 +136,13 @@ fn a_backup_is_taken_checked_and_restored_by_its_verbs() {
         &cluster,
         &with(&["--reason", "why", "--dry-run"]),
         0,
-        &["could be taken"],
+        &["can take a backup now"],
     );
     assert!(!file.exists());
     taken(&cluster, "nightly.backup");
     assert!(!cluster.path("nightly.backup.part").exists());
     let again = with(&["--reason", "again"]);
-    told(&cluster, &again, PRE_CHECK, &["no backup is written over"]);
+    told(&cluster, &again, PRE_CHECK, &["already exists"]);
     told(&cluster, &["audit", "list"], 0, &["nightly"]);
 
     // A full disk leaves nothing, and says so.
@@ -150,22 +150,23 @@ fn a_backup_is_taken_checked_and_restored_by_its_verbs() {
     let part = cluster.path("full.backup.part");
     symlink("/dev/full", &part).unwrap();
     let take = ["backup", "take", "--out", text(&full), "--reason", "why"];
-    told(&cluster, &take, PRE_CHECK, &["No space left", "make room"]);
+    told(
+        &cluster,
+        &take,
+        PRE_CHECK,
+        &["No space left", "free disk space"],
+    );
     assert!(!full.exists() && !part.is_symlink());
 
     let verify = ["backup", "verify", text(&file)];
-    expect(&verify, 0, &["its checksum is right", "takes --keys"]);
+    expect(&verify, 0, &["verified: checksum only", "add --keys FILE"]);
     let content = [&verify[..], &["--keys", text(&keys)]].concat();
     expect(
         &content,
         0,
-        &["verified: sealed by key 1", "sealed values in it open"],
+        &["verified: authenticated with key 1", "secrets decrypt"],
     );
-    expect(
-        &["backup", "show", text(&file)],
-        0,
-        &["nothing of it was checked"],
-    );
+    expect(&["backup", "show", text(&file)], 0, &["not verified"]);
     let json = expect(&["--output", "json", "backup", "show", text(&file)], 0, &[]);
     assert!(json.contains("\"account_digest\""), "{json}");
 
@@ -187,7 +188,7 @@ fn a_backup_is_taken_checked_and_restored_by_its_verbs() {
     fs::write(&altered, &bytes[..middle]).unwrap();
     let (mut new, dir, port) = room();
     let cut = restore(&altered, &keys, &dir, &port);
-    expect(&cut, MISMATCH, &["cut short"]);
+    expect(&cut, MISMATCH, &["truncated"]);
     assert!(!dir.exists());
 
     // The new cluster: its own name, the same people.
@@ -198,9 +199,13 @@ fn a_backup_is_taken_checked_and_restored_by_its_verbs() {
     let strange = [&flags[..], &["--primary", "north"]].concat();
     expect(&strange, USAGE, &["east and west"]);
     let nobody = [&flags[..], &["--operators", "carol,dave"]].concat();
-    expect(&nobody, USAGE, &["not among the new cluster's operators"]);
-    expect(&flags, 0, &["6 nodes in east and west", "are not believed"]);
-    expect(&flags, PRE_CHECK, &["a restore founds a new cluster"]);
+    expect(&nobody, USAGE, &["not an operator of the new cluster"]);
+    expect(
+        &flags,
+        0,
+        &["6 nodes in east and west", "no longer trusted"],
+    );
+    expect(&flags, PRE_CHECK, &["a restore creates a new cluster"]);
     new.spawn(&ALL);
     assert!(new.ready());
     told(
@@ -416,7 +421,7 @@ fn a_backup_that_is_stopped_leaves_nothing_and_one_that_is_killed_is_in_nobody_s
         assert_eq!(part.exists(), left, "{name}: {told}");
         if !left {
             assert_eq!(ended.status.code(), Some(1), "{told}");
-            assert!(told.contains("nothing is left of it"), "{told}");
+            assert!(told.contains("the partial file was deleted"), "{told}");
         }
     }
     signal("CONT", node);

@@ -42,23 +42,23 @@ fn the_primary_moves_planned_and_goes_on_without_the_other_centre() {
     // A node counts as answering for some seconds after its last word.
     until("the east is not heard", || {
         let told = cluster.operator(&promote(&["--dry-run"])).1;
-        told.contains("east does not answer")
+        told.contains("east is unreachable")
     });
     let refused = cluster.expect(&promote(&[]), USAGE, &["unknown", "--accept-loss=unknown"]);
-    assert!(refused.contains("would go on from entry"), "{refused}");
+    assert!(refused.contains("promotion point: entry"), "{refused}");
     let zero = promote(&["--accept-loss", "0"]);
-    cluster.expect(&zero, PRE_CHECK, &["a loss of 0 cannot be claimed"]);
+    cluster.expect(&zero, PRE_CHECK, &["zero data loss cannot be guaranteed"]);
     // What ended before a signature left no seal. One that was signed for is taken back, and set
     // again under another name.
     let release = ["centre", "release", "--centre", "west"];
     let dry = [&release[..], &["--dry-run"]].concat();
-    cluster.expect(&dry, 0, &["no node is sealed", "nothing was changed"]);
-    cluster.expect(&release, 0, &["no node was sealed"]);
+    cluster.expect(&dry, 0, &["no node is frozen", "nothing was changed"]);
+    cluster.expect(&release, 0, &["no node was frozen"]);
     let unknown = promote(&["--accept-loss", "unknown"]);
     cluster.expect(&unknown, 0, &["1 of 2"]);
     // Twice, since nothing is changed.
     for _ in 0..2 {
-        cluster.expect(&dry, 0, &["node 4, 5, 6 would go on with the main line"]);
+        cluster.expect(&dry, 0, &["would unfreeze node 4, 5, 6"]);
     }
     cluster.expect(&release, 0, &["4, 5, 6"]);
     cluster.expect(&unknown, 0, &["1 of 2"]);
@@ -67,7 +67,11 @@ fn the_primary_moves_planned_and_goes_on_without_the_other_centre() {
     let both = ["--accept-loss", "unknown", "--accept-split-brain"];
     cluster.expect(&promote(&both), 0, &["1 of 2"]);
     let second = promote(&[&both[..], &["--as", "bob"]].concat());
-    cluster.expect(&second, LOSS, &["west is the primary", "both may serve"]);
+    cluster.expect(
+        &second,
+        LOSS,
+        &["west is the primary", "both centres may be serving"],
+    );
 
     for firm in ["C00081", "C00082"] {
         cluster.expect(&["participant", "show", firm], 0, &["A firm"]);
@@ -102,7 +106,11 @@ fn verbs_go_past_an_old_primary_that_has_stopped(cluster: &Cluster) {
     let create = ["participant", "create", "C00083", "Made at the west"];
     cluster.expect(&create, LOSS, &["C00083"]);
     let named = ["participant", "create", "C00084", "A firm", "--node", "1"];
-    cluster.expect(&named, REFUSED, &["serves now: west", "CENTRE_NOT_SERVING"]);
+    cluster.expect(
+        &named,
+        REFUSED,
+        &["west is serving now", "CENTRE_NOT_SERVING"],
+    );
 }
 
 #[test]

@@ -88,7 +88,7 @@ fn reviewed(cluster: &Cluster) {
     let noted = |status: &serde_json::Value| {
         let notes = status["reasons"].as_array().unwrap().iter();
         let mut notes = notes.map(|note| note.as_str().unwrap());
-        notes.any(|note| note.starts_with("2 acts that took access away wait"))
+        notes.any(|note| note.starts_with("2 removals of access await"))
     };
     until("the status tells of them, and all is well", || {
         let status = json(cluster, &["status"]);
@@ -106,7 +106,7 @@ fn reviewed(cluster: &Cluster) {
     }
     assert!(waiting(&[]).is_empty());
     let status = cluster.expect(&["status"], 0, &[]);
-    assert!(!status.contains("took access away"), "{status}");
+    assert!(!status.contains("of access await"), "{status}");
     let all = waiting(&["--all"]);
     assert!(all.iter().all(|act| act["reviewer"] == "operator/bob"));
     assert_eq!(all.len(), 2);
@@ -123,7 +123,7 @@ fn reviewed(cluster: &Cluster) {
 fn the_log_is_told_without_secrets(cluster: &Cluster) {
     let file = cluster.path("main.log");
     let file = file.to_str().unwrap();
-    cluster.expect(&["log", "export", file], 0, &["bytes of main"]);
+    cluster.expect(&["log", "export", file], 0, &["B of main"]);
     let list = |more: &[&str]| {
         let all = with(&["log", "list", file, "--output", "json"], more);
         let output = tidemark(&all);
@@ -146,7 +146,7 @@ fn the_log_is_told_without_secrets(cluster: &Cluster) {
     assert!(!text.contains("argon2"), "{text}");
     let (few, told) = list(&["--from", "3", "--limit", "2"]);
     assert_eq!(few, entries[3..5]);
-    assert!(told.contains("there are more: --from 5"), "{told}");
+    assert!(told.contains("more entries follow: use --from 5"), "{told}");
 }
 
 /// The verifier of a card's first password, as its issuer hands it over.
@@ -166,7 +166,7 @@ fn brings_the_issuer_s_card(cluster: &Cluster, register: &[&str]) {
     // Another salt is another verifier, whatever the password is.
     fs::write(&other, verifier().replace("$argon2id$", "$argon2id$ ")).unwrap();
     let wrong = with(&approve, &[other.to_str().unwrap()]);
-    cluster.expect(&wrong, PRE_CHECK, &["does not bring the verifier"]);
+    cluster.expect(&wrong, PRE_CHECK, &["card password hash differs"]);
     let digest = verifier_digest(verifier().as_bytes()).to_string();
     let shown = json(cluster, &["request", "show", request]);
     assert_eq!(shown["card_verifier_digest"], digest.as_str());
@@ -289,7 +289,7 @@ fn one_account_s_method_goes_off_by_one_and_on_by_two_s34() {
     cluster.expect(&with(&off, &["--ok-if-done"]), 0, &[]);
     let later = of("on");
     let later = with(&later, &["--from", "2023-06-12 00:00", "--reason", "x"]);
-    cluster.expect(&later, USAGE, &["at no other time"]);
+    cluster.expect(&later, USAGE, &["--from cannot be used here"]);
     given(&cluster, &of("on"));
     cluster.expect(&off, 0, &["switched off"]);
 

@@ -214,14 +214,14 @@ fn the_primary_moves_there_and_back_by_a_script_that_stops_at_a_failed_check() {
     until("all checks hold", || cluster.operator(&dry).0 == 0);
 
     // The grant is for one way: it stops there, and goes on from there once there is another.
-    let one_way = ["west is the primary", "RUNS_USED", "to-east was not done"];
+    let one_way = ["west is the primary", "RUNS_USED", "to-east failed"];
     there(&cluster, REFUSED, &one_way);
     primary(&cluster, "west");
     granted(&cluster, &["switchover"], "2023-06-11 03:00");
     there(&cluster, 0, &["east is the primary again"]);
     primary(&cluster, "east");
 
-    there(&cluster, ALREADY, &["both moves are done already"]);
+    there(&cluster, ALREADY, &["both switchovers are already done"]);
     let anew = ["RUNS_USED", "STOPPED, exit code 4"];
     let other = ["west", "another"];
     expect(&cluster, "failover-and-return", &other, REFUSED, &anew);
@@ -271,7 +271,7 @@ fn an_unknown_outcome_is_never_guessed_and_repeated_under_one_request_id() {
     lose("order\nleader\nleader\n");
     let (code, told) = run();
     assert_eq!(code, UNKNOWN, "{told}");
-    assert!(told.contains("the same request is repeated"), "{told}");
+    assert!(told.contains("retrying with the same request id"), "{told}");
     assert!(told.contains("STOPPED, exit code 5"), "{told}");
     primary(&cluster, "east");
     // It is carried out, and the answer is lost: the repeat is told what was done, and is no other
@@ -282,7 +282,7 @@ fn an_unknown_outcome_is_never_guessed_and_repeated_under_one_request_id() {
     let (code, told) = run();
     assert_eq!(code, REFUSED, "{told}");
     assert!(told.contains("outcome unknown (try 1 of 3)"), "{told}");
-    assert!(told.contains("to-east was not done"), "{told}");
+    assert!(told.contains("to-east failed"), "{told}");
     primary(&cluster, "west");
     assert!(grants(&cluster).contains("1 of 1"));
     let ids = std::fs::read_to_string(cluster.path("lossy.ids")).unwrap();

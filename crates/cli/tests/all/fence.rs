@@ -76,11 +76,11 @@ fn a_promotion_is_done_once_the_fence_hook_says_so_and_not_before_i11_i12() {
             cluster.operator(&["doctor"]).1.contains(found)
         });
     };
-    told_of("node 1, 2, 3: no hook, and others have one");
+    told_of("node 1, 2, 3: no fence hook, but other nodes have one");
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o600)).unwrap();
-    told_of("hook is not executable for the node");
+    told_of("hook is not executable by the node's user");
     fs::remove_file(&hook).unwrap();
-    told_of("hook is not there");
+    told_of("hook does not exist");
     write_hook(&hook);
     until("doctor has nothing against it", || {
         !cluster.operator(&["doctor"]).1.contains("the fence hook")
@@ -124,7 +124,7 @@ fn a_promotion_is_done_once_the_fence_hook_says_so_and_not_before_i11_i12() {
     // It has: the same order goes on.
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o700)).unwrap();
     verdict(&cluster, "0");
-    let words = ["west is the primary", "fence: by the hook"];
+    let words = ["west is the primary", "fencing: by the hook"];
     cluster.expect(&second, LOSS, &words);
     assert_eq!(called(&cluster), "1 east\n1 east\n");
     let there = ["participant", "show", "C00081", "--node", "4"];
@@ -181,7 +181,10 @@ fn an_interrupt_after_the_signature_is_an_unknown_outcome() {
         .read_to_string(&mut told)
         .unwrap();
     assert_eq!(asked.wait().unwrap().code(), Some(UNKNOWN), "{told}");
-    assert!(told.contains("interrupted after the signature"), "{told}");
+    assert!(
+        told.contains("interrupted after your approval was sent"),
+        "{told}"
+    );
     assert!(told.contains("tidemark status --node 4"), "{told}");
 
     write_hook(&cluster.path("hook"));
@@ -189,7 +192,7 @@ fn an_interrupt_after_the_signature_is_an_unknown_outcome() {
     cluster.expect(
         &second,
         LOSS,
-        &["west is the primary", "fence: by the hook"],
+        &["west is the primary", "fencing: by the hook"],
     );
 }
 

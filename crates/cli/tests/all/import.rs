@@ -138,14 +138,14 @@ fn the_rest_is_an_import_of_its_own(cluster: &Cluster) {
     let (code, said) = ended(import(cluster, &paths, &[]));
     assert_eq!(code, PRE_CHECK, "{said}");
     assert!(
-        said.contains("exists already, just as the row says"),
+        said.contains("exists already and matches this row"),
         "{said}"
     );
     // What the killed command still had under way may come after the first one has looked.
     until("the rest is imported", || {
         let (first, said) = ended(import(cluster, &paths, &["--skip-imported"]));
         assert_eq!(first, DONE, "{said}");
-        assert!(said.contains("are there already"), "{said}");
+        assert!(said.contains("already exist and are skipped"), "{said}");
         let (second, said) = ended(import(cluster, &paths, &["--skip-imported", "--as", "bob"]));
         assert_eq!(second, DONE, "{said}");
         said.contains("accounts imported")

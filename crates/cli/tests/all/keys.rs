@@ -46,7 +46,11 @@ fn a_key_rotates_by_its_verbs_and_a_file_without_it_stops_a_node() {
         fs::rename(partial, file(node)).unwrap();
     }
     until("every node proved it", || ask(&["key", "use", "3"]).0 == 0);
-    cluster.expect(&["key", "reseal"], 0, &["are sealed with the key in use"]);
+    cluster.expect(
+        &["key", "reseal"],
+        0,
+        &["are encrypted with the active key"],
+    );
     cluster.expect(&["key", "list"], 0, &["old", "in use", "6 of 6"]);
     cluster.expect(&["key", "retire", "3", "--confirm", "3"], REFUSED, &[]);
     cluster.expect(&["key", "retire", "1"], USAGE, &["--confirm 1"]);

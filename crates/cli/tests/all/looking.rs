@@ -82,7 +82,7 @@ fn a_watch_goes_on_when_nodes_go_and_the_doctor_says_what_is_wrong() {
     let (code, told) = said(&output);
     assert_eq!(code, 0, "{told}");
     assert_eq!(told.matches("OK  ").count(), 2, "{told}");
-    assert_eq!(told.matches("TRAILS").count(), 2, "{told}");
+    assert_eq!(told.matches("LAG").count(), 2, "{told}");
     assert!(told.contains("checked 0."), "{told}");
     let json = [
         "--watch",
@@ -167,7 +167,7 @@ fn a_watch_goes_on_when_nodes_go_and_the_doctor_says_what_is_wrong() {
     assert!(
         found(&told, "reached")
             .unwrap()
-            .contains("does not answer at")
+            .contains("is unreachable at")
     );
     assert!(
         found(&told, "protection")
@@ -177,7 +177,7 @@ fn a_watch_goes_on_when_nodes_go_and_the_doctor_says_what_is_wrong() {
 
     cluster.kill(&[2, 3]);
     let missed = watch.until("ERROR  no node answers");
-    watch.until("as it was:");
+    watch.until("last known status:");
     assert_eq!(watch.interrupt(), PRE_CHECK, "{missed}");
     let (code, told) = doctor(&cluster, &[]);
     assert_eq!(code, PRE_CHECK);

@@ -72,7 +72,7 @@ fn added(cluster: &mut Cluster, node: u64, centre: &str) {
 fn slips_change_nothing(cluster: &Cluster) {
     for (node, code, word) in [
         ("1000", USAGE, "from 1 to 999"),
-        ("7", PRE_CHECK, "is there"),
+        ("7", PRE_CHECK, "already exists"),
     ] {
         let (ended, told) = prepared(cluster, node, WEST, 7_443);
         assert_eq!(ended, code, "{told}");
@@ -83,7 +83,7 @@ fn slips_change_nothing(cluster: &Cluster) {
     cluster.expect(&add, PRE_CHECK, &["node 4 has the place of 4"]);
     cluster.expect(&["node", "list"], 0, &["1005  west", "7     west", "gone"]);
     let nobody = ["node", "remove", "6", "--confirm", "6", "--reason", "again"];
-    cluster.expect(&nobody, PRE_CHECK, &["no centre has a node 6"]);
+    cluster.expect(&nobody, PRE_CHECK, &["node 6 is not a cluster member"]);
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn a_dry_run_finds_what_an_import_would(cluster: &Cluster) {
     );
     let other = file("other.csv", "participant,name\nC00007,Another Firm\n");
     for (firms, found) in [
-        (&again, "C00001 was deleted, and its id is used up"),
+        (&again, "C00001 was deleted, and its id cannot be reused"),
         (&other, "there is no participant C00001"),
     ] {
         let import = ["account", "import", &people, "--participants", firms];

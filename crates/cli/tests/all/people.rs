@@ -47,7 +47,7 @@ fn operators_look_after_administrators_two_by_two_s34() {
     cluster.expect(&["account", "resume", DA], USAGE, &["--reason"]);
     let resume = ["account", "resume", DA, "--reason", "is back"];
     let dry = [&resume[..], &["--dry-run"]].concat();
-    cluster.expect(&dry, 0, &["nothing was asked for"]);
+    cluster.expect(&dry, 0, &["no request was created"]);
     cluster.expect(&["request", "list"], 0, &[]);
     let told = cluster.expect(&resume, 0, &["request approve"]);
     let name = requested(&told);

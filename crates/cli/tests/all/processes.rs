@@ -5,11 +5,11 @@ use crate::cluster;
 
 use crate::cluster::{ALL, Cluster, Running, SECONDARY};
 
-const IN_SESSION_1: &str = "A user without card sets up 2FA with e-mail";
+const IN_SESSION_1: &str = "A user who has no card sets up 2FA by e-mail";
 const OPENED: &str = "the boundary is taken";
 const IN_SESSION_2: &str = "A user changes the OTP password";
 const BEFORE_CLOSE: &str = "Rolling over before the close is refused";
-const BEFORE_ROLLOVER: &str = "Rolling over without answers to the must-repeat list is refused";
+const BEFORE_ROLLOVER: &str = "Rolling over with undecided must-repeat items is refused";
 const ON_SUNDAY: &str = "A login on Sunday is refused";
 
 /// The drill has passed, with every proof, and its report says so too.

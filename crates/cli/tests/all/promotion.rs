@@ -33,7 +33,7 @@ fn both(cluster: &Cluster, node: &str, more: &[&str], code: i32, words: &[&str])
 fn is_sealed(cluster: &Cluster) -> bool {
     let told = ["4", "5", "6"].map(|node| cluster.operator(&["status", "--node", node]).1);
     told.iter()
-        .any(|told| told.contains("sealed for a promotion"))
+        .any(|told| told.contains("frozen for a promotion"))
 }
 
 /// Promotes the west at a terminal, where this is typed once it is asked: the exit code, and what
@@ -54,7 +54,7 @@ fn typed(cluster: &Cluster, answer: &str) -> (Option<i32>, String) {
     let mut said = BufReader::new(child.stdout.take().unwrap());
     let mut told = Vec::new();
     // It asks on a line that has no end.
-    while !String::from_utf8_lossy(&told).contains("comes back only wiped") {
+    while !String::from_utf8_lossy(&told).contains("All users are logged out") {
         let read = said.read_until(b'.', &mut told).unwrap();
         assert!(read > 0, "{}", String::from_utf8_lossy(&told));
     }
@@ -77,12 +77,12 @@ fn at_a_terminal_the_centres_name_is_typed_and_anything_else_leaves_no_seal() {
         let (ended, told) = typed(&cluster, answer);
         assert_eq!(ended, Some(code), "{told}");
         assert!(told.contains(words), "{told}");
-        assert!(told.contains("the seals were taken back"), "{told}");
+        assert!(told.contains("the nodes were unfrozen"), "{told}");
         assert!(!is_sealed(&cluster), "{told}");
     }
     let (ended, told) = typed(&cluster, "west\n");
     assert_eq!(ended, Some(0), "{told}");
-    assert!(told.contains("1 of 2 operators have signed"), "{told}");
+    assert!(told.contains("1 of 2 operators have approved"), "{told}");
     assert!(is_sealed(&cluster), "{told}");
 }
 
@@ -92,10 +92,10 @@ fn what_ends_before_a_signature_leaves_no_seal_and_no_loss_ends_with_0() {
     let dry = promote(&["--dry-run"]);
     let words = [
         "east    primary",
-        "would go on from entry",
+        "promotion point: entry",
         "AGE",
-        "the seals were taken back",
-        "0 if the old primary stops",
+        "the nodes were unfrozen",
+        "0 if the old primary acknowledges fencing",
     ];
     cluster.expect(&dry, 0, &words);
     assert!(!is_sealed(&cluster));
@@ -117,10 +117,10 @@ fn what_ends_before_a_signature_leaves_no_seal_and_no_loss_ends_with_0() {
     );
     // Nobody can be asked: nothing is sealed for it.
     let told = cluster.expect(&promote(&[]), USAGE, &["--confirm west"]);
-    assert!(!told.contains("sealing"), "{told}");
+    assert!(!told.contains("freezing the nodes"), "{told}");
     let wrong = promote(&["--confirm", "east"]);
     let told = cluster.expect(&wrong, USAGE, &["is not west"]);
-    assert!(!told.contains("sealing"), "{told}");
+    assert!(!told.contains("freezing the nodes"), "{told}");
     let silent = promote(&["--confirm", "west"]);
     cluster.expect(
         &silent,
@@ -138,7 +138,7 @@ fn what_ends_before_a_signature_leaves_no_seal_and_no_loss_ends_with_0() {
     let words = [
         "east    primary",
         "west    primary",
-        "fence: acknowledged; loss: 0",
+        "fencing: acknowledged\ndata loss: 0",
     ];
     both(&cluster, "4", &["--accept-loss=0"], 0, &words);
     let there = ["participant", "show", "C00081", "--node", "5"];
@@ -171,7 +171,7 @@ fn a_strict_line_is_promoted_with_no_loss_whose_primary_is_dead() {
     // Nothing shows that it has stopped: that is said by name, and not that anything is lost.
     until("the east is not heard", || {
         let told = cluster.operator(&promote(&["--dry-run"])).1;
-        told.contains("east does not answer")
+        told.contains("east is unreachable")
     });
     both(
         &cluster,
@@ -180,7 +180,11 @@ fn a_strict_line_is_promoted_with_no_loss_whose_primary_is_dead() {
         REFUSED,
         &["NOT_FENCED"],
     );
-    let words = ["fence: none; loss: 0", "both may serve"];
+    let words = [
+        "fencing: none",
+        "data loss: 0",
+        "both centres may be serving",
+    ];
     let zero = ["--accept-loss=0", "--accept-split-brain"];
     both(&cluster, "4", &zero, LOSS, &words);
     let there = ["participant", "show", "C00081", "--node", "5"];
@@ -203,7 +207,7 @@ fn two_halves_that_were_both_promoted_stop_and_one_goes_on_by_two_operators_word
         &unknown,
     ]
     .concat();
-    cluster.expect(&alone, USAGE, &["given up for dead", "--name-dead 5,6"]);
+    cluster.expect(&alone, USAGE, &["declare it dead", "--name-dead 5,6"]);
     let dead = [&unknown[..], &["--name-dead", "5,6"]].concat();
     both(&cluster, "4", &dead, LOSS, &["west is the primary"]);
     cluster.expect(
@@ -228,7 +232,7 @@ fn two_halves_that_were_both_promoted_stop_and_one_goes_on_by_two_operators_word
     until("both lines have stopped, and say so", || {
         ["4", "5", "6"].iter().all(|node| {
             let told = cluster.operator(&["status", "--node", node]).1;
-            told.contains("there are two certificates for epoch 2") && told.contains("ERROR")
+            told.contains("there are two promotion orders for epoch 2") && told.contains("ERROR")
         })
     });
 
@@ -236,18 +240,18 @@ fn two_halves_that_were_both_promoted_stop_and_one_goes_on_by_two_operators_word
     cluster.expect(&["audit", "list", "--node", "4"], 0, &["C00084"]);
     until("the other half is heard", || {
         let told = cluster.operator(&promote(&["--dry-run", "--node", "5"])).1;
-        told.contains("the other line of this epoch was begun by node 4 of west")
+        told.contains("a competing main line for this epoch was started by node 4 of west")
     });
     let words = [
-        "west is the primary, after",
-        "fence: acknowledged; loss: unknown",
-        "two lines began",
+        "west is the primary (took",
+        "fencing: acknowledged\ndata loss: unknown",
+        "two main lines started",
     ];
     let unknown = ["--accept-loss", "unknown"];
     both(&cluster, "5", &unknown, LOSS, &words);
     until("the other half knows", || {
         let told = cluster.operator(&["status", "--node", "4"]).1;
-        told.contains("from another line than is here")
+        told.contains("from a line that this node does not have")
     });
 
     let replace = ["node", "replace", "4", "--reason", "a drill"];

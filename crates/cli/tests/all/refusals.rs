@@ -73,7 +73,7 @@ fn the_key_file_of_another_cluster_is_refused() {
         cluster.path("nodes/2/keys.toml"),
     )
     .unwrap();
-    refuses_to_start(&mut cluster, 2, &["keys.toml", "another cluster"]);
+    refuses_to_start(&mut cluster, 2, &["keys.toml", "is not the cluster's"]);
 }
 
 #[test]
@@ -405,7 +405,7 @@ fn acts_out_of_their_order_are_refused_with_what_to_do_instead() {
     expect(&open, ALREADY, &["open"]);
     expect(&with(&open, "--ok-if-done"), 0, &[]);
     cluster::until("the branch has begun", || {
-        !cluster.operator(&rollover).1.contains("is being opened")
+        !cluster.operator(&rollover).1.contains("is still opening")
     });
     expect(&rollover, REFUSED, &["session close"]);
 
@@ -429,7 +429,7 @@ fn acts_out_of_their_order_are_refused_with_what_to_do_instead() {
         }
     };
     // The branch may begin its service just now: an older request may have meant another line.
-    in_time(&close, REFUSED, &["LINE_CHANGED", "ask anew"]);
+    in_time(&close, REFUSED, &["LINE_CHANGED", "a new request id"]);
     expect(&close, ALREADY, &[]);
     expect(&with(&close, "--ok-if-done"), 0, &[]);
     // The branch's records may still be on their way.
@@ -449,7 +449,7 @@ fn a_cluster_is_never_founded_over_another() {
         cluster.path("").to_str().unwrap(),
     ]));
     assert_eq!(code, PRE_CHECK, "{told}");
-    says(&told, &["not empty", "name a new folder"]);
+    says(&told, &["not empty", "choose a new or empty folder"]);
     assert_eq!(fs::read(cluster.path("nodes/1/keys.toml")).unwrap(), before);
 }
 

@@ -45,7 +45,7 @@ fn the_annex_passes_with_one_node_a_centre_and_its_role_moves_both_ways() {
     cluster.expect(&SHOW, 0, &["A firm"]);
     // What this machine lacks beside is not looked at.
     let told = cluster.operator(&["doctor"]).1;
-    assert!(told.contains("the 2 nodes hear each other"), "{told}");
+    assert!(told.contains("all 2 nodes can reach each other"), "{told}");
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_single_centre_serves_and_says_that_there_is_no_other() {
     cluster.carry_out(&["do.import = {}", &login]);
     // Nobody else could confirm it: what is answered is done, and as safe as it gets.
     cluster.expect(&CREATE, 0, &[]);
-    let alone = "protection none: east is the only centre";
+    let alone = "replication none: east is the only centre";
     cluster.expect(&["status"], 0, &["OK", alone]);
     // What this machine lacks beside is not looked at.
     let told = cluster.operator(&["doctor"]).1;

@@ -39,7 +39,7 @@ fn promote_at_prompt(cluster: &Cluster) -> (Child, String) {
     let mut process = String::new();
     screen.read_line(&mut process).unwrap();
     let mut shown = Vec::new();
-    while !String::from_utf8_lossy(&shown).contains("comes back only wiped") {
+    while !String::from_utf8_lossy(&shown).contains("All users are logged out") {
         let read = screen.read_until(b'.', &mut shown).unwrap();
         assert!(read > 0, "{}", String::from_utf8_lossy(&shown));
     }
@@ -139,7 +139,12 @@ fn doctor_reports_an_import_only_while_it_needs_an_approval() {
     let firms = repository("deploy/demo/participants.csv");
     let (accounts, firms) = (accounts.to_str().unwrap(), firms.to_str().unwrap());
     let import = ["account", "import", accounts, "--participants", firms];
-    let is_reported = || cluster.operator(&["doctor"]).1.contains("half approved");
+    let is_reported = || {
+        cluster
+            .operator(&["doctor"])
+            .1
+            .contains("awaiting a second approval")
+    };
     cluster.expect(&import, 0, &["1 of 2"]);
     assert!(is_reported());
     cluster.expect(&with(&import, &["--as", "bob"]), 0, &["accounts imported"]);

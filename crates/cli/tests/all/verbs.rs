@@ -160,8 +160,8 @@ fn tokens(cluster: &Cluster) {
     let nothing = "0".repeat(64);
     let nothing = ["token", "introspect", "--digest", &nothing];
     cluster.expect(&nothing, PRE_CHECK, &["NOT_FOUND"]);
-    // What is typed and is no token is not sent anywhere.
-    cluster.expect(&["token", "introspect"], USAGE, &["is no token"]);
+    // What is typed and is not a token is not sent anywhere.
+    cluster.expect(&["token", "introspect"], USAGE, &["is not a token"]);
 
     // A watch from nowhere begins with that it cannot know what it missed.
     let mut watch = cluster.begin(&["token", "watch", "--position", "none:0:0"]);
@@ -344,7 +344,7 @@ fn given_up(cluster: &Cluster) {
     let dry = with(&abandon, &["--dry-run"]);
     cluster.expect(&dry, 0, &["would give S2-2023-06-10 up"]);
     assert!(stage(cluster).contains(" closed "));
-    cluster.expect(&abandon, 0, &["is given up"]);
+    cluster.expect(&abandon, 0, &["is abandoned"]);
     assert!(stage(cluster).contains(" abandoned "));
     cluster.expect(&abandon, ALREADY, &[]);
     cluster.expect(&with(&abandon, &["--ok-if-done"]), 0, &[]);

@@ -3,7 +3,7 @@
 
 use consensus::storage::layout;
 use domain::directory::account;
-use domain::schedule::session::unplanned::Found;
+use domain::schedule::session::unplanned::BoundaryOutcome;
 use domain::schedule::session::{Evidence, Phase, Plan, Whose};
 use domain::{AccountId, NodeId, SessionId};
 
@@ -238,7 +238,7 @@ async fn r41_a_session_without_the_primary_is_sealed_by_a_promotion_that_nobody_
     serves(&drill.cluster, &[4, 5, 6], 2).await;
     let taken = unplanned::adopted(&drill).await;
     assert_eq!(taken.order, order);
-    assert_eq!(taken.found, Some(Found::OnMainLine));
+    assert_eq!(taken.found, Some(BoundaryOutcome::OnMainLine));
     let evidence = sealed(&drill).await;
     assert_eq!(evidence.boundary, order.boundary);
     assert_eq!(to_repeat(&evidence), [who(1)]);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use consensus::storage::genesis;
 use domain::schedule::calendar::{Calendar, Timetable};
-use domain::schedule::session::unplanned::Found;
+use domain::schedule::session::unplanned::BoundaryOutcome;
 use domain::schedule::session::{Command, Phase};
 
 use crate::disaster::{primary_lost, promote, sealed, to_repeat};
@@ -152,7 +152,10 @@ async fn a_boundary_that_the_primary_has_purged_is_found_on_the_main_line() {
     let last = primary_off(&mut drill).await;
     unmute(&drill);
     primary_on(&mut drill, last).await;
-    assert_eq!(adopted(&drill).await.found, Some(Found::OnMainLine));
+    assert_eq!(
+        adopted(&drill).await.found,
+        Some(BoundaryOutcome::OnMainLine)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 
 use consensus::cluster::session::unplanned::Wanted;
 use domain::schedule::session::Phase;
-use domain::schedule::session::unplanned::{Found, Order, Unplanned};
+use domain::schedule::session::unplanned::{BoundaryOutcome, Order, Unplanned};
 use domain::topology::promotion::SealId;
 use domain::{Actor, OperatorId, audit};
 
@@ -163,7 +163,7 @@ async fn r41_a_session_opens_with_the_primary_off_and_is_taken_over_and_rolled_o
     primary_on(&mut drill, last).await;
     let taken = adopted(&drill).await;
     assert_eq!(taken.order, order);
-    assert_eq!(taken.found, Some(Found::OnMainLine));
+    assert_eq!(taken.found, Some(BoundaryOutcome::OnMainLine));
     drill.phase("S2", Phase::Open).await;
     let fence = drill.cluster.main(1).state().header().fence.clone();
     assert_eq!(fence, Some(id("S2")), "one centre serves (R18)");

@@ -61,6 +61,8 @@ pub enum Fault {
     DivergentAccount = 26,
     /// A login in a connectivity test leaves no completion record in the audit trail.
     MissingCompletionRecord = 27,
+    /// The main line never confirms that a session at the secondary has opened.
+    StuckOpening = 28,
 }
 
 #[cfg(feature = "planted-faults")]

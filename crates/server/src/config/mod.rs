@@ -14,7 +14,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use consensus::peers::Peer;
+use consensus::replication::transport::peers::Peer;
 use credential::pki::card::CardIdentity;
 use domain::primitives::id::PLACES;
 use domain::{CentreName, NodeId};

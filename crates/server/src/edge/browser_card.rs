@@ -107,14 +107,14 @@ impl CardCipher<'_> {
     }
 
     fn write(&self, value: &impl Serialize, purpose: &Associated) -> Option<String> {
-        let encrypted = self.keyring.seal(&encode(value), purpose, self.entropy);
+        let encrypted = self.keyring.encrypt(&encode(value), purpose, self.entropy);
         Some(BASE64URL_NOPAD.encode(&encode(&encrypted.ok()?)))
     }
 
     fn read<T: DeserializeOwned>(&self, text: &str, purpose: &Associated) -> Option<T> {
         let text = Some(text).filter(|text| text.len() <= TEXT_BYTES_MAX)?;
         let encrypted = decode(&BASE64URL_NOPAD.decode(text.as_bytes()).ok()?).ok()?;
-        decode(&self.keyring.open(&encrypted, purpose).ok()?).ok()
+        decode(&self.keyring.decrypt(&encrypted, purpose).ok()?).ok()
     }
 }
 

@@ -11,7 +11,7 @@ use proto::auth::v1 as auth;
 
 use crate::edge::browser_card::CardCipher;
 use crate::edge::{Edge, factor};
-use crate::transport::identity::Caller;
+use crate::identity::Caller;
 
 /// How a caller shows that the person holds a card.
 #[derive(Clone, Copy)]

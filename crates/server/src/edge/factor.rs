@@ -8,7 +8,7 @@ use credential::keys::associated::Associated;
 use credential::otp::code::Code;
 use credential::otp::qr;
 use credential::otp::totp::{self, LOOKBACK_STEPS, Parameters};
-use credential::password::breached::Wanted;
+use credential::password::breached::PasswordSha1;
 use credential::password::rules::{self, Person, Strength};
 use credential::password::{Verdict as Typed, Verifier};
 use credential::pki::card::Challenge;
@@ -180,7 +180,7 @@ async fn compare(
         Some((id, stored)) => {
             let opened = edge
                 .keyring()
-                .open(&stored.verifier, &Associated::verifier(id, method))?;
+                .decrypt(&stored.verifier, &Associated::verifier(id, method))?;
             let verifier = Verifier::from_bytes(&opened);
             Some(verifier.map_err(|fault| Refusal::Internal(fault.to_string()))?)
         }
@@ -239,7 +239,7 @@ async fn check_new(edge: &Edge, password: &Password, person: &Person<'_>) -> Res
     let Some(list) = edge.parts().breached.clone() else {
         return Ok(());
     };
-    let wanted = Wanted::of(password);
+    let wanted = PasswordSha1::of(password);
     let looked = tokio::task::spawn_blocking(move || list.holds(&wanted))
         .await
         .map_err(|error| Refusal::Internal(error.to_string()))?;
@@ -275,7 +275,8 @@ pub fn encrypt(
     plaintext: &[u8],
     associated: &Associated,
 ) -> Result<Sealed, credential::keys::encryption::Error> {
-    edge.keyring().seal(plaintext, associated, edge.entropy())
+    edge.keyring()
+        .encrypt(plaintext, associated, edge.entropy())
 }
 
 /// What a typed code proves of a channel. `mailed` is the sealed code that was sent.
@@ -303,7 +304,7 @@ pub fn code_proof(
         };
         return Ok(CodeProof::Mailed { matched });
     };
-    let opened = edge.keyring().open(seed, &Associated::seed(account))?;
+    let opened = edge.keyring().decrypt(seed, &Associated::seed(account))?;
     let seed = Seed::from_bytes(opened).map_err(|fault| Refusal::Internal(fault.to_string()))?;
     // Shortly before a step begins, its code is accepted too (S8).
     let latest = now.plus(edge.node().main().state().policy().totp_early_ms);
@@ -321,7 +322,7 @@ fn matches_sealed_code(
     associated: &Associated,
     typed: &Code,
 ) -> Result<bool, Refusal> {
-    let opened = edge.keyring().open(sealed, associated)?;
+    let opened = edge.keyring().decrypt(sealed, associated)?;
     let text = std::str::from_utf8(&opened).unwrap_or_default();
     Ok(Code::parse(text).is_ok_and(|sent| sent.matches(typed)))
 }

@@ -6,7 +6,8 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use consensus::{Line, Node, Proposal, line};
+use consensus::replication::line;
+use consensus::{Line, Node, Proposal};
 use credential::Entropy;
 use credential::evidence::backup::Deployment;
 use credential::keys::keyring::Keyring;
@@ -30,8 +31,8 @@ use crate::edge::monitor::progress::ProgressTracker;
 use crate::edge::monitor::tally::Tally;
 use crate::edge::read_log::{ReadLog, ReadRecord};
 use crate::edge::request::RpcCall;
+use crate::failover::PendingPromotion;
 use crate::mail::{About, Letter, Outbox};
-use crate::rpc::operator::centre::Waiting;
 use crate::transport::method_table::MethodTable;
 
 pub mod approvals;
@@ -45,7 +46,7 @@ pub mod request;
 mod router;
 mod throttle;
 
-pub use consensus::clockwatch::WORD_AGE_MAX;
+pub use consensus::cluster::monitor::clock_check::WORD_AGE_MAX;
 use key_status::KeyStatus;
 pub use router::{LineRouter, fault};
 use throttle::Throttle;
@@ -95,7 +96,7 @@ struct Inner {
     keys: KeyStatus,
     progress: ProgressTracker,
     tally: Mutex<Option<Tally>>,
-    waiting: Waiting,
+    waiting: PendingPromotion,
 }
 
 /// The components that one node's handlers share. Clones share them.
@@ -132,7 +133,7 @@ impl Edge {
                 keys: KeyStatus::default(),
                 progress: ProgressTracker::default(),
                 tally: Mutex::default(),
-                waiting: Waiting::default(),
+                waiting: PendingPromotion::default(),
                 parts,
             }),
         }
@@ -157,7 +158,7 @@ impl Edge {
     }
 
     /// Terms of a promotion that an operator has signed here.
-    pub(crate) fn waiting(&self) -> &Waiting {
+    pub(crate) fn waiting(&self) -> &PendingPromotion {
         &self.inner.waiting
     }
 

@@ -7,8 +7,8 @@
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use consensus::audit::{self, Trail};
-use consensus::place;
+use consensus::storage::audit::{self, Trail};
+use consensus::storage::layout;
 use credential::keys::checkpoint;
 use domain::audit::{Head, Kind, Row, Verdict};
 use domain::primitives::id::{AccountId, ParticipantId};
@@ -151,8 +151,8 @@ impl ReadLog {
     /// # Errors
     /// `Damaged`, naming file and row.
     pub fn open(node: &consensus::Node) -> Result<Self, audit::Error> {
-        let folder = place::reads(node.data());
-        let trail = Trail::open_in(folder, format!("{}.{}", place::READS, node.id()))?;
+        let folder = layout::reads(node.data());
+        let trail = Trail::open_in(folder, format!("{}.{}", layout::READS, node.id()))?;
         let head = trail.head();
         let last = trail.rows(head.sequence.saturating_sub(1)..head.sequence, 1)?;
         Ok(Self(Arc::new(ReadLogInner {

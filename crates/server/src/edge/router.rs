@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use consensus::{Line, Node, line};
+use consensus::replication::line;
+use consensus::{Line, Node};
 use domain::apply::planted::{self, Fault};
 use domain::schedule::session::Phase;
 use domain::{CentreName, LineId, NodeId, Rejection, SessionId, State, UnixMs};
@@ -181,7 +182,8 @@ impl LineRouter {
                     LineId::Branch { session, .. } => {
                         let line = &state.header().line;
                         !state.header().ended
-                            && (fence.as_ref() == Some(session) || self.node.runs_unplanned(line))
+                            && (fence.as_ref() == Some(session)
+                                || self.node.order_store().runs_unplanned(line))
                     }
                     LineId::Main => false,
                 }
@@ -199,14 +201,14 @@ impl LineRouter {
         }
         match line.leader() {
             Some(leader) if leader == me => {
-                let voters = line.membership().voters;
+                let voters = line.group().membership().voters;
                 let heard = voters
                     .iter()
-                    .filter(|voter| self.node.hears(**voter))
+                    .filter(|voter| self.node.monitor().hears(**voter))
                     .count();
                 heard > voters.len() / 2
             }
-            Some(leader) => self.node.hears(leader),
+            Some(leader) => self.node.monitor().hears(leader),
             None => false,
         }
     }
@@ -227,7 +229,13 @@ impl LineRouter {
         }
         let to = serving.clone();
         match &state.header().line {
-            LineId::Main if !self.node.main().is_not_led_by(elsewhere(state, serving)) => {
+            LineId::Main
+                if !self
+                    .node
+                    .main()
+                    .group()
+                    .is_not_led_by(elsewhere(state, serving)) =>
+            {
                 Err(Rejection::CentreSwitching { to })
             }
             LineId::Main | LineId::Branch { .. } => Ok(()),
@@ -236,7 +244,7 @@ impl LineRouter {
 
     /// Checks that a promotion has not stopped the main line at this node.
     fn check_not_promoted(&self) -> Result<(), Rejection> {
-        let (node, standing) = (&self.node, self.node.standing());
+        let (node, standing) = (&self.node, self.node.failover().standing());
         if !standing.stops(node.main().reference().epoch) {
             return Ok(());
         }
@@ -253,7 +261,7 @@ impl LineRouter {
     /// The promoted centre, if a promotion has replaced the main line that this node has.
     #[must_use]
     pub fn superseded(&self) -> Option<CentreName> {
-        let standing = self.node.standing();
+        let standing = self.node.failover().standing();
         let terms = standing.accepted?.terms;
         let is_before = self.node.main().reference().epoch < terms.epoch;
         let is_elsewhere = !self.is_here(&terms.centre) || standing.apart >= terms.epoch;

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use consensus::Node;
-use consensus::clockwatch::WORD_AGE_MAX;
-use consensus::node::Error;
-use consensus::promotion::{self, Report};
+use consensus::cluster::failover::promotion::{self, Report};
+use consensus::cluster::monitor::clock_check::WORD_AGE_MAX;
+use consensus::cluster::node::Error;
 use credential::Entropy;
 use domain::topology::centre::Centres;
-use domain::topology::promotion::{Certificate, Found, SealId, Stopped};
+use domain::topology::promotion::{Certificate, LossEvidence, SealId, Stopped};
 use domain::{CentreName, NodeId, State};
 use futures::future::join_all;
 use tokio::process::Command;
@@ -40,20 +40,20 @@ pub(super) struct FenceOutcome {
     /// The nodes that confirmed that they have stopped.
     pub(super) fenced: Vec<NodeId>,
     /// The evidence about data loss; `None` when an accepted order is repeated.
-    pub(super) found: Option<Found>,
+    pub(super) found: Option<LossEvidence>,
 }
 
 /// The promotion order of a rival main line in this node's epoch.
 pub(super) fn rival_order(node: &Node) -> Option<Certificate> {
-    let standing = node.standing();
+    let standing = node.failover().standing();
     let is_current = standing.is_contested(node.main().reference().epoch);
     standing.conflicting.filter(|_| is_current)
 }
 
 /// Refuses unless the order accepts the data loss that was found.
-pub(super) fn check_loss(order: &Certificate, found: Option<&Found>) -> Result<(), Refusal> {
+pub(super) fn check_loss(order: &Certificate, found: Option<&LossEvidence>) -> Result<(), Refusal> {
     let accepted = order.terms.accepted_loss;
-    match found.map(Found::claim) {
+    match found.map(LossEvidence::claim) {
         Some((loss, why)) if !accepted.covers(loss) => Err(not_promoted(format!(
             "a loss of {accepted} cannot be claimed; it is {loss}: {why}"
         ))),
@@ -99,7 +99,7 @@ impl<'a> OldPrimary<'a> {
     /// The members with a recent heartbeat.
     pub(super) fn reachable(&self) -> Vec<NodeId> {
         let is_recent = |member: &NodeId| {
-            let contact = self.node.heard().from(*member);
+            let contact = self.node.monitor().heard().from(*member);
             contact.is_some_and(|(age, _)| age <= WORD_AGE_MAX)
         };
         self.members.iter().copied().filter(is_recent).collect()
@@ -121,7 +121,7 @@ impl<'a> OldPrimary<'a> {
         entropy: &dyn Entropy,
         hook: Option<&Path>,
         order: &Certificate,
-        new: Option<(Found, Report)>,
+        new: Option<(LossEvidence, Report)>,
     ) -> Result<FenceOutcome, Refusal> {
         // The order stops a node for good, so send it only if fencing can succeed. A rival line has
         // stopped already.
@@ -165,7 +165,7 @@ impl<'a> OldPrimary<'a> {
         &self,
         hook: Option<&Path>,
         order: &Certificate,
-        mut found: Option<Found>,
+        mut found: Option<LossEvidence>,
         frozen: &BTreeMap<NodeId, SealId>,
     ) -> Result<FenceOutcome, Refusal> {
         check_loss(order, found.as_ref())?;
@@ -213,7 +213,10 @@ impl<'a> OldPrimary<'a> {
     ) -> OrderReplies {
         let calls = self.members.iter().map(|member| async move {
             let freeze = frozen.get(member).copied();
-            let call = self.node.show_unless_released(*member, order, freeze);
+            let call = self
+                .node
+                .failover_client()
+                .show_unless_released(*member, order, freeze);
             (*member, tokio::time::timeout(timeout, call).await)
         });
         let mut replies = OrderReplies::default();
@@ -251,7 +254,12 @@ impl<'a> OldPrimary<'a> {
 
     async fn release(&self, frozen: &BTreeMap<NodeId, SealId>) {
         let calls = frozen.iter().map(|(node, freeze)| async move {
-            if let Err(error) = self.node.ask_to_release(*node, *freeze).await {
+            if let Err(error) = self
+                .node
+                .failover_client()
+                .ask_to_release(*node, *freeze)
+                .await
+            {
                 tracing::error!(%node, %error, "cannot release a frozen node");
             }
         });

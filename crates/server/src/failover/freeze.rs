@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::Node;
-use consensus::promotion::{self, Report};
+use consensus::cluster::failover::promotion::{self, Report};
 use credential::Entropy;
 use domain::NodeId;
 use domain::topology::promotion::SealId;
@@ -32,7 +32,11 @@ impl FreezeReports {
             let mut id = SealId([0; 16]);
             entropy.fill(&mut id.0);
             let targets = members.iter().copied().collect();
-            let replies = node.collect_seals(targets, epoch, id).await.into_iter();
+            let replies = node
+                .failover_client()
+                .collect_seals(targets, epoch, id)
+                .await
+                .into_iter();
             reports.0 = replies
                 .map(|(member, reply)| (member, reply.map_err(|error| error.to_string())))
                 .collect();

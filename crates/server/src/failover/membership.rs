@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use consensus::Node;
-use consensus::dropped::Found;
+use consensus::cluster::failover::dropped::FoundTail;
 use domain::audit::Row;
 use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::{Change, Tail};
@@ -21,7 +21,7 @@ pub struct Reinstatement {
     /// The returning nodes, under their new ids.
     pub add: Vec<cluster::Node>,
     /// The tail that would be dropped.
-    pub found: Found,
+    pub found: FoundTail,
     /// The nodes that hold a copy of the tail.
     pub kept_at: Vec<NodeId>,
     /// The first audit records of the tail.
@@ -43,10 +43,10 @@ fn not_reinstated(why: impl ToString) -> Refusal {
 /// # Errors
 /// The state's own rejection if it has one, so that nobody retries an impossible change.
 pub fn check_quorum(node: &Node, state: &State, change: &Change) -> Result<(), Refusal> {
-    if node.goes_on_through(change) {
+    if node.membership().goes_on_through(change) {
         return Ok(());
     }
-    let invalid = state.may_change_nodes(change).err();
+    let invalid = domain::topology::centre::may_change_nodes(&state, change).err();
     Err(rejected(node, state, invalid.unwrap_or(Rejection::TooMany)))
 }
 
@@ -62,7 +62,7 @@ pub async fn preserve_tail(
     let primary = &centres(node, state)?.primary;
     let members: Vec<NodeId> = primary.nodes.iter().map(|member| member.id).collect();
     let needed = members.len() / 2 + 1;
-    let kept_at = node.have_tail_kept(tail, members).await;
+    let kept_at = node.dropped_tails().have_tail_kept(tail, members).await;
     if kept_at.len() < needed {
         return Err(not_reinstated(format!(
             "the entries to be dropped were copied to {} nodes of {}, and {needed} are needed",
@@ -103,7 +103,11 @@ pub async fn assess_reinstatement(
         )));
     }
     let sources = retired.iter().map(|(id, _)| **id).collect();
-    let mut found = node.find_tail(sources).await.map_err(not_reinstated)?;
+    let mut found = node
+        .dropped_tails()
+        .find_tail(sources)
+        .await
+        .map_err(not_reinstated)?;
     found.tail.lost = lost_nodes(name, &members, &found, dead)?;
     let kept_at = preserve_tail(node, state, &found.tail).await?;
     if !kept_at.contains(&node.id()) {
@@ -112,7 +116,9 @@ pub async fn assess_reinstatement(
             join_ids(&kept_at, ", ")
         )));
     }
-    let records = node.kept_tail(&found.tail, found.tail.from, records_max);
+    let records = node
+        .dropped_tails()
+        .kept_tail(&found.tail, found.tail.from, records_max);
     let records = records.await.map_err(not_reinstated)?;
     let returning = retired.iter().filter(|(id, _)| !dead.contains(id));
     let add = returning.map(|(id, was)| cluster::Node {
@@ -131,7 +137,7 @@ pub async fn assess_reinstatement(
 fn lost_nodes(
     name: &CentreName,
     members: &BTreeSet<NodeId>,
-    found: &Found,
+    found: &FoundTail,
     dead: &BTreeSet<NodeId>,
 ) -> Result<BTreeSet<NodeId>, Refusal> {
     let read = &found.tail.read;

@@ -7,11 +7,11 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use consensus::Node;
-use consensus::promotion::Report;
+use consensus::cluster::failover::promotion::Report;
 use credential::Entropy;
 use domain::access::approval::{Act, Approval, By};
 use domain::topology::cluster::Centre;
-use domain::topology::promotion::{Certificate, Found, Loss, Stopped, Terms};
+use domain::topology::promotion::{Certificate, Loss, LossEvidence, Stopped, Terms};
 use domain::{CentreName, NodeId, OperatorId, Rejection, State};
 use futures::future::join_all;
 use tokio::time::{Duration, Instant};
@@ -104,7 +104,7 @@ impl Coordinator<'_> {
     /// `ALREADY_SO` at the primary; `NOT_PROMOTED` at a removed or fenced node.
     pub async fn promotable_centre(&self) -> Result<Centre, Refusal> {
         let centre = self.own_centre()?;
-        let standing = self.node.standing();
+        let standing = self.node.failover().standing();
         if let Some(Certificate { terms, .. }) = &standing.accepted {
             let (main, is_own) = (self.node.main(), terms.centre == centre.name);
             // This node's state predates that promotion, and may still name its centre as primary.
@@ -130,7 +130,7 @@ impl Coordinator<'_> {
     /// # Errors
     /// `NOT_PROMOTED` if no node can be frozen or read.
     pub async fn assess(&self, centre: &Centre) -> Result<Assessment, Refusal> {
-        let was_frozen = self.node.standing().sealed.is_some();
+        let was_frozen = self.node.failover().standing().sealed.is_some();
         let reports = self.freeze(centre).await;
         let (found, best) = self.summarise(&reports)?;
         let (loss, loss_reason) = found.claim();
@@ -159,7 +159,7 @@ impl Coordinator<'_> {
             reports,
             best,
             loss_reason,
-            best_loss: Found { stopped, ..found }.claim().0,
+            best_loss: LossEvidence { stopped, ..found }.claim().0,
             reachable: old.as_ref().map(OldPrimary::reachable).unwrap_or_default(),
             old_primary: old.map(|old| old.name),
             was_frozen,
@@ -184,7 +184,7 @@ impl Coordinator<'_> {
         if state.certificate().map(|order| &order.terms) == Some(&terms) {
             return Err(rejected(self.node, &state, Rejection::AlreadySo));
         }
-        let accepted = self.node.standing().accepted;
+        let accepted = self.node.failover().standing().accepted;
         let accepted = accepted.filter(|order| order.terms == terms);
         let is_repeat = accepted.is_some();
         let order = match accepted {
@@ -222,7 +222,7 @@ impl Coordinator<'_> {
     pub async fn start(&self, decision: &Decision) -> Result<(), Refusal> {
         let order = &decision.order;
         let voters = order.terms.voters.keys();
-        let calls = voters.map(|voter| self.node.show_certificate(*voter, order));
+        let calls = voters.map(|voter| self.node.failover_client().show_certificate(*voter, order));
         if let Some(error) = join_all(calls).await.into_iter().find_map(Result::err) {
             tracing::error!(%error, "new primary did not accept the promotion order");
             return Err(not_promoted(format!(
@@ -242,8 +242,8 @@ impl Coordinator<'_> {
     pub fn releasable_centre(&self) -> Result<Centre, Refusal> {
         let centre = self.own_centre()?;
         let members = centre.nodes.iter();
-        let mut peers = members.filter_map(|member| self.node.heard().from(member.id));
-        let may_be_frozen = self.node.standing().releasable().is_some()
+        let mut peers = members.filter_map(|member| self.node.monitor().heard().from(member.id));
+        let may_be_frozen = self.node.failover().standing().releasable().is_some()
             || peers.any(|(_, status)| status.lines.iter().any(|line| !line.running));
         if !may_be_frozen {
             self.refuse_at_primary(&centre)?;
@@ -254,7 +254,7 @@ impl Coordinator<'_> {
     /// Releases the centre's frozen nodes, and returns those that were released.
     pub async fn release(&self, centre: &Centre) -> Vec<NodeId> {
         let calls = member_ids(centre).into_iter().map(|node| async move {
-            match self.node.ask_to_release_any(node).await {
+            match self.node.failover_client().ask_to_release_any(node).await {
                 Ok(was_frozen) => was_frozen.then_some(node),
                 Err(error) => {
                     tracing::error!(%node, %error, "cannot release a frozen node");
@@ -286,7 +286,7 @@ impl Coordinator<'_> {
 
     /// The state at the end of this node's log. Terms and approvals are validated against it.
     async fn final_state(&self) -> Result<Arc<State>, Refusal> {
-        let state = self.node.promoted_from().await;
+        let state = self.node.failover().promoted_from().await;
         state.map_err(|error| not_promoted(error.to_string()))
     }
 
@@ -295,9 +295,9 @@ impl Coordinator<'_> {
     }
 
     /// The evidence about data loss at the new primary, and its best log.
-    fn summarise(&self, reports: &FreezeReports) -> Result<(Found, Report), Refusal> {
+    fn summarise(&self, reports: &FreezeReports) -> Result<(LossEvidence, Report), Refusal> {
         let best = reports.best()?;
-        let found = Found {
+        let found = LossEvidence {
             nodes: reports.0.len(),
             sealed: reports.frozen().len(),
             mode: best.mode,
@@ -324,7 +324,7 @@ impl Coordinator<'_> {
             ));
         }
         let (operator, approval) = verify(state, &Act::Promotion(Box::new(terms.clone())))?;
-        let valid = state.may_promote(&terms);
+        let valid = domain::topology::promotion::may_promote(&state, &terms);
         valid.map_err(|rejection| rejected(self.node, state, rejection))?;
         let now = self.node.time().max(state.header().clock);
         let pending = self.pending.read().filter(|(other, _)| *other == terms);
@@ -336,7 +336,11 @@ impl Coordinator<'_> {
     }
 
     /// Reads the frozen nodes again, and refuses terms that no longer describe them.
-    async fn reassess(&self, terms: &Terms, centre: &Centre) -> Result<(Found, Report), Refusal> {
+    async fn reassess(
+        &self,
+        terms: &Terms,
+        centre: &Centre,
+    ) -> Result<(LossEvidence, Report), Refusal> {
         let reports = self.freeze(centre).await;
         // A node without a report may have accepted the order already; `start` finds out.
         for (node, id) in reports.ids() {
@@ -361,7 +365,7 @@ impl Coordinator<'_> {
         &self,
         state: &State,
         order: &Certificate,
-        new: Option<(Found, Report)>,
+        new: Option<(LossEvidence, Report)>,
     ) -> Result<FenceOutcome, Refusal> {
         if let Some(old) = OldPrimary::find(self.node, state, &order.terms.centre) {
             return old.fence(self.entropy, self.fence_hook, order, new).await;

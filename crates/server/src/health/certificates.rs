@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use consensus::facts::Certificate;
+use consensus::cluster::monitor::facts::Certificate;
 use domain::UnixMs;
 
 /// The earliest expiry under each name.

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use consensus::Line;
-use consensus::facts::VERSION;
+use consensus::cluster::monitor::facts::VERSION;
 use domain::{LineId, UnixMs};
 use http::StatusCode;
 use prometheus_client::encoding::{EncodeLabelSet, text};
@@ -116,7 +116,7 @@ fn faults(figures: &mut Registry, edge: &Edge) {
     let is_ready = probes::readiness(edge).is_ok();
     let help = "1 if /readyz returns 200";
     gauge(figures, "ready", help, i64::from(is_ready));
-    let is_frozen = node.standing().releasable().is_some();
+    let is_frozen = node.failover().standing().releasable().is_some();
     let help = "1 while this node is frozen for a promotion";
     gauge(figures, "frozen", help, i64::from(is_frozen));
     let held = node.clock_step_held_ms().unwrap_or(0).div_ceil(1_000);
@@ -204,7 +204,7 @@ fn peers(figures: &mut Registry, edge: &Edge) {
     let node = edge.node();
     let heard: Family<NodeLabel, Gauge> = Family::default();
     for peer in node.peers().others() {
-        if let Some((ago, _)) = node.heard().from(peer.node) {
+        if let Some((ago, _)) = node.monitor().heard().from(peer.node) {
             let ago_ms = i64::try_from(ago.as_millis()).unwrap_or(i64::MAX);
             let of = NodeLabel { node: peer.node.0 };
             heard.get_or_create(&of).set(ago_ms);
@@ -215,7 +215,7 @@ fn peers(figures: &mut Registry, edge: &Edge) {
 }
 
 fn machine(figures: &mut Registry, edge: &Edge) {
-    let facts = edge.node().facts();
+    let facts = edge.node().monitor().facts();
     if let Some(room) = facts.room {
         for (name, help, value) in [
             (

@@ -5,7 +5,7 @@
 //! - `/serving`: people can log in at this node now (R19).
 
 use consensus::Line;
-use consensus::clockwatch::ClockVerdict;
+use consensus::runtime::clock::ClockVerdict;
 use domain::{CentreName, Rejection, SessionId, UnixMs};
 use http::StatusCode;
 
@@ -133,7 +133,9 @@ fn check_node(edge: &Edge, line: &Line) -> Result<(), NotServingReason> {
     if matches!(clock, ClockVerdict::Off { .. }) {
         return Err(NotServingReason::ClockOff);
     }
-    if let Some(at) = certificates::chain_expired_at(&node.facts().certificates, node.base_time()) {
+    if let Some(at) =
+        certificates::chain_expired_at(&node.monitor().facts().certificates, node.base_time())
+    {
         return Err(NotServingReason::CertificateExpired(at));
     }
     if !clock.is_good() {
@@ -142,7 +144,7 @@ fn check_node(edge: &Edge, line: &Line) -> Result<(), NotServingReason> {
     if !edge.router().has_leader(line) {
         return Err(match edge.router().superseded() {
             Some(promoted) => NotServingReason::Superseded(promoted),
-            None if node.standing().releasable().is_some() => NotServingReason::Frozen,
+            None if node.failover().standing().releasable().is_some() => NotServingReason::Frozen,
             None => NotServingReason::NoLeader,
         });
     }

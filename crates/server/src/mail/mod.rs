@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use crate::config::Way;
+use crate::config::MailTransport;
 
 pub mod address;
 mod failure;
@@ -229,8 +229,12 @@ enum Transport {
     Folder(MailFolder),
     Smtp(Box<SmtpRelay>),
     #[cfg(feature = "simulation")]
-    Taken(crate::simulated::Taken),
+    Taken(MailSink),
 }
+
+/// Receives each mail of a simulated node.
+#[cfg(feature = "simulation")]
+pub type MailSink = std::sync::Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Sends this node's mail. Clones share connections, limits and counters.
 #[derive(Clone)]
@@ -257,8 +261,8 @@ impl Outbox {
     /// [`Error`], which names the setting at fault.
     pub fn open(config: &crate::config::Mail) -> Result<Self, Error> {
         let transport = match &config.way {
-            Way::Folder(folder) => Transport::Folder(MailFolder::create(folder)?),
-            Way::Smtp(smtp) => Transport::Smtp(Box::new(SmtpRelay::from_config(smtp)?)),
+            MailTransport::Folder(folder) => Transport::Folder(MailFolder::create(folder)?),
+            MailTransport::Smtp(smtp) => Transport::Smtp(Box::new(SmtpRelay::from_config(smtp)?)),
         };
         Self::new(&config.from, transport)
     }
@@ -268,7 +272,7 @@ impl Outbox {
     /// # Errors
     /// Never: the sender is an address.
     #[cfg(feature = "simulation")]
-    pub(crate) fn taken_by(taken: crate::simulated::Taken) -> Result<Self, Error> {
+    pub(crate) fn taken_by(taken: MailSink) -> Result<Self, Error> {
         Self::new("tidemark@simulated.example", Transport::Taken(taken))
     }
 

@@ -15,7 +15,7 @@ const AT_2214: UnixMs = UnixMs(1_686_406_440_000);
 fn outbox(folder: &Path) -> Outbox {
     Outbox::open(&crate::config::Mail {
         from: "tidemark <no-reply@clearing.example>".to_owned(),
-        way: Way::Folder(folder.to_owned()),
+        way: MailTransport::Folder(folder.to_owned()),
     })
     .unwrap()
 }

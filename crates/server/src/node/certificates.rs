@@ -1,6 +1,6 @@
 //! Loads a node's certificate and trust anchors, at start and again on a reload.
 
-use consensus::facts;
+use consensus::cluster::monitor::facts;
 use credential::pki::card::Anchors;
 
 use super::{Error, card_login, read};
@@ -72,7 +72,7 @@ impl CertificateReloader {
         credentials.check_replacement(&self.config, node.cluster())?;
         // The only step that can still fail, and it changes nothing if it does.
         let redialled = node.peers().replace_tls(credentials.client());
-        redialled.map_err(consensus::node::Error::from)?;
+        redialled.map_err(consensus::cluster::node::Error::from)?;
         self.credentials.set(credentials);
         if let (Some(current), Some(new)) = (&self.card_tls, files.card_tls) {
             current.set(new);

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use consensus::line;
-use consensus::tasks::TaskFailure;
+use consensus::replication::line;
+use consensus::runtime::tasks::TaskFailure;
 use domain::{LineId, NodeId};
 
 use crate::admission::hashing;
@@ -22,7 +22,9 @@ pub enum Error {
         source: std::io::Error,
     },
     /// The founding file is none.
-    #[error("{path} is not a valid founding file: {source}; use the founding.json that tidemark init wrote")]
+    #[error(
+        "{path} is not a valid founding file: {source}; use the founding.json that tidemark init wrote"
+    )]
     Founding {
         /// Which file.
         path: PathBuf,
@@ -47,12 +49,14 @@ pub enum Error {
     },
     /// The image that the cluster was restored from is missing, or is another one.
     #[error("{0}: restore into a new folder, or copy it from another node of this cluster")]
-    Base(#[source] consensus::image::Error),
+    Base(#[source] consensus::storage::image::Error),
     /// The image that the cluster was restored from was written by a newer version.
     #[error(transparent)]
-    LaterBase(consensus::image::Error),
+    LaterBase(consensus::storage::image::Error),
     /// The key file is not the cluster's, or not the one that the node was first started with.
-    #[error("{path}: {source} (compared with the keys recorded in {known}); copy the key file from another node")]
+    #[error(
+        "{path}: {source} (compared with the keys recorded in {known}); copy the key file from another node"
+    )]
     Keys {
         /// Which file.
         path: PathBuf,
@@ -74,10 +78,10 @@ pub enum Error {
     Listener(#[from] listener::Error),
     /// The data folder or a line in it.
     #[error(transparent)]
-    Node(#[from] consensus::node::Error),
+    Node(#[from] consensus::cluster::node::Error),
     /// The trail of what is read here.
     #[error(transparent)]
-    Reads(#[from] consensus::audit::Error),
+    Reads(#[from] consensus::storage::audit::Error),
     /// The hashing threads.
     #[error(transparent)]
     Hashing(#[from] hashing::Error),
@@ -101,8 +105,8 @@ impl Error {
     pub fn is_in_use(&self) -> bool {
         matches!(
             self,
-            Self::Node(consensus::node::Error::Store(
-                consensus::store::Error::InUse { .. }
+            Self::Node(consensus::cluster::node::Error::Store(
+                consensus::storage::store::Error::InUse { .. }
             ))
         )
     }
@@ -120,15 +124,19 @@ pub enum Fault {
         source: line::Error,
     },
     /// The node joined a cluster whose founding record differs from its own.
-    #[error("this node's founding file differs from the cluster's; copy founding.json from another node and restart")]
+    #[error(
+        "this node's founding file differs from the cluster's; copy founding.json from another node and restart"
+    )]
     Founding,
     /// The main line has another id for this node's place: what was on its disk is given up, and it
     /// comes back under that one when it is started again.
-    #[error("this node was replaced and is now node {0}; when restarted, it discards its data and rejoins")]
+    #[error(
+        "this node was replaced and is now node {0}; when restarted, it discards its data and rejoins"
+    )]
     AnotherLife(NodeId),
     /// The data folder is an older copy.
     #[error(transparent)]
-    RolledBack(consensus::rollback::RolledBack),
+    RolledBack(consensus::cluster::membership::rollback::RolledBack),
     /// The cluster uses a key that the node does not hold: its key file is not that of the others.
     #[error(transparent)]
     Keys(credential::keys::keyring::Error),

@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::clock::{Clock, HoldoverClock, WallClock};
-use consensus::peers::Dialer;
-use consensus::tasks::TaskSet;
-use consensus::{Line, base, place};
+use consensus::Line;
+use consensus::replication::transport::peers::Dialer;
+use consensus::runtime::clock::{Clock, HoldoverClock, WallClock};
+use consensus::runtime::tasks::TaskSet;
+use consensus::storage::{base, layout};
 use credential::keys::keyring::Keyring;
 use credential::password::breached::Breached;
 use credential::password::phc::Params;
@@ -20,29 +21,29 @@ use domain::{LineId, NodeId};
 use futures::FutureExt;
 use zeroize::Zeroizing;
 
-use crate::admission::hashing::Pool;
-use crate::admission::refused_attempts;
-use crate::config::{Config, peer_name};
+use crate::admission::hashing::HashingPool;
 use crate::config::input_file::InputFile;
 use crate::config::reloadable::Reloadable;
-use crate::edge::read_log::Reads;
-use crate::edge::{self, Edge, Parts};
+use crate::config::web::WebOrigins;
+use crate::config::{Config, peer_name};
+use crate::edge::read_log::ReadLog;
+use crate::edge::{self, Edge, EdgeParts};
 use crate::health::metrics;
 use crate::health::probes;
+use crate::identity::Listener;
 use crate::mail::{Outbox, post};
 use crate::rpc;
 use crate::rpc::operator::export;
 use crate::tasks::checkpoints;
 use crate::tasks::key_watcher;
 use crate::tasks::node_facts;
-use crate::transport::caller_certificates::Shown;
-use crate::transport::gate::{Gate, Register};
-use crate::transport::grpc_web::Pages;
-use crate::transport::identity::Listener;
-use crate::transport::listener::{self, Addresses, Bound, DescriptorBudget, Serving};
-use crate::transport::method_table::Table;
+use crate::tasks::refused_attempts;
+use crate::transport::caller_certificates::CallerCertificates;
+use crate::transport::gate::{Gate, StateSource};
+use crate::transport::listener::{self, Addresses, Bound, DescriptorBudget, ListenerSet};
+use crate::transport::method_table::MethodTable;
 use crate::transport::plain_http;
-use crate::transport::rpc_metrics::Answers;
+use crate::transport::rpc_metrics::RpcMetrics;
 
 mod card_login;
 mod certificates;
@@ -90,7 +91,7 @@ pub struct Node {
     certificates: Box<CertificateReloader>,
     edge: Edge,
     addresses: Addresses,
-    serving: Serving,
+    serving: ListenerSet,
 }
 
 impl Node {
@@ -120,7 +121,7 @@ impl Node {
             Some(path) => Some(Arc::new(Breached::open(path)?)),
             None => None,
         };
-        let table = Table::read()?;
+        let table = MethodTable::read()?;
         let bound = bind(&config).await?;
         let card = match config.card_login.as_ref().zip(files.card_tls) {
             Some((settings, tls)) => Some(BoundCardListener::bind(settings, tls).await?),
@@ -136,13 +137,13 @@ impl Node {
             metrics: bound.metrics.as_ref().map(plain_http::Bound::address),
         };
         let outbox = Outbox::open(&config.mail)?;
-        let pool = Pool::start(
+        let pool = HashingPool::start(
             config.hashing.threads,
             config.hashing.queue,
             environment.params,
             Arc::clone(&environment.entropy),
         )?;
-        let node = consensus::Node::open(consensus::node::Config {
+        let node = consensus::Node::open(consensus::cluster::node::Config {
             data: config.data.clone(),
             node: NodeId(config.node),
             others: config.others.clone(),
@@ -153,7 +154,7 @@ impl Node {
             base_clock: environment.clock,
             judge: Arc::new(crate::failover::verify::signatures_hold),
             mails_notices: true,
-            versions: consensus::versions::Versions::default(),
+            versions: consensus::replication::transport::versions::Versions::default(),
         })
         .await?;
         // After the folder is known to be ours, and before anything is answered from it.
@@ -168,8 +169,8 @@ impl Node {
                 return Err(error);
             }
         };
-        let serving = Serving::default();
-        let edge = Edge::new(Parts {
+        let serving = ListenerSet::default();
+        let edge = Edge::new(EdgeParts {
             node,
             keyring,
             entropy: environment.entropy,
@@ -188,7 +189,7 @@ impl Node {
             card_urls: card.as_ref().map(|card| card.urls.clone()),
             stopping: serving.stopping(),
         });
-        let shown = Shown::default();
+        let shown = CallerCertificates::default();
         let certificates = Box::new(CertificateReloader {
             config: config.clone(),
             card_tls: card.as_ref().map(|card| card.tls.clone()),
@@ -196,18 +197,22 @@ impl Node {
             expiries: Reloadable::new(files.expiries),
         });
         let tasks = TaskSet::default();
-        tasks.spawn("checkpoints", checkpoints::keep(edge.clone()));
-        tasks.spawn("attempt counts", refused_attempts::keep(edge.clone()));
+        tasks.spawn("checkpoints", checkpoints::run(edge.clone()));
+        tasks.spawn("attempt counts", refused_attempts::run(edge.clone()));
         let expiries = certificates.expiries.clone();
         tasks.spawn(
             "facts",
-            node_facts::keep(edge.clone(), expiries, shown.clone()),
+            node_facts::run(edge.clone(), expiries, shown.clone()),
         );
-        tasks.spawn("mail", post::run(edge.clone(), environment.mail_pace));
-        tasks.spawn("keys", key_watcher::keep(edge.clone(), config.keys.clone()));
+        let (lines, outbox) = (edge.node().clone(), edge.parts().outbox.clone());
+        tasks.spawn(
+            "mail",
+            post::run(lines, outbox, environment.mail_pace, serving.stopping()),
+        );
+        tasks.spawn("keys", key_watcher::run(edge.clone(), config.keys.clone()));
         tasks.spawn(
             "progress",
-            rpc::operator::cluster::progress::track(edge.clone()),
+            crate::edge::monitor::progress::track(edge.clone()),
         );
         if let Some(BoundCardListener { socket, tls, .. }) = card {
             let serve = crate::card_listener::serve(socket, tls, edge.clone());
@@ -233,12 +238,12 @@ impl Node {
         &mut self,
         bound: AllBound,
         founding: Founding,
-        web: &Pages,
-        shown: &Shown,
+        web: &WebOrigins,
+        shown: &CallerCertificates,
     ) -> Result<(), Error> {
-        let no_web = Pages::default();
+        let no_web = WebOrigins::default();
         let health = bound.health;
-        let answers = Answers::default();
+        let answers = RpcMetrics::default();
         let all = [
             (Listener::Peer, bound.peer),
             (Listener::Operator, bound.operator),
@@ -248,7 +253,7 @@ impl Node {
         let founding = Arc::new(founding);
         for (listener, bound) in all {
             let edge = self.edge.clone();
-            let register: Register = Arc::new(move || edge.node().main().state());
+            let register: StateSource = Arc::new(move || edge.node().main().state());
             let table = self.edge.parts().table.clone();
             let gate = Gate::new(listener, table, register)
                 .noting(shown.clone())
@@ -312,7 +317,7 @@ impl Node {
 
     fn fault(&self) -> Option<Fault> {
         let node = self.lines();
-        if let Some(id) = node.another_life().now_or_never() {
+        if let Some(id) = node.membership().another_life().now_or_never() {
             return Some(Fault::AnotherLife(id));
         }
         if let Some(found) = node.rolled_back() {
@@ -328,7 +333,7 @@ impl Node {
         if let Some(failure) = task.or_else(|| self.serving.failure()) {
             return Some(Fault::Task(failure));
         }
-        let main = Some(node.main()).filter(|_| !node.stands_still());
+        let main = Some(node.main()).filter(|_| !node.failover().stands_still());
         // One that is over is kept for its mail: the node does not stop for it, again and again.
         let branch = node.branch().filter(|branch| !is_over(node, branch));
         main.into_iter().chain(branch).find_map(|line| {
@@ -352,11 +357,11 @@ fn is_over(node: &consensus::Node, branch: &consensus::Line) -> bool {
     }
 }
 
-async fn open_reads(node: &consensus::Node) -> Result<Reads, Error> {
+async fn open_reads(node: &consensus::Node) -> Result<ReadLog, Error> {
     let node = node.clone();
-    let opened = tokio::task::spawn_blocking(move || Reads::open(&node)).await;
+    let opened = tokio::task::spawn_blocking(move || ReadLog::open(&node)).await;
     let opened = opened.map_err(|error| Error::Read {
-        path: PathBuf::from(place::READS),
+        path: PathBuf::from(layout::READS),
         source: std::io::Error::other(error),
     })?;
     Ok(opened?)
@@ -414,7 +419,7 @@ async fn read_base(path: &Path, founding: &Founding) -> Result<domain::State, Er
         source: std::io::Error::other(error),
     })?;
     read.map_err(|error| {
-        let is_later = matches!(error, consensus::image::Error::Later { .. });
+        let is_later = matches!(error, consensus::storage::image::Error::Later { .. });
         if is_later {
             Error::LaterBase(error)
         } else {

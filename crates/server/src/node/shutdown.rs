@@ -3,7 +3,7 @@
 use futures::future::join_all;
 
 use super::Node;
-use crate::admission::refused_attempts;
+use crate::tasks::refused_attempts;
 
 impl Node {
     /// Takes no more calls, lets those under way end, and stops the lines. What is on its disk

@@ -134,7 +134,7 @@ pub fn routes(edge: &Edge, listener: Listener) -> Result<Routes, tonic_reflectio
             served.routes.add_service(v1).add_service(v1alpha);
         }
         Listener::Peer => {
-            let server = consensus::service::Service::server(edge.node().clone());
+            let server = consensus::cluster::service::Service::server(edge.node().clone());
             served.routes.add_service(server);
         }
     }

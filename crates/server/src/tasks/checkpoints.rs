@@ -8,9 +8,10 @@ use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use consensus::{Line, place};
+use consensus::Line;
+use consensus::storage::layout;
 use credential::evidence::export::{self, Reader, Record};
-use credential::keys::checkpoint::{Checkpoint, Claim, Seen, Trail};
+use credential::keys::checkpoint::{Checkpoint, CheckpointBody, Claim, Trail};
 use domain::audit::{Head, Row};
 
 use crate::edge::Edge;
@@ -49,14 +50,14 @@ pub async fn read(folder: PathBuf) -> io::Result<Vec<Checkpoint>> {
 /// The checkpoints, and how long the file is up to the last whole one.
 fn load(folder: &Path) -> io::Result<(Vec<Checkpoint>, u64)> {
     let mut bytes = Vec::new();
-    match File::open(place::checkpoints(folder)) {
+    match File::open(layout::checkpoints(folder)) {
         Ok(mut file) => file.read_to_end(&mut bytes)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((Vec::new(), 0)),
         Err(error) => return Err(error),
     };
     let mut reader = Reader::default();
     let damaged = |why: String| {
-        let path = place::checkpoints(folder);
+        let path = layout::checkpoints(folder);
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!("{}: {why}", path.display()),
@@ -79,7 +80,7 @@ fn load(folder: &Path) -> io::Result<(Vec<Checkpoint>, u64)> {
 
 /// Adds a checkpoint after `length` bytes, durably; the length afterwards.
 fn add(folder: &Path, length: u64, checkpoint: &Checkpoint) -> io::Result<u64> {
-    let path = place::checkpoints(folder);
+    let path = layout::checkpoints(folder);
     let mut file = OpenOptions::new().create(true).append(true).open(&path)?;
     // What a power cut left of another one goes.
     file.set_len(length)?;
@@ -91,7 +92,7 @@ fn add(folder: &Path, length: u64, checkpoint: &Checkpoint) -> io::Result<u64> {
     file.write_all(&bytes)?;
     file.sync_all()?;
     if length == 0 {
-        place::sync_folder(folder)?;
+        layout::sync_folder(folder)?;
     }
     Ok(length + u64::try_from(bytes.len()).unwrap_or(u64::MAX))
 }
@@ -151,7 +152,7 @@ async fn book(books: &mut CheckpointFiles, folder: &Path) -> io::Result<()> {
 
 async fn of_line(edge: &Edge, books: &mut CheckpointFiles, line: &Line) -> io::Result<()> {
     let reference = line.reference();
-    let folder = place::audit(edge.node().data(), &reference);
+    let folder = layout::audit(edge.node().data(), &reference);
     if !folder.is_dir() {
         return Ok(());
     }
@@ -159,11 +160,11 @@ async fn of_line(edge: &Edge, books: &mut CheckpointFiles, line: &Line) -> io::R
     if !is_due(books, &folder, sequence).await? {
         return Ok(());
     }
-    let head = edge.node().durable_audit(&reference).await;
+    let head = edge.node().audit().durable_audit(&reference).await;
     let head = head.map_err(io::Error::other)?;
     if let Some(signed) = books.get(&folder).and_then(|book| book.signed) {
         let at = signed.sequence.saturating_sub(1);
-        let rows = edge.node().audit_rows(&reference, at, 1).await;
+        let rows = edge.node().audit().audit_rows(&reference, at, 1).await;
         let rows = rows.map_err(io::Error::other)?;
         if !fits(&signed, rows.first()) {
             return Err(io::Error::other(
@@ -176,7 +177,7 @@ async fn of_line(edge: &Edge, books: &mut CheckpointFiles, line: &Line) -> io::R
 
 async fn of_reads(edge: &Edge, books: &mut CheckpointFiles) -> io::Result<()> {
     let reads = edge.reads().clone();
-    let folder = place::reads(edge.node().data());
+    let folder = layout::reads(edge.node().data());
     let syncing = reads.clone();
     tokio::task::spawn_blocking(move || syncing.sync())
         .await
@@ -206,7 +207,7 @@ async fn sign(
     let Some(book) = books.get_mut(folder) else {
         return Ok(());
     };
-    let seen = Seen {
+    let seen = CheckpointBody {
         trail,
         head,
         at: edge.now(&edge.node().main().state()),
@@ -293,7 +294,7 @@ mod tests {
         let file = key_file::found(UnixMs(0), &SeededEntropy::new(1));
         let keyring = Keyring::parse(&file).ok().unwrap();
         let signed = |sequence| {
-            let seen = Seen {
+            let seen = CheckpointBody {
                 trail: Trail::Reads {
                     cluster: ClusterId([7; 16]),
                     node: NodeId(1),
@@ -310,7 +311,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let first = add(folder.path(), 0, &signed(1)).unwrap();
         let second = add(folder.path(), first, &signed(2)).unwrap();
-        let path = place::checkpoints(folder.path());
+        let path = layout::checkpoints(folder.path());
         let file = OpenOptions::new().write(true).open(&path).unwrap();
         file.set_len(second - 3).unwrap();
         let (found, length) = load(folder.path()).unwrap();

@@ -10,7 +10,9 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use consensus::{Line, Proposal, line, place};
+use consensus::replication::line;
+use consensus::storage::layout;
+use consensus::{Line, Proposal};
 use credential::keys::associated::Associated;
 use credential::keys::keyring::{Error, Keyring, Proof};
 use domain::access::keys::{self, Key, Place, Purpose, Resealed, Stage};
@@ -60,7 +62,7 @@ fn leave(data: &Path, proofs: &[Proof]) -> io::Result<()> {
     let mut file = File::create(&partial)?;
     file.write_all(&serde_json::to_vec(proofs)?)?;
     file.sync_all()?;
-    place::rename(&partial, &path)
+    layout::rename(&partial, &path)
 }
 
 /// Compares the key file with what this folder's main line uses, before anything is answered, and
@@ -310,7 +312,10 @@ fn seal_anew(
             continue;
         }
         let associated = Associated::of(&place);
-        match edge.keyring().reseal(sealed, &associated, edge.entropy()) {
+        match edge
+            .keyring()
+            .reencrypt(sealed, &associated, edge.entropy())
+        {
             Ok(Some(sealed)) if sealed.key == key => values.push(Resealed { place, was, sealed }),
             // The key changed meanwhile: the next look has the new one.
             Ok(Some(_) | None) => {}

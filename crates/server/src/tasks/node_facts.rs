@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use consensus::facts::{Certificate, Facts, FenceHook, Room};
+use consensus::cluster::monitor::facts::{Certificate, DiskSpace, Facts, FenceHook};
 use rustix::fs::{Access, AtFlags, CWD};
 
 use crate::config::reloadable::Reloadable;
@@ -30,7 +30,7 @@ pub(crate) async fn run(
         let (room, fence_hook) = looked.await.unwrap_or_default();
         let mut certificates = expiries.get().to_vec();
         certificates.extend(shown.all(&edge.node().main().state()));
-        edge.node().note_facts(Facts {
+        edge.node().monitor().note_facts(Facts {
             room,
             certificates,
             key_problem: edge.keys().problem(),
@@ -45,11 +45,11 @@ pub(crate) async fn run(
     }
 }
 
-fn room(data: PathBuf) -> Option<Room> {
+fn room(data: PathBuf) -> Option<DiskSpace> {
     let found = rustix::fs::statvfs(&data)
         .inspect_err(|error| tracing::warn!(%error, "cannot read the free space of the data disk"))
         .ok()?;
-    Some(Room {
+    Some(DiskSpace {
         free_bytes: found.f_bavail.saturating_mul(found.f_frsize),
         total_bytes: found.f_blocks.saturating_mul(found.f_frsize),
     })

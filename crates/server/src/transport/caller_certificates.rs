@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use consensus::facts::Certificate;
+use consensus::cluster::monitor::facts::Certificate;
 use credential::pki::certificate;
 use domain::access::registration::Holder;
 use domain::{State, UnixMs};

@@ -314,7 +314,7 @@ where
         match self.gate.call(&request) {
             Ok(call) => {
                 if let Caller::Node(node) = &call.caller {
-                    let caller = consensus::service::Caller(*node);
+                    let caller = consensus::cluster::service::Caller(*node);
                     request.extensions_mut().insert(caller);
                 }
                 let (rpc, looked) = (call.rpc.clone(), call.looked.clone());

@@ -86,10 +86,7 @@ async fn s18_a_stolen_password_is_refused_as_a_new_one() {
     let refused = change(STOLEN).await.unwrap_err();
     let info = refused.get_details_error_info().unwrap();
     assert_eq!(info.reason, "PASSWORD_BREACHED");
-    assert!(
-        refused.message().contains("stolen elsewhere"),
-        "{refused:?}"
-    );
+    assert!(refused.message().contains("data breach"), "{refused:?}");
     assert!(!refused.message().contains(STOLEN));
     change("harbour-lantern-18").await.unwrap();
 }
@@ -97,7 +94,7 @@ async fn s18_a_stolen_password_is_refused_as_a_new_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn s18_a_node_does_not_start_with_a_list_that_it_cannot_rely_on() {
     for (mode, text, told) in [
-        (0o622, list(), "can be written by others"),
+        (0o622, list(), "is writable by other users"),
         (0o600, "password\n".to_owned(), "SHA-1"),
         (0o600, format!("{}{}", list(), list()), "sorted"),
         (0o600, String::new(), "is empty"),

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::world::drill::{EAST, WEST, now, sign};
 use crate::world::{Shape, World, until, world};
-use consensus::{Proposal, line};
+use consensus::Proposal;
+use consensus::replication::line;
 use domain::access::approval::Act;
 use domain::access::policy::Policy;
 use domain::topology::protection::Mode;

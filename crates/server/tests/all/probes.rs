@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::SocketAddr;
 
-use consensus::clock::{Clock as _, WallClock};
+use consensus::runtime::clock::{Clock as _, WallClock};
 use credential::pki::authority::{Authority, Validity};
 use domain::UnixMs;
 use proto::operator::v1::Verdict;

@@ -47,7 +47,12 @@ async fn operator_can_connect(world: &World) -> bool {
 
 async fn reports_renewed(world: &World, name: &str) {
     until("the facts show the new expiry", async || {
-        let mut all = world.nodes[0].lines().facts().certificates.into_iter();
+        let mut all = world.nodes[0]
+            .lines()
+            .monitor()
+            .facts()
+            .certificates
+            .into_iter();
         all.find(|one| one.name == name && one.not_after == RENEWED.not_after)
     })
     .await;
@@ -88,7 +93,7 @@ async fn peers_reach_each_other_after_their_authority_is_replaced() {
     world.nodes.push(restarted);
     for node in &world.nodes {
         until("the peer responds", async || {
-            node.lines().hear().await.pop_first()
+            node.lines().monitor().hear().await.pop_first()
         })
         .await;
     }

@@ -90,7 +90,10 @@ async fn a_session_whose_branch_runs_is_given_up_after_its_end_alone() {
     let refused = abandon(&world, WEST).await.unwrap_err();
     assert_eq!(reason(&refused), "BRANCH_RUNS", "{refused:?}");
     let west = world.nodes[WEST].lines();
-    assert!(!west.has_refused(&session), "nobody promised in vain");
+    assert!(
+        !west.branches().has_refused(&session),
+        "nobody promised in vain"
+    );
     until("the branch is confirmed", async || {
         let state = world.nodes[EAST].lines().main().state();
         state.plan(&session)?.boundary?.digest

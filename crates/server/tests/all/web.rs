@@ -42,26 +42,7 @@ async fn started(lines: &str) -> World {
 
 /// Sends one HTTP/1.1 request as the front end's connection carries it, and reads to the end.
 async fn send(world: &World, head: &str, body: &[u8]) -> Option<Answer> {
-    let mut roots = rustls::RootCertStore::empty();
-    let anchor = std::fs::read_to_string(world.folder().join("peer.pem")).unwrap();
-    roots
-        .add(CertificateDer::from_pem_slice(anchor.as_bytes()).unwrap())
-        .unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_client_auth_cert(
-            vec![CertificateDer::from_pem_slice(world.front.certificate_pem.as_bytes()).unwrap()],
-            PrivateKeyDer::from_pem_slice(world.front.key_pem.as_bytes()).unwrap(),
-        )
-        .unwrap();
-    let address = world.nodes[0].addresses().front;
-    let stream = TcpStream::connect(address).await.unwrap();
-    let name = ServerName::try_from("localhost").unwrap();
-    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-    let mut stream = connector.connect(name, stream).await.unwrap();
+    let mut stream = connect_as_front_end(world).await;
     let request = format!(
         "{head}Host: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
         body.len()
@@ -198,4 +179,30 @@ async fn without_configured_origins_no_page_is_served() {
         assert!(answer.is_none(), "HTTP/1.1 is not spoken");
     }
     world.stop().await;
+}
+
+/// Opens a TLS connection to the first node with the front end's certificate.
+pub(crate) async fn connect_as_front_end(
+    world: &World,
+) -> tokio_rustls::client::TlsStream<TcpStream> {
+    let mut roots = rustls::RootCertStore::empty();
+    let anchor = std::fs::read_to_string(world.folder().join("peer.pem")).unwrap();
+    roots
+        .add(CertificateDer::from_pem_slice(anchor.as_bytes()).unwrap())
+        .unwrap();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = rustls::ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_client_auth_cert(
+            vec![CertificateDer::from_pem_slice(world.front.certificate_pem.as_bytes()).unwrap()],
+            PrivateKeyDer::from_pem_slice(world.front.key_pem.as_bytes()).unwrap(),
+        )
+        .unwrap();
+    let address = world.nodes[0].addresses().front;
+    let stream = TcpStream::connect(address).await.unwrap();
+    let name = ServerName::try_from("localhost").unwrap();
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+    connector.connect(name, stream).await.unwrap()
 }

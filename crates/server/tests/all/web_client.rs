@@ -20,9 +20,6 @@ use proto::auth::v1::{
 };
 use proto::operator::v1::AdvanceClockRequest;
 use proto::operator::v1::clock_service_client::ClockServiceClient;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tonic::Code;
 use tonic::body::Body;
@@ -81,24 +78,7 @@ async fn page(world: &World, origin: &'static str) -> Client {
 
 /// As `page`, with what the proxy says of the person's address.
 async fn page_seen(world: &World, origin: &'static str, seen: Option<&'static str>) -> Client {
-    let mut roots = rustls::RootCertStore::empty();
-    let anchor = CertificateDer::from_pem_file(world.folder().join("peer.pem")).unwrap();
-    roots.add(anchor).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_client_auth_cert(
-            vec![CertificateDer::from_pem_slice(world.front.certificate_pem.as_bytes()).unwrap()],
-            PrivateKeyDer::from_pem_slice(world.front.key_pem.as_bytes()).unwrap(),
-        )
-        .unwrap();
-    let address = world.nodes[0].addresses().front;
-    let stream = TcpStream::connect(address).await.unwrap();
-    let name = ServerName::try_from("localhost").unwrap();
-    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-    let stream = connector.connect(name, stream).await.unwrap();
+    let stream = crate::web::connect_as_front_end(world).await;
     let (connection, driver) = http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(driver);
     let browser = Browser {

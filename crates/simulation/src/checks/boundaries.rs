@@ -52,8 +52,8 @@ fn without_beginning(world: &World) -> Option<SessionId> {
     let session = &plan.session.id;
     let is_known = nodes.len() < all().count()
         || world.shared.desk().refused.contains(session)
-        || nodes
-            .values()
-            .any(|node| node.branch().is_some() || node.verified().contains_key(session));
+        || nodes.values().any(|node| {
+            node.branch().is_some() || node.branches().verified().contains_key(session)
+        });
     (!is_known).then(|| session.clone())
 }

@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use consensus::audit::Trail;
-use consensus::{Node, files, place};
+use consensus::Node;
+use consensus::storage::audit::Trail;
+use consensus::storage::{files, layout};
 use domain::audit::{Kind, Row, Verdict};
 use domain::auth::totp;
 use domain::schedule::session::{Evidence, Phase, Plan};
@@ -75,7 +76,9 @@ pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String
 fn all_known(node: &Node, state: &State, record: &Record) -> Result<(), String> {
     let known = state.plans().filter_map(|plan| {
         let genesis = plan.boundary?.digest?;
-        Some(name_of(&node.branch_reference(&plan.session.id, genesis)))
+        Some(name_of(
+            &node.branches().branch_reference(&plan.session.id, genesis),
+        ))
     });
     let known: BTreeSet<String> = known.collect();
     // What was given up is kept until the next session opens, and may not be heard of by then.
@@ -126,7 +129,9 @@ fn leaves_accounts(node: &Node, plan: &Plan) -> Result<(), String> {
 /// Whether this node has the whole trail of a sealed branch. If so, the trail must be what was
 /// sealed, and hold all that was acknowledged there.
 fn holds_all(id: u64, node: &Node, evidence: &Evidence, record: &Record) -> Result<bool, String> {
-    let branch = node.branch_reference(&evidence.session, evidence.genesis);
+    let branch = node
+        .branches()
+        .branch_reference(&evidence.session, evidence.genesis);
     let Some(rows) = rows(id, node, &branch, evidence)? else {
         return Ok(false);
     };
@@ -185,14 +190,19 @@ fn rows(
     evidence: &Evidence,
 ) -> Result<Option<Vec<Row>>, String> {
     // Nothing here waits in a simulation, where files do not block.
-    let own = |from| node.audit_rows(branch, from, PAGE).now_or_never()?.ok();
+    let own = |from| {
+        node.audit()
+            .audit_rows(branch, from, PAGE)
+            .now_or_never()?
+            .ok()
+    };
     if let Some(rows) = whole(branch, evidence, own)? {
         return Ok(Some(rows));
     }
     let data = data(id);
-    for former in place::former_lives(&data).unwrap_or_default() {
-        let name = place::line_name(branch);
-        let folder = place::former_audit(&data, former).join(&name);
+    for former in layout::former_lives(&data).unwrap_or_default() {
+        let name = layout::line_name(branch);
+        let folder = layout::former_audit(&data, former).join(&name);
         if !files::is_dir(&folder) {
             continue;
         }

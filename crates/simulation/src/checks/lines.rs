@@ -187,6 +187,7 @@ impl Seen {
         let (main, state) = (node.main(), branch.state());
         // Before its first entry it may show an opening of the primary's that its order took over.
         let order = node
+            .order_store()
             .order(session)
             .filter(|order| order.genesis == *genesis);
         let boundary = match order {
@@ -213,7 +214,7 @@ impl Seen {
     /// # Errors
     /// What does not hold.
     pub(crate) fn findings(&self, world: &World) -> Result<(), String> {
-        for main in world.shared.nodes().values().map(Node::main) {
+        for main in world.shared.nodes().values().map(|node| node.main()) {
             let (state, line) = (main.state(), main.reference());
             let own = own_plans(&state);
             for unplanned in own.filter_map(|plan| plan.unplanned.as_deref()) {

@@ -175,7 +175,11 @@ fn node_rests(node: &Node) -> Result<(), String> {
     if let Some(session) = state.standing_branch() {
         return Err(format!("waits for the end of {session}"));
     }
-    let mut ordered = node.orders().into_iter().map(|order| order.session.id);
+    let mut ordered = node
+        .order_store()
+        .orders()
+        .into_iter()
+        .map(|order| order.session.id);
     if let Some(session) = ordered.find(|session| state.plan(session).is_none()) {
         return Err(format!("waits until the main line takes {session} over"));
     }
@@ -211,6 +215,7 @@ pub(crate) async fn audit(node: &Node) -> Result<Option<u64>, String> {
     let mut at = main.began_with();
     while at.sequence < head.sequence {
         let rows: Vec<Row> = node
+            .audit()
             .audit_rows(&main.reference(), at.sequence, PAGE)
             .await
             .map_err(|error| format!("audit: {error}"))?;

@@ -46,7 +46,7 @@ fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), Refused> {
         let verifier = password::hash(&password, params, &entropy, &mut memory);
         let verifier = verifier.map_err(text)?;
         let associated = Associated::verifier(&id, Method::Smartcard);
-        let sealed = keyring.seal(verifier.as_bytes(), &associated, &entropy);
+        let sealed = keyring.encrypt(verifier.as_bytes(), &associated, &entropy);
         let card = CardNumber::parse(&format!("K-{}", who.id)).map_err(text)?;
         rows.push(Imported {
             participant: ParticipantId::parse(people::FIRM).map_err(text)?,

@@ -4,8 +4,9 @@
 
 use std::path::Path;
 
+use consensus::Node;
 use consensus::simulated::dice;
-use consensus::{Node, image};
+use consensus::storage::image;
 use domain::topology::backup::{Backup, BackupId, Taken};
 use domain::topology::cluster;
 use domain::{Command, OperatorId, State};

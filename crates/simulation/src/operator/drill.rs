@@ -1,7 +1,7 @@
 //! Sessions at the secondary: opened, served, closed, rolled over, or given up.
 
 use consensus::Node;
-use consensus::follow::rollover_due;
+use consensus::cluster::session::reconcile::rollover_due;
 use consensus::simulated::dice;
 use domain::schedule::calendar::Session;
 use domain::schedule::session::{Act, Command, Phase, Plan};
@@ -187,7 +187,7 @@ async fn abandon(node: &Node, shared: &Shared, plan: &Plan, is_over: bool) -> Ac
         true => Vec::new(),
         false => {
             shared.desk().refused.insert(session.clone());
-            node.collect_refusals(&session).await
+            node.evidence().collect_refusals(&session).await
         }
     };
     let reason = "chance".to_owned();

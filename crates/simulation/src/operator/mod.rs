@@ -246,7 +246,7 @@ fn left_behind(shared: &Shared, state: &State) -> Option<NodeId> {
     }
     nodes.values().find_map(|node| {
         let here = centres.at_place(node.id())?.id;
-        let has_its_id = here == node.id() && node.is_fenced();
+        let has_its_id = here == node.id() && node.failover().is_fenced();
         let was_replaced =
             node.main().reference().epoch < epoch && (here < node.id() || has_its_id);
         let is_left = was_replaced || here == node.id() && waits_in_vain(node, epoch);
@@ -256,7 +256,7 @@ fn left_behind(shared: &Shared, state: &State) -> Option<NodeId> {
 
 /// Whether a node of the latest line has stopped for a promotion that was given up.
 pub(crate) fn waits_in_vain(node: &Node, latest: u64) -> bool {
-    let accepted = node.standing().accepted;
+    let accepted = node.failover().standing().accepted;
     node.main().reference().epoch == latest && accepted.is_some_and(|one| one.terms.epoch > latest)
 }
 

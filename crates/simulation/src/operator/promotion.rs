@@ -104,7 +104,7 @@ fn track_frozen(shared: &Shared) {
     let nodes = shared.nodes();
     let mut desk = shared.desk();
     let frozen = all().filter(|slot| match nodes.get(slot) {
-        Some(node) => node.standing().releasable().is_some(),
+        Some(node) => node.failover().standing().releasable().is_some(),
         None => desk.promotions.frozen.contains(slot) && !desk.lost.contains_key(slot),
     });
     desk.promotions.frozen = frozen.collect();
@@ -243,7 +243,7 @@ fn reconsider(shared: &Shared, refusal: &Refusal) {
         // After a decision, the terms can be dropped only if no node has accepted them.
         let is_only_frozen = |voter: &NodeId| {
             let node = nodes.get(&voter.place().0);
-            node.is_some_and(|node| node.standing().releasable().is_some())
+            node.is_some_and(|node| node.failover().standing().releasable().is_some())
         };
         attempt.claim.is_none() || is_healed && attempt.terms.voters.keys().all(is_only_frozen)
     };

@@ -2,8 +2,8 @@
 //! acts at a primary that is only cut off knows nothing of them.
 
 use consensus::Node;
+use consensus::cluster::session::unplanned::OpenRequest;
 use consensus::simulated::dice;
-use consensus::unplanned::Wanted;
 use domain::{Actor, OperatorId, State};
 
 use super::{Acted, Mood, drill, text};
@@ -14,11 +14,15 @@ const ENDS_ONCE_IN: u64 = 8;
 
 /// Opens what is approved, or goes on with it; none unless this is the secondary, and hears no primary.
 pub(super) async fn turn(node: &Node, shared: &Shared, state: &State, mood: Mood) -> Option<Acted> {
-    let (_, primary_answers) = node.primary_heard();
+    let (_, primary_answers) = node.monitor().primary_heard();
     if mood != Mood::Busy || primary_answers || node.is_at(&state.primary()?.name) {
         return None;
     }
-    let mut sessions = node.orders().into_iter().map(|order| order.session);
+    let mut sessions = node
+        .order_store()
+        .orders()
+        .into_iter()
+        .map(|order| order.session);
     if let Some(session) = sessions.find(|session| state.plan(&session.id).is_none()) {
         if shared.time() < session.opens {
             shared.pass_until(session.opens);
@@ -28,15 +32,20 @@ pub(super) async fn turn(node: &Node, shared: &Shared, state: &State, mood: Mood
         return Some(Ok(None));
     }
     let (session, _) = drill::next(shared, state)?;
-    let wanted = Wanted {
+    let wanted = OpenRequest {
         session: session.id,
         by: Actor::Operator(OperatorId::parse("op1").ok()?),
         reason: "chance".to_owned(),
         at: node.time().max(state.header().clock),
     };
     // As the operators' service does.
-    let may = state.may_open_unplanned(wanted.at, &wanted.by, &wanted.session);
+    let may = domain::schedule::session::may_open_unplanned(
+        &state,
+        wanted.at,
+        &wanted.by,
+        &wanted.session,
+    );
     may.ok()?;
-    let opened = node.open_unplanned(&wanted).await.map_err(text);
+    let opened = node.unplanned().open_unplanned(&wanted).await.map_err(text);
     Some(opened.map(|_| Some("opened without the primary")))
 }

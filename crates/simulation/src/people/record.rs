@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use consensus::node::FIRST_EPOCH;
+use consensus::cluster::node::FIRST_EPOCH;
 use domain::LineId;
 use proto::line::v1::LineReference;
 

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-use consensus::node::FIRST_EPOCH;
+use consensus::Node;
+use consensus::cluster::node::FIRST_EPOCH;
 use consensus::simulated::{dice, files};
-use consensus::{Node, base};
+use consensus::storage::base;
 use domain::{LineId, LineRef, NodeId};
 
 use crate::chaos::one_of;
@@ -213,7 +214,7 @@ impl World {
     /// The machine of a node is gone, and its disk with it. Another one is in its place, has nothing on
     /// its disk, and does not start before the node was replaced.
     pub(crate) fn lose(&mut self, id: u64) {
-        let node = self.shared.nodes().get(&id).map(Node::id);
+        let node = self.shared.nodes().get(&id).map(|node| node.id());
         let Some(node) = node else { return };
         self.crash(id, true);
         files::replace_disk(&data(id));

@@ -167,7 +167,7 @@ impl Shared {
     /// The main line's state, as whoever has heard most of it knows it.
     pub(crate) fn latest(&self) -> Option<Arc<State>> {
         let nodes = self.nodes();
-        let known = nodes.values().map(Node::main);
+        let known = nodes.values().map(|node| node.main());
         let known = known.max_by_key(|main| (main.reference().epoch, *main.applied().borrow()));
         known.map(|main| main.state())
     }

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor, ServiceDescriptor};
-use server::transport::method_table::{Table, Target};
+use server::transport::method_table::{MethodTable, Target};
 
 mod reasons;
 
@@ -83,7 +83,7 @@ fn common_fields(files: &[FileDescriptor]) -> BTreeMap<String, String> {
     counts.into_iter().map(|(field, _)| field).collect()
 }
 
-fn write_service(text: &mut String, service: &ServiceDescriptor, table: &Table) {
+fn write_service(text: &mut String, service: &ServiceDescriptor, table: &MethodTable) {
     let file = service.parent_file();
     let about = comment(&file, service.path());
     writeln!(text, "\n## {}\n\n{about}\n", service.full_name()).unwrap();
@@ -139,7 +139,7 @@ fn write_types(text: &mut String, file: &FileDescriptor, common: &BTreeMap<Strin
 
 fn generate() -> String {
     let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
-    let table = Table::read().unwrap();
+    let table = MethodTable::read().unwrap();
     let files = pool.files().filter(|file| is_public(file.package_name()));
     let mut files: Vec<FileDescriptor> = files.collect();
     files.sort_by_key(|file| file.name().to_owned());

@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use client::Endpoint;
 use domain::access::policy::Policy;
 use domain::topology::protection::Mode;
 use proto::operator::v1::{Fence, Loss, PromotionTerms};
@@ -12,7 +13,6 @@ use tests::cluster::{EAST, WEST, refused, until};
 use tests::login::By;
 use tests::record::{Answer, Kept};
 use tests::{Cluster, Recorder};
-use tidemark::drill::Door;
 
 use super::{healed, link, primary};
 use crate::centres::assess;
@@ -43,7 +43,7 @@ async fn nobody_is_served_by_the_east(cluster: &Cluster) {
     for node in 1..=3 {
         until("the old primary serves nobody", async || {
             let doors = cluster.front_at(EAST);
-            let door: Vec<Door> = doors.into_iter().filter(|door| door.node == node).collect();
+            let door: Vec<Endpoint> = doors.into_iter().filter(|door| door.node == node).collect();
             let login = cluster.log_in_at(&door, &CHAN, CHAN.card_option(), CARD, By::Card);
             login.await.is_err().then_some(())
         })

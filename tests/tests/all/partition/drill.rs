@@ -1,14 +1,15 @@
 //! Session 2 while the primary is cut off, and alive: it goes on with the main line, and hears of
 //! the session once the link is back (R41; LINES.md, "Opening, unplanned").
 
+use client::request;
 use proto::operator::v1::session_service_client::SessionServiceClient;
 use proto::operator::v1::{Answer, BoundaryFinding, OpenUnplannedRequest, PlanStage, Session};
+use tests::calls::call;
 use tests::cast::{CHAN, TAM, WONG};
 use tests::cluster::{EAST, S2, WEST, refused, settled, until};
 use tests::login::By;
 use tests::record::{Asked, Kept};
 use tests::{Cluster, Recorder};
-use tidemark::drill::{call, request};
 
 use super::{healed, link};
 

@@ -3,4 +3,5 @@
 pub mod certificate;
 pub mod demo;
 pub mod init;
+pub mod portal;
 pub mod serve;

@@ -51,7 +51,7 @@ pub async fn run(flags: &Portal, output: Output) -> Result<(), Failure> {
     let invalid = |error| config_failure(&flags.config, &error);
     let config = Config::load(&flags.config).map_err(invalid)?;
     if flags.check {
-        output.talk(&format!("{} is valid", flags.config.display()));
+        output.note(&format!("{} is valid", flags.config.display()));
         return Ok(());
     }
     let clock = flags
@@ -68,7 +68,7 @@ pub async fn run(flags: &Portal, output: Output) -> Result<(), Failure> {
     let ids = config.cluster.request_ids().clone();
     let portal = ::portal::Portal::new(config).map_err(invalid)?;
     logging::enter_daemon_mode();
-    output.talk(&ready);
+    output.note(&ready);
 
     let mut signal = Ok(());
     tokio::select! {
@@ -126,7 +126,7 @@ fn init(path: &Path, profile_path: &Path, output: Output) -> Result<(), Failure>
         create(&key_path, &key, 0o600)
             .map_err(|error| file_failure("create", &key_path, &error))?;
     }
-    output.talk(&format!(
+    output.note(&format!(
         "wrote {0}; the cookie key is {1}\n  next: tidemark portal --config {0}",
         path.display(),
         key_path.display()

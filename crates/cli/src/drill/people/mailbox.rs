@@ -5,10 +5,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use crate::drill::step::POLL_INTERVAL;
 use crate::exit::Failure;
+use crate::poll::Poller;
 use crate::profile::Profile;
 
 /// How long a mail may take to arrive.
@@ -44,9 +43,9 @@ impl Mailbox {
 
     /// Waits for the next mail of this kind to this address, and returns its code.
     pub async fn code(&mut self, to: &str, kind: &str) -> Result<String, Failure> {
-        let deadline = Instant::now() + MAIL_TIMEOUT;
         let sent_to = server::mail::address::wire_form(to).map(|address| address.to_string());
-        loop {
+        let mut poller = Poller::new(MAIL_TIMEOUT, POLL_INTERVAL);
+        while poller.tick().await {
             let found = self.take_unread().into_iter().rev().find_map(|mail| {
                 (Some(mail.to) == sent_to && mail.kind == kind)
                     .then_some(mail.code)
@@ -55,14 +54,11 @@ impl Mailbox {
             if let Some(code) = found {
                 return Ok(code);
             }
-            if Instant::now() >= deadline {
-                return Err(Failure::pre_check(format!(
-                    "no {kind} mail reached {to} within {} s",
-                    MAIL_TIMEOUT.as_secs()
-                )));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
         }
+        Err(Failure::pre_check(format!(
+            "no {kind} mail reached {to} within {} s",
+            MAIL_TIMEOUT.as_secs()
+        )))
     }
 
     /// Returns the unread codes, keyed by recipient and kind.

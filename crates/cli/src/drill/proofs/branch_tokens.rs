@@ -26,8 +26,8 @@ use crate::drill::connections::pool;
 use crate::drill::context::DrillContext;
 use crate::drill::people::{HeldToken, HeldTokens};
 use crate::drill::step::StepError;
-use crate::drill::words;
 use crate::exit::Failure;
+use crate::wire;
 
 /// The reason for every token that the server does not know or accept.
 const TOKEN_REFUSED: &str = "TOKEN_EXPIRED";
@@ -63,7 +63,7 @@ impl LiveTokens {
             };
             if let Some(token) = listed.iter().find(|token| token.current) {
                 names.push(name.clone());
-                expiries.push(words::unix_ms(token.expire_time.as_ref()));
+                expiries.push(wire::unix_ms(token.expire_time.as_ref()));
             }
         }
         Ok(Self {

@@ -24,6 +24,8 @@ use super::report::{Proof, Verdict};
 use super::step::{POLL_INTERVAL, StepError, StepOutput, StepResult};
 use super::words;
 use crate::exit::Failure;
+use crate::poll::Poller;
+use crate::wire;
 use branch_tokens::LiveTokens;
 pub(super) use introspect::introspect;
 pub use replay::Replayed;
@@ -117,20 +119,17 @@ impl<'a> Prover<'a> {
 
     /// Waits until the main line has confirmed the branch. A simulated clock could outrun that.
     async fn wait_until_confirmed(&self, session: &str) -> Result<(), StepError> {
-        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         let nodes = self.context.operator()?;
-        loop {
+        let mut poller = Poller::new(CATCH_UP_TIMEOUT, POLL_INTERVAL);
+        while poller.tick().await {
             let entries = evidence::sessions(&nodes).await?;
             let mut sessions = entries.iter().filter_map(|entry| entry.session.as_ref());
             if sessions.any(|found| found.session == session && found.stage() != PlanStage::Opening)
             {
                 return Ok(());
             }
-            if Instant::now() >= deadline {
-                return Err(Failure::pre_check("the branch was not confirmed in time").into());
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
         }
+        Err(Failure::pre_check("the branch was not confirmed in time").into())
     }
 
     pub(super) async fn nodes_agree(&mut self) -> StepResult {
@@ -139,7 +138,7 @@ impl<'a> Prover<'a> {
             .first()
             .ok_or_else(|| Failure::pre_check("the profile has no nodes"))?;
         let last = main_digests(first, None).await?.log_id;
-        let entry = last.as_ref().map(words::log_id).unwrap_or_default();
+        let entry = last.as_ref().map(wire::log_id).unwrap_or_default();
         let (mut account, mut full) = (BTreeMap::new(), BTreeMap::new());
         for endpoint in endpoints {
             let digests = main_digests(endpoint, last)
@@ -168,7 +167,7 @@ impl<'a> Prover<'a> {
                 node: replayed.node,
                 index: replayed.index,
             };
-            let entry = words::log_id(&last);
+            let entry = wire::log_id(&last);
             let name = format!("replay of {}'s log up to {entry}", source.centre);
             equal.insert(name, replayed.account);
             for endpoint in endpoints {
@@ -193,7 +192,7 @@ impl<'a> Prover<'a> {
         let nodes = self.context.operator()?;
         let evidence = evidence::session_evidence(&nodes, args.session.as_str()).await?;
         let listed = evidence.forgotten.iter();
-        let listed = listed.map(|change| (change.kind.as_str(), words::last(&change.account)));
+        let listed = listed.map(|change| (change.kind.as_str(), wire::last(&change.account)));
         let made = journal.branch_changes.iter();
         let made = made.map(|(kind, account)| (*kind, account.as_str()));
         let equal = BTreeMap::from([

@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn the_catalog_has_every_rpc_that_the_server_routes() {
         let rpcs = all_rpcs().unwrap();
-        for routed in server::transport::method_table::Table::read()
+        for routed in server::transport::method_table::MethodTable::read()
             .unwrap()
             .rpcs()
         {

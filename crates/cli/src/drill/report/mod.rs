@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use server::config::input_file::InputFile;
 
 use crate::exit::{Exit, Failure, file_failure};
+pub use crate::render::evidence::{Answered, Change, SessionRow};
 
 /// The schema that this binary writes and reads.
 pub const SCHEMA: &str = "tidemark.drill-report/1";
@@ -84,26 +85,6 @@ impl Verdict {
     }
 }
 
-/// A session of the timetable.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct SessionRow {
-    /// Its id.
-    pub session: String,
-    /// The centre that serves it.
-    pub centre: String,
-    /// The centre's role.
-    pub role: String,
-    /// When it opens, local.
-    pub opens: String,
-    /// When it closes, local.
-    pub closes: String,
-    /// The circular that announced it (R57).
-    pub source: String,
-    /// The session's stage at the end of the drill.
-    pub stage: String,
-}
-
 /// Where the branch left the main line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -146,34 +127,6 @@ pub struct Carried {
     pub acknowledged: String,
     /// Whether its password and channel logged in after the rollover.
     pub found_after: bool,
-}
-
-/// A change that the rollover discarded.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Change {
-    /// The kind of change.
-    pub kind: String,
-    /// The account.
-    pub account: String,
-    /// When, local.
-    pub at: String,
-    /// By whom.
-    pub by: String,
-}
-
-/// An item of the must-repeat list.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Answered {
-    /// Its name.
-    pub item: String,
-    /// The change.
-    pub change: Change,
-    /// `repeated`, `waived` or `unanswered`.
-    pub answer: String,
-    /// Why, if it was waived.
-    pub reason: String,
 }
 
 /// The result of checking an invariant.

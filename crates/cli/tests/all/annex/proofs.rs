@@ -30,14 +30,14 @@ const RECORD_TOKENS: &[&str] = &["The branch accepts their tokens"];
 const ROLLOVER: &[&str] = &[
     "An operator closes session 2",
     "The rollover runs: suspensions are repeated, the replaced app is waived",
-    "What is forgotten is what was done in session 2",
+    "The rollover discarded exactly the changes made in session 2",
 ];
 const TRY_TOKENS: &[&str] = &["The branch is gone, and no RPC accepts its unexpired tokens"];
-const MONDAY: &[&str] = &["Monday: the user of the app logs in as set up in session 1"];
+const MONDAY: &[&str] = &["Monday: the app user logs in with the 2FA from session 1"];
 const FINAL_PROOFS: &[&str] = &[
-    "All nodes have the same digests at one entry",
-    "A process of its own gets the same account digest from the exported log",
-    "The server's own records show each login",
+    "All nodes have the same digests at the same log entry",
+    "Replaying the exported log gives the same account digest",
+    "The audit records show every login",
 ];
 
 /// A short drill with all nine proofs.
@@ -173,7 +173,7 @@ mod faults {
     #[ignore = "a planted fault affects its whole process: scripts/soak runs it"]
     async fn an_unlisted_password_change_fails_i5() {
         let report = play_with(Fault::UnlistedPasswordChange, SHORT_DRILL).await;
-        assert_failed(&report, &["I5"], "people's own record");
+        assert_failed(&report, &["I5"], "changes made by the drill");
         assert_eq!(report.forgotten.len(), 1, "the suspension is still listed");
     }
 

@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use clap::{Arg, Command, CommandFactory as _};
-use tidemark::args::Tidemark;
+use tidemark::parser::Tidemark;
 
 use super::assert_all_exist;
 use crate::cluster::run;
@@ -90,7 +90,7 @@ pub(super) fn record(binary: &Path, path: &[&str]) -> Vec<String> {
     let mut entries: Vec<String> = items.iter().map(entry).collect();
     for (head, _) in section(&help, "Commands:") {
         let name = head.split(' ').next().unwrap();
-        if name != "help" {
+        if name != "help" && !head.ends_with(':') {
             entries.extend(record(binary, &[path, &[name]].concat()));
         }
     }

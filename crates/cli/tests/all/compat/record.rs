@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use consensus::clock::{Clock as _, WallClock};
+use consensus::runtime::clock::{Clock as _, WallClock};
 use domain::LogId;
 use proto::operator::v1::GetStatusRequest;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;

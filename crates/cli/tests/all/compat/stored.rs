@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use consensus::clock::OffsetClock;
+use consensus::runtime::clock::OffsetClock;
 use domain::access::policy::Policy;
 use domain::schedule::calendar::Timetable;
 use domain::{Digests, LogId, NodeId, UnixMs};

@@ -233,7 +233,10 @@ fn validate(
     let proved = Proved {
         number,
         chain: path.for_revocation().map_err(Error::Chain)?,
-        certificate: crate::digest::digest_of(ring::digest::digest(&ring::digest::SHA256, der.as_ref())),
+        certificate: crate::digest::digest_of(ring::digest::digest(
+            &ring::digest::SHA256,
+            der.as_ref(),
+        )),
     };
     Ok((card, proved))
 }

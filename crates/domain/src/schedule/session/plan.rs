@@ -377,7 +377,7 @@ fn confirm_open(
     if !plan.awaits_evidence(state) {
         need(&plan, &[Phase::Opening, Phase::Closed])?;
     }
-    if !is_majority(state, &plan.session.centre, verified) {
+    if !is_majority(state, &plan.session.centre, verified) || planted::is(Fault::StuckOpening) {
         return Err(Rejection::EvidenceDiffers);
     }
     if plan.phase == Phase::Opening {

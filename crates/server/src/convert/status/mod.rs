@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use consensus::line;
+use consensus::replication::line;
 use domain::access::policy::Support;
 use domain::apply::outcome;
 use domain::primitives::id::{CentreName, NodeId, SessionId};
@@ -18,7 +18,7 @@ use uuid::Uuid;
 use shape::Extra;
 
 use crate::admission::hashing;
-use crate::transport::identity;
+use crate::identity;
 
 mod caller;
 mod centre;

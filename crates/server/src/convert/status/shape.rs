@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use consensus::line;
+use consensus::replication::line;
 use domain::primitives::id::NodeId;
 use domain::{Rejection, UnixMs};
 use tonic::Code;
 
 use super::{RETRY_SOON, Refusal, Unread, rejection, words};
 use crate::admission::hashing;
-use crate::transport::identity;
-use crate::transport::listener::MESSAGE_BYTES_MAX;
+use crate::config::MESSAGE_BYTES_MAX;
+use crate::identity;
 
 /// Most things of a list that a status names. It goes into the answer's headers, of which clients
 /// take 16 KiB in all.

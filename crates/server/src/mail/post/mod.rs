@@ -11,11 +11,11 @@ use consensus::{Line, Proposal};
 use domain::apply::outcome;
 use domain::directory::notice;
 use domain::{Actor, Command, LineId, State};
+use tokio::sync::watch;
 use tokio::task::{self, JoinError, JoinSet};
 use tokio::time::Instant;
 
-use super::{About, DeliveryError, DeliveryStep, Letter, Notice};
-use crate::edge::Edge;
+use super::{About, DeliveryError, DeliveryStep, Letter, Notice, Outbox};
 
 mod schedule;
 
@@ -34,10 +34,15 @@ pub const REFUSED_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
 pub const REFUSED_AFTER_CLOSE_MS_MAX: u64 = 10 * 60_000;
 
 /// Sends notices until the node stops.
-pub(crate) async fn run(edge: Edge, pace: Pace) {
-    let mut stopping = edge.parts().stopping.clone();
+pub(crate) async fn run(
+    node: consensus::Node,
+    outbox: Outbox,
+    pace: Pace,
+    mut stopping: watch::Receiver<bool>,
+) {
     let mut sender = NoticeSender {
-        edge,
+        node,
+        outbox,
         pace,
         relay: RelayHealth::default(),
         lines: BTreeMap::new(),
@@ -80,7 +85,8 @@ impl NoticeAttempt {
 }
 
 struct NoticeSender {
-    edge: Edge,
+    node: consensus::Node,
+    outbox: Outbox,
     pace: Pace,
     relay: RelayHealth,
     /// By [`line_key`].
@@ -94,7 +100,7 @@ impl NoticeSender {
     async fn wait(&mut self) {
         let mut deadline = Instant::now() + POLL_INTERVAL;
         deadline = deadline.min(self.relay.paused_until().unwrap_or(deadline));
-        let node = self.edge.node();
+        let node = &self.node;
         let lines = std::iter::once(node.main()).chain(node.branch());
         let mut changed = futures::future::select_all(lines.map(|line| {
             let mut applied = line.applied();
@@ -122,7 +128,7 @@ impl NoticeSender {
 
     /// Starts due deliveries and commits finished ones, on each line that this node leads.
     async fn poll_lines(&mut self) {
-        let node = self.edge.node().clone();
+        let node = self.node.clone();
         let lines: Vec<Line> = std::iter::once(node.main()).chain(node.branch()).collect();
         let keys: Vec<String> = lines.iter().map(line_key).collect();
         self.lines.retain(|key, _| keys.contains(key));
@@ -150,11 +156,11 @@ impl NoticeSender {
             .relay
             .admit(IN_FLIGHT_MAX.saturating_sub(progress.in_flight()));
         // The line's own clock stops when a branch closes.
-        let now = self.edge.now(state);
+        let now = self.node.time().max(state.header().clock);
         for notice in progress.take_due(state.outbox(), room) {
             let letter = Letter::Notice(Notice::of(notice, &line.reference()));
             let about = About::of(state, notice.id.entry);
-            let (outbox, to) = (self.edge.parts().outbox.clone(), notice.address.clone());
+            let (outbox, to) = (self.outbox.clone(), notice.address.clone());
             let send = async move { outbox.send(&to, &letter, &about).await };
             let attempt = NoticeAttempt {
                 line: line_key(line),
@@ -194,7 +200,7 @@ impl NoticeSender {
                 }
                 if attempt.is_final(&error) {
                     tracing::warn!(%notice, %account, %error, "a notice could not be delivered and will not be retried");
-                    self.edge.parts().outbox.stats().record_abandoned("notice");
+                    self.outbox.stats().record_abandoned("notice");
                     progress.record_given_up(notice);
                 } else {
                     tracing::warn!(%notice, %account, %error, "a notice will be retried");
@@ -215,7 +221,7 @@ impl NoticeSender {
             if let LineId::Branch { session, .. } = &state.header().line
                 && progress.finished_all(state.outbox())
             {
-                self.edge.node().note_mailed(session);
+                self.node.branch_mail().note_mailed(session);
             }
             return;
         }
@@ -224,7 +230,7 @@ impl NoticeSender {
             return;
         }
         let proposed = line.propose(Proposal {
-            actor: Actor::Node(self.edge.node().id()),
+            actor: Actor::Node(self.node.id()),
             request: None,
             command: Command::Notice(notice::Command::Sent { sent, given_up }),
         });

@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
-use consensus::audit::{MainHistory, SealedTrail, StoredTrail, TrailCatalog};
-use consensus::place;
+use consensus::cluster::audit::{SealedTrail, StoredTrail, TrailCatalog};
+use consensus::storage::audit::MainHistory;
+use consensus::storage::layout;
 use domain::audit::Kind;
 use proto::audit::v1::{self as wired, AuditGap, AuditGapKind};
 
@@ -77,7 +78,11 @@ pub(super) fn main_gaps(edge: &Edge, history: &MainHistory) -> Vec<AuditGap> {
 /// The events that a fenced node will never receive.
 pub(super) fn fencing_gap(edge: &Edge) -> Option<AuditGap> {
     let node = edge.node();
-    let order = node.standing().accepted.filter(|_| node.is_fenced())?;
+    let order = node
+        .failover()
+        .standing()
+        .accepted
+        .filter(|_| node.failover().is_fenced())?;
     Some(AuditGap {
         line: MAIN.to_owned(),
         kind: AuditGapKind::AfterFencing.into(),
@@ -98,22 +103,22 @@ pub(super) async fn gaps(
     source: &Source,
     line: &str,
 ) -> Result<Vec<AuditGap>, Refusal> {
-    let catalog = TrailCatalog::new(edge.node());
+    let catalog = TrailCatalog::new(edge.node().audit());
     let name = match source {
         Source::Reads => return Ok(Vec::new()),
         Source::Line(_) if source.is_main() => {
             let history = catalog.main_history().await.map_err(unavailable)?;
             return Ok(main_gaps(edge, &history));
         }
-        Source::Line(branch) => place::line_name(branch),
+        Source::Line(branch) => layout::line_name(branch),
         Source::Folder(name) => name.clone(),
     };
     // Read before the files: a running branch stores its rows before it publishes its state.
     let running = edge.node().branch();
-    let running = running.filter(|branch| place::line_name(&branch.reference()) == name);
+    let running = running.filter(|branch| layout::line_name(&branch.reference()) == name);
     let applied = running.map(|at| at.began_with().sequence..at.state().header().audit.sequence);
     let sealed = catalog.sealed();
-    let sealed = sealed.iter().find(|of| place::line_name(&of.line) == name);
+    let sealed = sealed.iter().find(|of| layout::line_name(&of.line) == name);
     let expected = sealed.map(SealedTrail::rows).or(applied);
     let stored = catalog.stored(&name).await.map_err(unavailable)?;
     Ok(stored_gaps(edge, &stored, expected, line).await)
@@ -142,7 +147,7 @@ async fn stored_gaps(
 /// Whether a trail without a head in the state has its last row. The name of dropped records ends
 /// with the start of their head, and a branch ends with its close.
 async fn ends_properly(edge: &Edge, stored: &StoredTrail) -> bool {
-    let is_dropped = place::is_dropped(&stored.name);
+    let is_dropped = layout::is_dropped(&stored.name);
     let Some(head) = stored.head else {
         // A promotion may have dropped nothing.
         return is_dropped && stored.damage.is_none();
@@ -152,7 +157,7 @@ async fn ends_properly(edge: &Edge, stored: &StoredTrail) -> bool {
         let named = stored.name.rsplit('.').next();
         return named.is_some_and(|named| hash.starts_with(named));
     }
-    let catalog = TrailCatalog::new(edge.node());
+    let catalog = TrailCatalog::new(edge.node().audit());
     let last = catalog.stored_rows(&stored.name, head.sequence.saturating_sub(1), 1);
     let last = last.await.unwrap_or_default();
     last.first()
@@ -165,7 +170,7 @@ pub(super) async fn list_trails(
     ask: RpcCall<wired::ListAuditTrailsRequest>,
 ) -> Result<wired::ListAuditTrailsResponse, Refusal> {
     operators_only(&ask)?;
-    let catalog = TrailCatalog::new(edge.node());
+    let catalog = TrailCatalog::new(edge.node().audit());
     let history = catalog.main_history().await.map_err(unavailable)?;
     let mut trails = vec![wired::AuditTrail {
         name: MAIN.to_owned(),
@@ -176,16 +181,16 @@ pub(super) async fn list_trails(
     }];
     let sealed = catalog.sealed();
     let mut stored = catalog.finished().await.map_err(unavailable)?;
-    for name in sealed.iter().map(|sealed| place::line_name(&sealed.line)) {
+    for name in sealed.iter().map(|sealed| layout::line_name(&sealed.line)) {
         if stored.iter().all(|stored| stored.name != name) {
             stored.push(catalog.stored(&name).await.map_err(unavailable)?);
         }
     }
     for stored in stored {
-        let session = place::branch_session(&stored.name);
+        let session = layout::branch_session(&stored.name);
         let line = session.map_or_else(|| stored.name.clone(), |id| id.to_string());
         let mut sealed = sealed.iter();
-        let sealed = sealed.find(|of| place::line_name(&of.line) == stored.name);
+        let sealed = sealed.find(|of| layout::line_name(&of.line) == stored.name);
         // A branch that was lost while it ran has no last row anywhere. Callers compare counts.
         let gaps = match sealed.is_some() || stored.damage.is_some() {
             true => stored_gaps(edge, &stored, sealed.map(SealedTrail::rows), &line).await,

@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
-use consensus::audit::TrailCatalog;
-use consensus::place;
+use consensus::cluster::audit::TrailCatalog;
+use consensus::storage::layout;
 use credential::evidence::export as form;
-use credential::keys::checkpoint::{Checkpoint, Claim, Seen, Trail};
+use credential::keys::checkpoint::{Checkpoint, CheckpointBody, Claim, Trail};
 use domain::audit::{Head, Row};
 use domain::{LineRef, UnixMs};
 use futures::{StreamExt, stream};
@@ -34,7 +34,7 @@ pub(super) fn sign(
     claim: Claim,
 ) -> Result<Checkpoint, Refusal> {
     let at = now(edge);
-    let seen = Seen {
+    let seen = CheckpointBody {
         trail,
         head,
         at,
@@ -53,14 +53,19 @@ fn now(edge: &Edge) -> UnixMs {
 
 fn signed_trail(edge: &Edge, name: &str) -> Result<Trail, Refusal> {
     match name {
-        place::READS => Ok(edge.reads().trail()),
+        layout::READS => Ok(edge.reads().trail()),
         name => named(edge, name).map(Trail::Line),
     }
 }
 
 async fn durable_head(edge: &Edge, trail: &Trail) -> Result<Head, Refusal> {
     match trail {
-        Trail::Line(line) => edge.node().durable_audit(line).await.map_err(unavailable),
+        Trail::Line(line) => edge
+            .node()
+            .audit()
+            .durable_audit(line)
+            .await
+            .map_err(unavailable),
         Trail::Reads { .. } => Ok(edge.reads().head()),
     }
 }
@@ -110,8 +115,8 @@ impl Section {
     /// Reads the checkpoints. This comes before the rows are read, so that all signed rows exist.
     async fn open(edge: &Edge, trail: Trail, after: Head) -> Result<Self, Refusal> {
         let folder = match &trail {
-            Trail::Line(line) => place::audit(edge.node().data(), line),
-            Trail::Reads { .. } => place::reads(edge.node().data()),
+            Trail::Line(line) => layout::audit(edge.node().data(), line),
+            Trail::Reads { .. } => layout::reads(edge.node().data()),
         };
         let signed = checkpoints::read(folder.clone()).await;
         let mut signed = signed.map_err(|error| Refusal::DataLoss {
@@ -190,7 +195,7 @@ impl ExportPlan {
         edge: &Edge,
         ask: &RpcCall<wired::ExportAuditRequest>,
     ) -> Result<Self, Refusal> {
-        let history = TrailCatalog::new(edge.node()).main_history().await;
+        let history = TrailCatalog::new(edge.node().audit()).main_history().await;
         let mut history = history.map_err(unavailable)?;
         if !ask.body.all_epochs {
             history.earlier.clear();

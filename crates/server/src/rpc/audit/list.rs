@@ -1,7 +1,7 @@
 //! Lists audit events page by page.
 
-use consensus::audit::TrailCatalog;
-use consensus::place;
+use consensus::cluster::audit::TrailCatalog;
+use consensus::storage::layout;
 use domain::SessionId;
 use proto::audit::v1 as wired;
 
@@ -76,13 +76,15 @@ async fn source(
     ask: &RpcCall<wired::ListAuditEventsRequest>,
 ) -> Result<Source, Refusal> {
     let name = &ask.body.line;
-    if place::is_dropped(name) {
+    if layout::is_dropped(name) {
         operators_only(ask)?;
         return Ok(Source::Folder(name.clone()));
     }
     match (Source::named(edge, name), SessionId::parse(name)) {
         (Err(refusal), Ok(session)) => {
-            let folder = TrailCatalog::new(edge.node()).branch_folder(&session).await;
+            let folder = TrailCatalog::new(edge.node().audit())
+                .branch_folder(&session)
+                .await;
             let folder = folder.map_err(unavailable)?;
             folder.map(Source::Folder).ok_or(refusal)
         }

@@ -2,8 +2,8 @@
 
 use std::pin::Pin;
 
-use consensus::audit::TrailCatalog;
-use consensus::place;
+use consensus::cluster::audit::TrailCatalog;
+use consensus::storage::layout;
 use domain::audit::{Row, Verdict};
 use domain::primitives::id::SessionId;
 use domain::{LineId, LineRef, Rejection, State};
@@ -62,7 +62,7 @@ impl Source {
     /// The trail by its name on the wire: `main`, the session whose branch is meant, or `reads`.
     fn named(edge: &Edge, name: &str) -> Result<Self, Refusal> {
         match name {
-            place::READS => Ok(Self::Reads),
+            layout::READS => Ok(Self::Reads),
             name => named(edge, name).map(Self::Line),
         }
     }
@@ -77,7 +77,7 @@ impl Source {
 
     /// At most `rows_max` stored rows from a sequence number on. Missing rows are skipped.
     async fn page(&self, edge: &Edge, from: u64, rows_max: u32) -> Result<Vec<Row>, Refusal> {
-        let catalog = TrailCatalog::new(edge.node());
+        let catalog = TrailCatalog::new(edge.node().audit());
         match self {
             Self::Line(line) if self.is_main() && !is_in_current_epoch(edge, line, from) => {
                 let history = catalog.main_history().await.map_err(unavailable)?;
@@ -117,7 +117,8 @@ fn operators_only<B>(ask: &RpcCall<B>) -> Result<(), Refusal> {
 async fn page(edge: &Edge, line: &LineRef, from: u64, rows_max: u32) -> Result<Vec<Row>, Refusal> {
     let node = edge.node();
     let rows_max = usize::try_from(rows_max).unwrap_or(usize::MAX);
-    node.audit_rows(line, from, rows_max)
+    node.audit()
+        .audit_rows(line, from, rows_max)
         .await
         .map_err(unavailable)
 }
@@ -140,8 +141,12 @@ pub(super) fn named(edge: &Edge, name: &str) -> Result<LineRef, Refusal> {
 pub(super) fn branch(edge: &Edge, state: &State, session: &SessionId) -> Option<LineRef> {
     let Some(plan) = state.plan(session) else {
         // Opened without the main line, which has yet to hear of it.
-        let order = edge.node().order(session)?;
-        return Some(edge.node().branch_reference(session, order.genesis));
+        let order = edge.node().order_store().order(session)?;
+        return Some(
+            edge.node()
+                .branches()
+                .branch_reference(session, order.genesis),
+        );
     };
     let boundary = plan.boundary?;
     let sealed = plan
@@ -151,8 +156,8 @@ pub(super) fn branch(edge: &Edge, state: &State, session: &SessionId) -> Option<
     let genesis = sealed
         .map(|evidence| evidence.genesis)
         .or(boundary.digest)
-        .or_else(|| edge.node().verified_at(session, boundary.at))?;
-    Some(edge.node().branch_reference(session, genesis))
+        .or_else(|| edge.node().branches().verified_at(session, boundary.at))?;
+    Some(edge.node().branches().branch_reference(session, genesis))
 }
 
 pub(super) fn event(row: &Row) -> wired::AuditEvent {

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use consensus::audit::TrailCatalog;
+use consensus::cluster::audit::TrailCatalog;
 use domain::access::registration::Holder;
 use domain::primitives::id::SessionId;
 use domain::{LineId, LineRef, Rejection, State};
@@ -221,7 +221,7 @@ pub(super) async fn watch(
 
 fn named_or_reads(edge: &Edge, name: &str) -> Result<(), Refusal> {
     match name {
-        consensus::place::READS => Ok(()),
+        consensus::storage::layout::READS => Ok(()),
         name => named(edge, name).map(drop),
     }
 }
@@ -326,7 +326,9 @@ impl AuditWatch {
         if !cursor.source.is_main() || epoch >= self.edge.node().main().reference().epoch {
             return Ok(());
         }
-        let history = TrailCatalog::new(self.edge.node()).main_history().await;
+        let history = TrailCatalog::new(self.edge.node().audit())
+            .main_history()
+            .await;
         let history = history.map_err(unavailable)?;
         let dropped = history.end_of_epoch(epoch)..cursor.next;
         cursor.source = Source::Line(history.current);
@@ -351,7 +353,9 @@ impl AuditWatch {
         let known = length(&self.edge, &cursor.source);
         match known {
             Some(length) if length > cursor.next => {}
-            Some(_) if is_main && self.edge.node().is_fenced() => return Ok(Progress::Fenced),
+            Some(_) if is_main && self.edge.node().failover().is_fenced() => {
+                return Ok(Progress::Fenced);
+            }
             Some(_) => return Ok(Progress::CaughtUp),
             // Another epoch began a moment ago.
             None if is_main => return Ok(Progress::Blocked),

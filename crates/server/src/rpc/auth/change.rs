@@ -14,14 +14,14 @@ use proto::auth::v1::verify_step_up_request::Factor;
 
 use super::initiation::{confirmed, opened, read_procedure};
 use crate::convert;
-use crate::convert::carry_forward;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::card::{self, CardEvidence, CardVerdict};
 use crate::edge::factor;
-use crate::edge::request::Ask;
+use crate::edge::request::RpcCall;
 use crate::mail::Letter;
 use crate::rpc::admin::change_request;
+use crate::rpc::carry_forward;
 
 /// The person behind the call's token.
 struct Person<'a> {
@@ -29,7 +29,7 @@ struct Person<'a> {
     account: &'a Account,
 }
 
-fn person<'a, B>(ask: &Ask<B>, state: &'a State, now: UnixMs) -> Result<Person<'a>, Refusal> {
+fn person<'a, B>(ask: &RpcCall<B>, state: &'a State, now: UnixMs) -> Result<Person<'a>, Refusal> {
     let token = ask.live_token(state, now)?;
     let account = state.account(&token.account).ok_or(Refusal::TokenExpired)?;
     Ok(Person { token, account })
@@ -38,20 +38,19 @@ fn person<'a, B>(ask: &Ask<B>, state: &'a State, now: UnixMs) -> Result<Person<'
 /// Sets another password of the token's method.
 pub(super) async fn password(
     edge: &Edge,
-    ask: Ask<auth::ChangePasswordRequest>,
+    ask: RpcCall<auth::ChangePasswordRequest>,
 ) -> Result<auth::ChangePasswordResponse, Refusal> {
     let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
-    let address = edge.hear_holder(&ask, &body.client_address)?;
+    let (key, address) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
     let reason = convert::read_reason(body.reason, "reason")?;
-    let current = factor::typed(&body.current_password, Field::Other("current_password"))?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let current = factor::parse_password(&body.current_password, Field::Other("current_password"))?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let Person { token, account } = person(&ask, &state, now)?;
     let method = token.method();
-    factor::may_try(account, method, token.address, now)?;
+    factor::check_wait(account, method, token.address, now)?;
     let lane = ask.lane(address, account.id.as_str());
-    let verdict = factor::judge(edge, &lane, current, Some(account), method).await?;
+    let verdict = factor::verify_password(edge, &lane, current, Some(account), method).await?;
     let new = &body.new_password;
     let password = factor::new_password(edge, &lane, new, Some(account), method).await?;
     let command = Command::Password {
@@ -116,12 +115,11 @@ fn challenge(
 /// Asks for a step-up; mails a code if the current channel is e-mail.
 pub(super) async fn begin_step_up(
     edge: &Edge,
-    ask: Ask<auth::BeginStepUpRequest>,
+    ask: RpcCall<auth::BeginStepUpRequest>,
 ) -> Result<auth::BeginStepUpResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    edge.hear_holder(&ask, &ask.body.client_address)?;
+    let (key, _) = edge.begin_write(&ask, &ask.body.request_id, &ask.body.client_address)?;
     let act = read_act(&ask.body)?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let person = person(&ask, &state, edge.now(&state))?;
     let procedure = ProcedureId(edge.derived("procedure id", &key));
     let nonce = edge.derived("step-up nonce", &key);
@@ -131,7 +129,7 @@ pub(super) async fn begin_step_up(
     let associated = Associated::procedure_code(&person.account.id, procedure);
     let sealed = match &code {
         None => None,
-        Some(code) => Some(factor::seal(edge, code.as_bytes(), &associated)?),
+        Some(code) => Some(factor::encrypt(edge, code.as_bytes(), &associated)?),
     };
     let command = Command::BeginStepUp {
         procedure,
@@ -172,12 +170,11 @@ fn sealed_code(procedure: &Procedure) -> Option<&domain::Sealed> {
 /// Proves the current channel or card.
 pub(super) async fn verify_step_up(
     edge: &Edge,
-    ask: Ask<auth::VerifyStepUpRequest>,
+    ask: RpcCall<auth::VerifyStepUpRequest>,
 ) -> Result<auth::VerifyStepUpResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    edge.hear_holder(&ask, &ask.body.client_address)?;
+    let (key, _) = edge.begin_write(&ask, &ask.body.request_id, &ask.body.client_address)?;
     let id = read_procedure(&ask.body.step_up_id, "step_up_id")?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let person = person(&ask, &state, now)?;
     let procedure = state
@@ -229,21 +226,20 @@ pub(super) async fn verify_step_up(
 /// Names the new channel.
 pub(super) async fn begin_replacement(
     edge: &Edge,
-    ask: Ask<auth::BeginReplaceChannelRequest>,
+    ask: RpcCall<auth::BeginReplaceChannelRequest>,
 ) -> Result<auth::BeginReplaceChannelResponse, Refusal> {
     let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
-    let address = edge.hear_holder(&ask, &body.client_address)?;
+    let (key, address) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
     let reason = convert::read_reason(body.reason, "reason")?;
     let kind = convert::read_channel(body.channel)?;
     let step_up = read_procedure(&body.step_up_id, "step_up_id")?;
-    let current = factor::typed(&body.current_password, Field::Other("current_password"))?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let current = factor::parse_password(&body.current_password, Field::Other("current_password"))?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let Person { token, account } = person(&ask, &state, now)?;
-    factor::may_try(account, Method::Otp, token.address, now)?;
+    factor::check_wait(account, Method::Otp, token.address, now)?;
     let lane = ask.lane(address, account.id.as_str());
-    let verdict = factor::judge(edge, &lane, current, Some(account), Method::Otp).await?;
+    let verdict = factor::verify_password(edge, &lane, current, Some(account), Method::Otp).await?;
     let procedure = ProcedureId(edge.derived("procedure id", &key));
     let enrolment = factor::enrol(edge, &line.reference().line, &account.id, procedure, kind)?;
     let command = Command::BeginReplacement {
@@ -272,13 +268,12 @@ pub(super) async fn begin_replacement(
 /// Shows a code of the new channel, and sets it.
 pub(super) async fn confirm_replacement(
     edge: &Edge,
-    ask: Ask<auth::ConfirmReplaceChannelRequest>,
+    ask: RpcCall<auth::ConfirmReplaceChannelRequest>,
 ) -> Result<auth::ConfirmReplaceChannelResponse, Refusal> {
     let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
-    edge.hear_holder(&ask, &body.client_address)?;
+    let (key, _) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
     let id = read_procedure(&body.replacement_id, "replacement_id")?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let Person { token, account } = person(&ask, &state, now)?;
     let channel = state

@@ -17,37 +17,37 @@ use domain::{Answer, Rejection, Sealed, State, UnixMs};
 use proto::auth::v1 as auth;
 use proto::auth::v1::verify_factor_request::Factor;
 
-use super::rehash::{self, Judged};
-use crate::admission::rate_limit;
+use super::rehash::{self, VerifiedPassword};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::card::{self, CardEvidence, CardVerdict};
-use crate::edge::factor::{self, Claimed};
-use crate::edge::request::Ask;
+use crate::edge::factor::{self, ClaimedUser};
+use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
+use crate::identity::Caller;
 use crate::mail::Letter;
-use crate::transport::identity::Caller;
 
-type Begin = Ask<auth::BeginLoginRequest>;
-type Verify = Ask<auth::VerifyFactorRequest>;
-type Resend = Ask<auth::ResendCodeRequest>;
+type Begin = RpcCall<auth::BeginLoginRequest>;
+type Verify = RpcCall<auth::VerifyFactorRequest>;
+type Resend = RpcCall<auth::ResendCodeRequest>;
 
 /// Opens a login. The answer is the same for everybody.
 pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginResponse, Refusal> {
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
-    let option = LandingOption::from_id(&body.option)
-        .ok_or_else(|| Refusal::malformed(Field::Option, "an option returned by ListLandingOptions"))?;
-    let address = rate_limit::address(&ask, &body.client_address)?;
-    let password = factor::typed(&body.password, Field::Password)?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let option = LandingOption::from_id(&body.option).ok_or_else(|| {
+        Refusal::malformed(Field::Option, "an option returned by ListLandingOptions")
+    })?;
+    let address = ask.client_address(&body.client_address)?;
+    let password = factor::parse_password(&body.password, Field::Password)?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
-    let claimed = Claimed::look_up(edge, &state, &body.user_id)?;
+    let claimed = ClaimedUser::look_up(edge, &state, &body.user_id)?;
     let method = option.method();
     // A fact of the whole service, told before anything of the person is looked at. That it was
     // tried is recorded all the same: by the line, which says the same.
     if let Err(rejection) = migration::admit(&state, method, now) {
-        if edge.unheard().recorded_singly(address) {
+        if edge.throttle().refused.recorded_singly(address) {
             note_refused(edge, &ask, &line, option, &claimed, (key, address)).await?;
         }
         return Err(Refusal::Rejected {
@@ -55,10 +55,10 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
             clock: now,
         });
     }
-    edge.hear(&ask, address)?;
+    edge.throttle().charge(&ask, address)?;
     // Asked before hashing: who must wait costs nothing.
     if let Some(until) = wait_until(&state, &claimed.subject, method, address, now) {
-        edge.unheard().count(address);
+        edge.throttle().refused.count(address);
         return Err(Refusal::Rejected {
             rejection: Rejection::RateLimited { until },
             clock: now,
@@ -66,13 +66,13 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
     }
     let lane = ask.lane(address, &claimed.user_id);
     let (verdict, anew) =
-        factor::judge_and_renew(edge, &lane, password, claimed.account.as_ref(), method).await?;
+        factor::verify_and_rehash(edge, &lane, password, claimed.account.as_ref(), method).await?;
     let login = LoginId(edge.derived("login id", &key));
     let nonce = edge.derived("login nonce", &key);
     // Drawn and sealed for everybody; it is kept only where a code is to be sent.
     let code = Code::random(edge.entropy());
     let associated = Associated::login_code(&claimed.row(), login);
-    let sealed = factor::seal(edge, code.as_bytes(), &associated)?;
+    let sealed = factor::encrypt(edge, code.as_bytes(), &associated)?;
     let command = Command::Begin {
         login,
         subject: claimed.subject.clone(),
@@ -89,7 +89,7 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
         return Err(edge::unexpected(&settled.answer));
     };
     if let Some(account) = &claimed.account {
-        let judged = Judged {
+        let judged = VerifiedPassword {
             account: account.id.clone(),
             method,
             verdict,
@@ -123,7 +123,7 @@ async fn note_refused(
     ask: &Begin,
     line: &consensus::Line,
     option: LandingOption,
-    claimed: &Claimed,
+    claimed: &ClaimedUser,
     (key, address): (Key, Option<IpAddr>),
 ) -> Result<(), Refusal> {
     let command = Command::Begin {
@@ -172,18 +172,19 @@ fn post_code(
 /// Sends another code, where one was sent; answers alike where none was.
 pub(super) async fn resend(edge: &Edge, ask: Resend) -> Result<auth::ResendCodeResponse, Refusal> {
     let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let address = rate_limit::address(&ask, &ask.body.client_address)?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let address = ask.client_address(&ask.body.client_address)?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let read = read_login_id(&ask.body.login_id);
     let found = under_way(&state, read.as_ref().ok(), &ask.caller, edge.now(&state));
-    edge.hear_on(&ask, address, found.map(|login| login.id.0))?;
+    edge.throttle()
+        .charge_step(&ask, address, found.map(|login| login.id.0))?;
     let login = read?;
     let row = found
         .and_then(|login| login.subject.account().cloned())
         .unwrap_or_else(|| factor::row(None));
     let code = Code::random(edge.entropy());
     let associated = Associated::login_code(&row, login);
-    let sealed = factor::seal(edge, code.as_bytes(), &associated)?;
+    let sealed = factor::encrypt(edge, code.as_bytes(), &associated)?;
     let command = Command::Resend {
         login,
         code: Some(sealed.clone()),
@@ -213,12 +214,13 @@ pub(super) async fn verify(
     ask: Verify,
 ) -> Result<auth::VerifyFactorResponse, Refusal> {
     let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let address = rate_limit::address(&ask, &ask.body.client_address)?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let address = ask.client_address(&ask.body.client_address)?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let read = read_login_id(&ask.body.login_id);
     let login = under_way(&state, read.as_ref().ok(), &ask.caller, now);
-    edge.hear_on(&ask, address, login.map(|login| login.id.0))?;
+    edge.throttle()
+        .charge_step(&ask, address, login.map(|login| login.id.0))?;
     let id = read?;
     // Proposed even if there is no such login: a repeated call must find its first answer.
     let proof = match login {
@@ -240,7 +242,7 @@ pub(super) async fn verify(
     let Answer::TokenIssued(issued) = settled.answer else {
         return Err(edge::rejected_or_unexpected(&settled.answer));
     };
-    edge.proved(&ask, address, &issued.account);
+    edge.throttle().refund(&ask, address, &issued.account);
     // The login's own: by now the token may have ended, with the session or otherwise.
     let scopes = login.map_or_else(Vec::new, |login| convert::scopes(login.option.scopes()));
     Ok(issued_token(&line.state(), &token, &issued, scopes))

@@ -15,126 +15,42 @@ use domain::schedule::calendar::Session;
 use domain::{Answer, LineId};
 use proto::auth::v1 as auth;
 use proto::auth::v1::auth_service_server::AuthService;
-use tonic::{Request, Response, Status};
 
-use super::answered;
+use super::service;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
 
 const PAGE_DEFAULT: usize = 50;
 const PAGE_MAX: usize = 200;
 
-type Answered<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl AuthService for Edge {
-    async fn list_landing_options(
-        &self,
-        request: Request<auth::ListLandingOptionsRequest>,
-    ) -> Answered<auth::ListLandingOptionsResponse> {
-        answered!(self, request, landing_options)
-    }
-
-    async fn begin_login(
-        &self,
-        request: Request<auth::BeginLoginRequest>,
-    ) -> Answered<auth::BeginLoginResponse> {
-        answered!(self, request, login::begin)
-    }
-
-    async fn verify_factor(
-        &self,
-        request: Request<auth::VerifyFactorRequest>,
-    ) -> Answered<auth::VerifyFactorResponse> {
-        answered!(self, request, login::verify)
-    }
-
-    async fn resend_code(
-        &self,
-        request: Request<auth::ResendCodeRequest>,
-    ) -> Answered<auth::ResendCodeResponse> {
-        answered!(self, request, login::resend)
-    }
-
-    async fn logout(
-        &self,
-        request: Request<auth::LogoutRequest>,
-    ) -> Answered<auth::LogoutResponse> {
-        answered!(self, request, logout)
-    }
-
-    async fn request_activation(
-        &self,
-        request: Request<auth::RequestActivationRequest>,
-    ) -> Answered<auth::RequestActivationResponse> {
-        answered!(self, request, initiation::request)
-    }
-
-    async fn begin_initiation(
-        &self,
-        request: Request<auth::BeginInitiationRequest>,
-    ) -> Answered<auth::BeginInitiationResponse> {
-        answered!(self, request, initiation::begin)
-    }
-
-    async fn confirm_initiation(
-        &self,
-        request: Request<auth::ConfirmInitiationRequest>,
-    ) -> Answered<auth::ConfirmInitiationResponse> {
-        answered!(self, request, initiation::confirm)
-    }
-
-    async fn begin_step_up(
-        &self,
-        request: Request<auth::BeginStepUpRequest>,
-    ) -> Answered<auth::BeginStepUpResponse> {
-        answered!(self, request, change::begin_step_up)
-    }
-
-    async fn verify_step_up(
-        &self,
-        request: Request<auth::VerifyStepUpRequest>,
-    ) -> Answered<auth::VerifyStepUpResponse> {
-        answered!(self, request, change::verify_step_up)
-    }
-
-    async fn change_password(
-        &self,
-        request: Request<auth::ChangePasswordRequest>,
-    ) -> Answered<auth::ChangePasswordResponse> {
-        answered!(self, request, change::password)
-    }
-
-    async fn begin_replace_channel(
-        &self,
-        request: Request<auth::BeginReplaceChannelRequest>,
-    ) -> Answered<auth::BeginReplaceChannelResponse> {
-        answered!(self, request, change::begin_replacement)
-    }
-
-    async fn confirm_replace_channel(
-        &self,
-        request: Request<auth::ConfirmReplaceChannelRequest>,
-    ) -> Answered<auth::ConfirmReplaceChannelResponse> {
-        answered!(self, request, change::confirm_replacement)
-    }
-
-    async fn list_own_tokens(
-        &self,
-        request: Request<auth::ListOwnTokensRequest>,
-    ) -> Answered<auth::ListOwnTokensResponse> {
-        answered!(self, request, own_tokens)
-    }
-
-    async fn end_own_tokens(
-        &self,
-        request: Request<auth::EndOwnTokensRequest>,
-    ) -> Answered<auth::EndOwnTokensResponse> {
-        answered!(self, request, end_own_tokens)
-    }
+service! {
+    impl AuthService;
+    fn list_landing_options(auth::ListLandingOptionsRequest)
+        -> auth::ListLandingOptionsResponse = landing_options;
+    fn begin_login(auth::BeginLoginRequest) -> auth::BeginLoginResponse = login::begin;
+    fn verify_factor(auth::VerifyFactorRequest) -> auth::VerifyFactorResponse = login::verify;
+    fn resend_code(auth::ResendCodeRequest) -> auth::ResendCodeResponse = login::resend;
+    fn logout(auth::LogoutRequest) -> auth::LogoutResponse = logout;
+    fn request_activation(auth::RequestActivationRequest)
+        -> auth::RequestActivationResponse = initiation::request;
+    fn begin_initiation(auth::BeginInitiationRequest)
+        -> auth::BeginInitiationResponse = initiation::begin;
+    fn confirm_initiation(auth::ConfirmInitiationRequest)
+        -> auth::ConfirmInitiationResponse = initiation::confirm;
+    fn begin_step_up(auth::BeginStepUpRequest) -> auth::BeginStepUpResponse = change::begin_step_up;
+    fn verify_step_up(auth::VerifyStepUpRequest)
+        -> auth::VerifyStepUpResponse = change::verify_step_up;
+    fn change_password(auth::ChangePasswordRequest)
+        -> auth::ChangePasswordResponse = change::password;
+    fn begin_replace_channel(auth::BeginReplaceChannelRequest)
+        -> auth::BeginReplaceChannelResponse = change::begin_replacement;
+    fn confirm_replace_channel(auth::ConfirmReplaceChannelRequest)
+        -> auth::ConfirmReplaceChannelResponse = change::confirm_replacement;
+    fn list_own_tokens(auth::ListOwnTokensRequest) -> auth::ListOwnTokensResponse = own_tokens;
+    fn end_own_tokens(auth::EndOwnTokensRequest) -> auth::EndOwnTokensResponse = end_own_tokens;
 }
 
 /// What the option is called. Labels are data, ids are stable (R24).
@@ -164,10 +80,10 @@ pub(super) fn text(en: &str, zh_hant: &str) -> auth::Text {
 /// What a landing page offers: facts of the whole service, and of nobody.
 async fn landing_options(
     edge: &Edge,
-    ask: Ask<auth::ListLandingOptionsRequest>,
+    ask: RpcCall<auth::ListLandingOptionsRequest>,
 ) -> Result<auth::ListLandingOptionsResponse, Refusal> {
     let portal = convert::read_portal(ask.body.portal)?;
-    let state = edge.serving_line().state();
+    let state = edge.router().serving_line().state();
     let now = edge.now(&state);
     // What is off for everybody is not offered; what is off for somebody is nobody else's business.
     let anchors = edge.parts().anchors.get();
@@ -225,7 +141,7 @@ async fn landing_options(
 
 /// The session that is open or comes next, as the serving line has it.
 fn session_window(edge: &Edge) -> Option<auth::SessionWindow> {
-    let line = edge.serving_line();
+    let line = edge.router().serving_line();
     let state = line.state();
     let now = edge.now(&state);
     let primary = &state.primary()?.name;
@@ -264,12 +180,11 @@ fn session_window(edge: &Edge) -> Option<auth::SessionWindow> {
 /// Ends the caller's token (R29).
 async fn logout(
     edge: &Edge,
-    ask: Ask<auth::LogoutRequest>,
+    ask: RpcCall<auth::LogoutRequest>,
 ) -> Result<auth::LogoutResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    edge.hear_holder(&ask, &ask.body.client_address)?;
+    let (key, _) = edge.begin_write(&ask, &ask.body.request_id, &ask.body.client_address)?;
     let token = ask.token()?;
-    let line = edge.line(&ask)?;
+    let line = edge.router().line(&ask)?;
     let command = Command::End {
         token,
         which: Which::This,
@@ -294,11 +209,11 @@ fn own_token(token: &Token, current: bool) -> auth::OwnToken {
 
 async fn own_tokens(
     edge: &Edge,
-    ask: Ask<auth::ListOwnTokensRequest>,
+    ask: RpcCall<auth::ListOwnTokensRequest>,
 ) -> Result<auth::ListOwnTokensResponse, Refusal> {
     let size = convert::page_size(ask.body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
     let shown = ask.token()?;
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let current = ask.live_token(&state, now)?;
     let after = match ask.body.page_token.as_str() {
@@ -319,8 +234,8 @@ async fn own_tokens(
         .last()
         .filter(|_| more)
         .map(|last| last.token_id.clone());
-    let read = Read::of("own".to_owned(), page.len()).about(Some(current.account.clone()));
-    edge.note_read(&ask, &state, read)?;
+    let read = ReadRecord::new("own".to_owned(), page.len()).about(Some(current.account.clone()));
+    edge.reads().record(&ask, &state, read)?;
     Ok(auth::ListOwnTokensResponse {
         tokens: page,
         next_page_token: next.unwrap_or_default(),
@@ -329,10 +244,9 @@ async fn own_tokens(
 
 async fn end_own_tokens(
     edge: &Edge,
-    ask: Ask<auth::EndOwnTokensRequest>,
+    ask: RpcCall<auth::EndOwnTokensRequest>,
 ) -> Result<auth::EndOwnTokensResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    edge.hear_holder(&ask, &ask.body.client_address)?;
+    let (key, _) = edge.begin_write(&ask, &ask.body.request_id, &ask.body.client_address)?;
     let token = ask.token()?;
     let which = match ask.body.token_id.as_str() {
         "" => Which::All,
@@ -343,7 +257,7 @@ async fn end_own_tokens(
             })?)
         }
     };
-    let line = edge.line(&ask)?;
+    let line = edge.router().line(&ask)?;
     let command = Command::End { token, which };
     let settled = edge
         .propose(&ask, &line, Some(key), domain::Command::Token(command))

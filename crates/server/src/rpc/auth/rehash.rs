@@ -17,7 +17,7 @@ use crate::edge::Edge;
 use crate::edge::factor;
 
 /// Whose password it is, and what was found about it.
-pub(super) struct Judged {
+pub(super) struct VerifiedPassword {
     pub(super) account: AccountId,
     pub(super) method: Method,
     pub(super) verdict: Verdict,
@@ -28,14 +28,17 @@ pub(super) fn later(
     edge: &Edge,
     line: &Line,
     actor: Actor,
-    judged: Judged,
+    judged: VerifiedPassword,
     anew: oneshot::Receiver<Verifier>,
 ) {
     let (edge, line) = (edge.clone(), line.clone());
     tokio::spawn(async move {
         let Ok(verifier) = anew.await else { return };
         if let Err(why) = propose(&edge, &line, actor, judged, &verifier).await {
-            tracing::info!(why, "cannot store a rehashed password; the next login will retry");
+            tracing::info!(
+                why,
+                "cannot store a rehashed password; the next login will retry"
+            );
         }
     });
 }
@@ -44,16 +47,16 @@ async fn propose(
     edge: &Edge,
     line: &Line,
     actor: Actor,
-    judged: Judged,
+    judged: VerifiedPassword,
     verifier: &Verifier,
 ) -> Result<(), String> {
-    let Judged {
+    let VerifiedPassword {
         account,
         method,
         verdict,
     } = judged;
     let associated = Associated::verifier(&account, method);
-    let sealed = factor::seal(edge, verifier.as_bytes(), &associated);
+    let sealed = factor::encrypt(edge, verifier.as_bytes(), &associated);
     let command = Command::Rehash {
         account,
         method,

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::pin::Pin;
 use std::time::Duration;
 
-use consensus::image;
+use consensus::storage::image;
 use credential::evidence::backup::{PIECE_BYTES_MAX, Sealer};
 use domain::State;
 use domain::topology::backup::{Backup, BackupId, Taken};

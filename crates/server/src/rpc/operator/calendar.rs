@@ -213,12 +213,11 @@ async fn lint(
         && !ask.body.timetable_toml.is_empty()
     {
         changes_found = changes(edge, calendar, &state, now);
-        refusals = state.calendar_refusals(calendar, now);
+        refusals = domain::schedule::calendar::calendar_refusals(&state, calendar, now);
     }
     let mut findings: Vec<operator::Finding> = match calendar {
         Err(problems) => problems.iter().map(wrong).collect(),
-        Ok(calendar) => state
-            .lint(&calendar, now)
+        Ok(calendar) => domain::schedule::calendar::lint_for_cluster(&state, &calendar, now)
             .into_iter()
             .map(|finding| operator::Finding {
                 verdict: match finding.severity {

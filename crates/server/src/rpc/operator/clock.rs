@@ -97,7 +97,7 @@ async fn repair_line(
 ) -> Result<Option<operator::ClockRepair>, Refusal> {
     // A node whose own clock is behind must not set the line back.
     if !line.clock_is_ok() {
-        return Err(Refusal::Line(consensus::line::Error::ClockOff));
+        return Err(Refusal::Line(consensus::replication::line::Error::ClockOff));
     }
     let state = line.state();
     let now = edge.node().time();
@@ -134,6 +134,7 @@ async fn first_time_after(edge: &Edge, line: &Line, now: UnixMs) -> Option<UnixM
         let wanted = usize::try_from(end.checked_sub(start)?).ok()?;
         let rows = edge
             .node()
+            .audit()
             .audit_rows(&line.reference(), start, wanted)
             .await;
         let rows = rows

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::pin::Pin;
 
-use consensus::{Line, Node, place};
+use consensus::storage::layout;
+use consensus::{Line, Node};
 use futures::{Stream, StreamExt, stream};
 use proto::operator::v1 as operator;
 use tokio::fs::File;
@@ -54,16 +55,16 @@ pub(super) async fn log(
 }
 
 /// The log as an open file that has no name any more: it is gone once it was read.
-async fn unnamed(node: &Node, line: &Line) -> Result<File, consensus::node::Error> {
+async fn unnamed(node: &Node, line: &Line) -> Result<File, consensus::cluster::node::Error> {
     let (node, line) = (node.clone(), line.clone());
     // A task of its own: what a caller that goes away began is removed all the same.
     let written = tokio::spawn(async move {
         let name = format!("{PREFIX}{}", Uuid::new_v4());
         let path = node.data().join(&name);
-        let file = match node.export_log(&line, &path).await {
+        let file = match node.audit().export_log(&line, &path).await {
             Ok(_) => File::open(&path)
                 .await
-                .map_err(consensus::node::Error::from),
+                .map_err(consensus::cluster::node::Error::from),
             Err(error) => Err(error),
         };
         remove(node.data(), &name)?;
@@ -82,7 +83,7 @@ fn remove(data: &Path, prefix: &str) -> std::io::Result<()> {
     for entry in std::fs::read_dir(data)? {
         let entry = entry?;
         if entry.file_name().to_string_lossy().starts_with(prefix) {
-            place::remove_file(&entry.path())?;
+            layout::remove_file(&entry.path())?;
         }
     }
     Ok(())
@@ -94,8 +95,8 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use consensus::clock::WallClock;
-    use consensus::peers::Dialer;
+    use consensus::replication::transport::peers::Dialer;
+    use consensus::runtime::clock::WallClock;
     use domain::NodeId;
     use domain::topology::cluster::{Centre, Founding};
 
@@ -129,7 +130,7 @@ mod tests {
             restored: None,
             rules_version: Some(domain::state::RULES_VERSION),
         };
-        let node = Node::open(consensus::node::Config {
+        let node = Node::open(consensus::cluster::node::Config {
             others: Vec::new(),
             data: data.to_owned(),
             node: NodeId(1),
@@ -139,7 +140,7 @@ mod tests {
             base_clock: Arc::new(WallClock),
             judge: Arc::new(|_, _| Ok(())),
             mails_notices: false,
-            versions: consensus::versions::Versions::default(),
+            versions: consensus::replication::transport::versions::Versions::default(),
         })
         .await
         .unwrap();

@@ -221,7 +221,7 @@ async fn retire(
     let request = ask.key(&ask.body.request_id, edge.keyring())?;
     let (line, state) = edge.router().read_latest(&ask).await?;
     if ask.body.dry_run {
-        let may = state.may_retire_key(id, edge.now(&state));
+        let may = domain::access::keys::may_retire_key(&state, id, edge.now(&state));
         may.map_err(|rejection| rejected(edge, &state, rejection))?;
         return Ok(operator::RetireKeyResponse {
             key: now_shown(edge, id),

@@ -6,46 +6,26 @@ use domain::topology::cluster::Node;
 use domain::{Answer, CentreName, NodeId, audit};
 use proto::operator::v1 as operator;
 use proto::operator::v1::node_service_server::NodeService;
-use tonic::{Request, Response, Status};
 
 use super::centre::read_centre;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
 use crate::failover::membership;
-use crate::rpc::admin::account::reason;
-use crate::rpc::answered;
+use crate::rpc::service;
 
 /// The most tail records in a response. The rest can be listed as an audit trail.
 const RECORDS_MAX: usize = 1_000;
 
-type Answered<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl NodeService for Edge {
-    async fn list_nodes(
-        &self,
-        request: Request<operator::ListNodesRequest>,
-    ) -> Answered<operator::ListNodesResponse> {
-        answered!(self, request, list)
-    }
-
-    async fn change_nodes(
-        &self,
-        request: Request<operator::ChangeNodesRequest>,
-    ) -> Answered<operator::ChangeNodesResponse> {
-        answered!(self, request, change)
-    }
-
-    async fn assess_reinstatement(
-        &self,
-        request: Request<operator::AssessReinstatementRequest>,
-    ) -> Answered<operator::AssessReinstatementResponse> {
-        answered!(self, request, assess)
-    }
+service! {
+    impl NodeService;
+    fn list_nodes(operator::ListNodesRequest) -> operator::ListNodesResponse = list;
+    fn change_nodes(operator::ChangeNodesRequest) -> operator::ChangeNodesResponse = change;
+    fn assess_reinstatement(operator::AssessReinstatementRequest)
+        -> operator::AssessReinstatementResponse = assess;
 }
 
 fn place(of: &Centres, id: NodeId, centre: &CentreName, address: &str) -> operator::NodePlace {
@@ -59,9 +39,9 @@ fn place(of: &Centres, id: NodeId, centre: &CentreName, address: &str) -> operat
 
 async fn list(
     edge: &Edge,
-    ask: Ask<operator::ListNodesRequest>,
+    ask: RpcCall<operator::ListNodesRequest>,
 ) -> Result<operator::ListNodesResponse, Refusal> {
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let centres = membership::centres(edge.node(), &state)?;
     let nodes = centres.all().flat_map(|centre| {
         let nodes = centre.nodes.iter();
@@ -132,7 +112,7 @@ fn tail_message(tail: &Tail) -> operator::DroppedTail {
 
 async fn change(
     edge: &Edge,
-    ask: Ask<operator::ChangeNodesRequest>,
+    ask: RpcCall<operator::ChangeNodesRequest>,
 ) -> Result<operator::ChangeNodesResponse, Refusal> {
     let body = &ask.body;
     let unsigned = operator::ChangeNodesRequest {
@@ -143,11 +123,11 @@ async fn change(
     let asked = body.change.as_ref();
     let change =
         read_change(asked.ok_or_else(|| Refusal::malformed(Field::Required("change"), "set"))?)?;
-    let reason = reason(&ask, &body.reason)?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let reason = ask.reason(&body.reason)?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     membership::check_quorum(edge.node(), &state, &change)?;
     if body.dry_run {
-        let judged = state.may_change_nodes(&change);
+        let judged = domain::topology::centre::may_change_nodes(&state, &change);
         judged.map_err(|rejection| Refusal::Rejected {
             rejection,
             clock: edge.now(&state),
@@ -177,10 +157,10 @@ async fn change(
 
 async fn assess(
     edge: &Edge,
-    ask: Ask<operator::AssessReinstatementRequest>,
+    ask: RpcCall<operator::AssessReinstatementRequest>,
 ) -> Result<operator::AssessReinstatementResponse, Refusal> {
     let name = read_centre(&ask.body.centre)?;
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let dead = ask.body.dead_node_ids.iter().copied().map(NodeId).collect();
     let plan = membership::assess_reinstatement(edge.node(), &state, &name, &dead, RECORDS_MAX);
     let plan = plan.await?;
@@ -189,7 +169,8 @@ async fn assess(
     let add = plan.add.iter();
     let add = add.map(|node| place(centres, node.id, &name, &node.address));
     let about = format!("reinstatement of {name}");
-    edge.note_read(&ask, &state, Read::of(about, records.len()))?;
+    edge.reads()
+        .record(&ask, &state, ReadRecord::new(about, records.len()))?;
     let next = records.last().map(|row| row.sequence.saturating_add(1));
     let next = next.filter(|next| *next < found.tail.head.sequence);
     Ok(operator::AssessReinstatementResponse {
@@ -208,7 +189,7 @@ async fn assess(
             .into_iter()
             .map(|(node, why)| (node.0, why))
             .collect(),
-        line: consensus::place::dropped_name(&found.tail),
+        line: consensus::storage::layout::dropped_name(&found.tail),
         next_page_token: next.map(|at| at.to_string()).unwrap_or_default(),
     })
 }

@@ -140,7 +140,7 @@ fn shown(of: &Grant, state: &State, now: UnixMs) -> operator::Grant {
         approvers: names(&of.approvals),
         used_count: of.used,
         withdrawn_by: withdrawn_by.unwrap_or_default(),
-        plan_differs: !state.is_planned_as(&of.terms),
+        plan_differs: !domain::access::script::is_planned_as(&state, &of.terms),
     }
 }
 
@@ -159,7 +159,7 @@ async fn list(
             terms: Some(terms(asked)),
             state: operator::GrantState::Waiting.into(),
             approvers: names(&pending.by),
-            plan_differs: !state.is_planned_as(asked),
+            plan_differs: !domain::access::script::is_planned_as(&state, asked),
             ..operator::Grant::default()
         }),
         Act::Session(..)

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::Duration;
 
-use consensus::{Line, line};
+use consensus::Line;
+use consensus::replication::line;
 use domain::auth::token::{Ending, TokenId};
 use domain::primitives::id::ParticipantId;
 use domain::{LineRef, State};

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
-use consensus::facts;
+use consensus::cluster::monitor::facts;
 use credential::pki::certificate::{self, Holder};
 use domain::{ClusterId, NodeId};
 use rustls::client::WebPkiServerVerifier;

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use consensus::facts;
-use consensus::tasks::{TaskFailure, TaskSet};
+use consensus::cluster::monitor::facts;
+use consensus::runtime::tasks::{TaskFailure, TaskSet};
 use credential::pki::certificate;
 use futures::{Stream, StreamExt as _};
 use tokio::net::TcpListener;

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::clock::OffsetClock;
+use consensus::runtime::clock::OffsetClock;
 use credential::SystemEntropy;
 use credential::keys::key_file;
 use credential::keys::keyring::Keyring;
@@ -143,7 +143,7 @@ fn founding(
             .collect::<Vec<_>>(),
         Shape::TwoCentres => TIMETABLE.split("[[day.session]]").collect(),
     };
-    let now = consensus::clock::Clock::now(&consensus::clock::WallClock);
+    let now = consensus::runtime::clock::Clock::now(&consensus::runtime::clock::WallClock);
     Founding {
         cluster: CLUSTER,
         title: "test".to_owned(),

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use consensus::node::FIRST_EPOCH;
+use consensus::cluster::node::FIRST_EPOCH;
 
 use crate::operator::Claim;
 use crate::registers::{Did, History, KEYS, Operation};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use consensus::{export, image};
+use consensus::storage::{export, image};
 use domain::auth::login::Subject;
 use domain::auth::token::TokenId;
 use domain::auth::{change, initiation, login, migration, token};

@@ -1,7 +1,7 @@
 //! `log`: exports, lists and replays a Raft log. A replay lets a third party recompute the state's
 //! digests from the log alone (I4).
 
-use consensus::export::{self, Start};
+use consensus::storage::export::{self, Start};
 use proto::operator::v1::ExportLogRequest;
 use tokio::io::AsyncWriteExt as _;
 

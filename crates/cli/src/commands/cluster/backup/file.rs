@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufReader};
 use std::path::Path;
 
-use consensus::image::{self, Image, Kind};
+use consensus::storage::image::{self, Image, Kind};
 use credential::evidence::backup::{Deployment, Error, Opener};
 use credential::keys::associated::Associated;
 
@@ -157,7 +157,7 @@ fn decrypt_all(path: &Path, state: &State, keys: &KeyFile) -> Result<u64, Failur
     let mut count = 0;
     // No key has this id: these are all values.
     for (place, sealed) in state.to_reseal(u32::MAX) {
-        let opened = keys.ring.open(sealed, &Associated::of(&place));
+        let opened = keys.ring.decrypt(sealed, &Associated::of(&place));
         opened.map_err(|error| Failure::mismatch(format!("{}: {error}", path.display())))?;
         count += 1;
     }

@@ -148,7 +148,7 @@ impl PartialFile {
     fn end(mut self, out: &Path) -> Result<(), Failure> {
         self.file.sync_all().map_err(|error| self.failed(&error))?;
         file::verify_checksum(&self.path)?;
-        consensus::place::rename(&self.path, out).map_err(|error| self.failed(&error))?;
+        consensus::storage::layout::rename(&self.path, out).map_err(|error| self.failed(&error))?;
         self.done = true;
         Ok(())
     }
@@ -264,7 +264,7 @@ fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
         });
     };
     let keys = KeyFile::read(keys)?;
-    output.talk("decrypting the backup and recomputing its digests");
+    output.note("decrypting the backup and recomputing its digests");
     let opened = file::open(&flags.file, &keys)?;
     let mut document = document(&opened.backup);
     if let Some(fields) = document.as_object_mut() {
@@ -287,6 +287,6 @@ fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
 fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let backup = file::header(&flags.file)?;
     output.data(&document(&backup), || text(&backup))?;
-    output.talk("not verified; to verify it, run tidemark backup verify FILE --keys FILE");
+    output.note("not verified; to verify it, run tidemark backup verify FILE --keys FILE");
     Ok(())
 }

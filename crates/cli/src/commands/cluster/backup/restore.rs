@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use consensus::base::UNFINISHED;
+use consensus::storage::base::UNFINISHED;
 use domain::access::registration::{Holder, Registration};
 use domain::{ClusterId, OperatorId, State, UnixMs};
 use server::config::input_file::InputFile;
@@ -34,7 +34,7 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         return Err(Failure::pre_check(what).next("choose a new directory with --init"));
     }
     let keys = KeyFile::read(&flags.keys)?;
-    output.talk("decrypting the backup");
+    output.note("decrypting the backup");
     let opened = file::open(&flags.file, &keys)?;
     let settings = NodeSettings::choose(flags, opened.deployment.as_ref());
     let plan = plan(flags, &settings, &opened)?;
@@ -66,13 +66,13 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         reason: flags.reason.clone(),
     };
     for warning in &settings.warnings {
-        output.talk(&format!("warning: {warning}"));
+        output.note(&format!("warning: {warning}"));
     }
     let cluster = if flags.dry_run {
         bootstrap::check(&plan, &base)?;
         None
     } else {
-        output.talk("writing the new cluster");
+        output.note("writing the new cluster");
         Some(write(&plan, &base, &flags.init)?)
     };
     print_result(flags, &opened, &plan, &settings, cluster, output)
@@ -197,6 +197,7 @@ fn plan(
             Holder::Operator(_) | Holder::FrontEnd(_) | Holder::Script(_) => None,
         }),
         timetable: None,
+        always_open: false,
         holidays: None,
         simulated_clock: flags.simulated_clock,
     };
@@ -273,10 +274,10 @@ fn write(plan: &Plan, base: &Base<'_>, folder: &Path) -> Result<ClusterId, Failu
     let unfinished = PathBuf::from(name);
     let failed = |error: &io::Error| file_failure("write", &unfinished, error);
     // What an earlier restore left that did not end: no node ever started from it.
-    consensus::place::remove_folder(&unfinished).map_err(|error| failed(&error))?;
+    consensus::storage::layout::remove_folder(&unfinished).map_err(|error| failed(&error))?;
     let written = bootstrap::found_on(plan, Some(base), &unfinished).and_then(|cluster| {
         sync(&unfinished).map_err(|error| failed(&error))?;
-        consensus::place::rename(&unfinished, &folder)
+        consensus::storage::layout::rename(&unfinished, &folder)
             .map_err(|error| file_failure("make", &folder, &error))?;
         Ok(cluster)
     });
@@ -297,5 +298,5 @@ fn sync(folder: &Path) -> io::Result<()> {
             File::open(&path)?.sync_all()?;
         }
     }
-    consensus::place::sync_folder(folder)
+    consensus::storage::layout::sync_folder(folder)
 }

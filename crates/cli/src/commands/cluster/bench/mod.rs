@@ -9,8 +9,8 @@ use proto::token::v1::Freshness;
 
 use self::args::{Bench, Hashing as Threads, Run};
 use crate::bench::{
-    Arrivals, Change, Crowd, Hashing, Initiation, Introspection, Login, Measured, Mixed, Plan,
-    Work, offer, plot,
+    Arrivals, Change, Hashing, Initiation, Introspection, LoadMetrics, LoadPlan, Login, Mixed,
+    Population, Workload, offer, plot,
 };
 use crate::exit::{Exit, Failure};
 use crate::profile::Profile;
@@ -67,13 +67,13 @@ pub async fn run(flags: &Bench, output: Output) -> Result<(), Failure> {
     }
 }
 
-async fn crowd(run: &Run, people: usize, output: Output) -> Result<Arc<Crowd>, Failure> {
-    let crowd = Arc::new(Crowd::of(&Profile::read(&run.profile)?, &run.nodes).await?);
-    output.talk(&format!(
+async fn crowd(run: &Run, people: usize, output: Output) -> Result<Arc<Population>, Failure> {
+    let crowd = Arc::new(Population::connect(&Profile::read(&run.profile)?, &run.nodes).await?);
+    output.note(&format!(
         "creating test participant {}; it remains after the run",
         crowd.firm()
     ));
-    crowd.gather(people, output).await?;
+    crowd.add_users(people, output).await?;
     Ok(crowd)
 }
 
@@ -83,7 +83,7 @@ fn cores() -> usize {
 
 async fn hashing(flags: &Threads, output: Output) -> Result<(), Failure> {
     let threads = flags.threads.unwrap_or_else(cores);
-    let plan = Plan {
+    let plan = LoadPlan {
         clients: threads,
         arrivals: Arrivals::Closed,
         warm_up: flags.time.warm_up,
@@ -94,7 +94,7 @@ async fn hashing(flags: &Threads, output: Output) -> Result<(), Failure> {
     show("hashing", &[offer(&work, plan).await], output)
 }
 
-async fn measure<W: Work>(
+async fn measure<W: Workload>(
     scenario: &str,
     work: W,
     run: &Run,
@@ -108,7 +108,7 @@ async fn measure<W: Work>(
     let work = Arc::new(work);
     let mut runs = Vec::new();
     for arrivals in arrivals {
-        let plan = Plan {
+        let plan = LoadPlan {
             clients: run.clients,
             arrivals,
             warm_up: run.time.warm_up,
@@ -119,13 +119,13 @@ async fn measure<W: Work>(
     }
     if let Some(folder) = &run.charts {
         for path in plot::write(folder, scenario, &runs)? {
-            output.talk(&format!("chart: {}", path.display()));
+            output.note(&format!("chart: {}", path.display()));
         }
     }
     show(scenario, &runs, output)
 }
 
-fn show(scenario: &str, runs: &[Measured], output: Output) -> Result<(), Failure> {
+fn show(scenario: &str, runs: &[LoadMetrics], output: Output) -> Result<(), Failure> {
     let document = serde_json::json!({ "scenario": scenario, "cores": cores(), "runs": runs });
     output.data(&document, || {
         let mut table = Table::new(&[
@@ -156,7 +156,7 @@ fn show(scenario: &str, runs: &[Measured], output: Output) -> Result<(), Failure
         }
         table.text()
     })?;
-    let lacking: u64 = runs.iter().map(Measured::lacking).sum();
+    let lacking: u64 = runs.iter().map(LoadMetrics::lacking).sum();
     if lacking == 0 {
         return Ok(());
     }

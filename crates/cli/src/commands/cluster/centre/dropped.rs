@@ -120,7 +120,7 @@ pub(super) async fn report(
     let mut page_token = found.next_page_token.clone();
     loop {
         if !records.is_empty() && (count == 0 || written.is_none()) {
-            output.talk(&table(&records, found.uncommitted_from));
+            output.note(&table(&records, found.uncommitted_from));
         }
         if let Some((path, written)) = &mut written {
             written.page(path, &records)?;
@@ -150,7 +150,7 @@ pub(super) async fn report(
     }
     if let Some((path, written)) = written {
         written.end(path)?;
-        output.talk(&format!(
+        output.note(&format!(
             "all {count} records were written to {}",
             path.display()
         ));

@@ -94,21 +94,21 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
         .iter()
         .filter(|check| check.verdict() == Verdict::Error)
         .collect();
-    output.talk(&topology(&node.status().await?));
+    output.note(&topology(&node.status().await?));
     if flags.change.dry_run {
         let document = serde_json::json!({
             "primary": found.primary, "to": flags.to, "ready": failed.is_empty(),
             "checks": documents(&found.checks),
         });
         output.data(&document, || checks_table(&found.checks))?;
-        output.talk("dry run: nothing was changed");
+        output.note("dry run: nothing was changed");
         return match failed.as_slice() {
             [] => Ok(()),
             [..] => Err(Failure::pre_check("a check failed; nothing was changed")
                 .next("fix each ERROR above, then run the command again")),
         };
     }
-    output.talk(&checks_table(&found.checks));
+    output.note(&checks_table(&found.checks));
     // A retry with the original request id must get the original result.
     if let ([first, ..], None) = (failed.as_slice(), flags.change.request_id) {
         if found.primary == flags.to {
@@ -135,7 +135,7 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
     };
     let ask = |request| async { node.centre().switchover(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
-    output.talk(&topology(&node.status().await?));
+    output.note(&topology(&node.status().await?));
     calendar::warn_after_role_change(&node, output).await;
     let ms = millis(answer.duration);
     let document = serde_json::json!({

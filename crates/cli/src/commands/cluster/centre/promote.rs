@@ -17,7 +17,7 @@ use proto::operator::v1::{
 use super::args::Promote;
 use super::former_primary;
 use super::release::{release_command, unfreeze};
-use crate::approval::Seen;
+use crate::approval::LinePosition;
 use crate::commands::cluster::centre::terms;
 use crate::commands::cluster::format::{duration, listed, millis};
 use crate::commands::confirmed;
@@ -176,15 +176,15 @@ fn check_dead_nodes(flags: &Promote, terms: &PromotionTerms) -> Result<(), Failu
 
 /// Prints each node's log position and the possible data loss.
 fn print_assessment(found: &AssessPromotionResponse, terms: &PromotionTerms, output: Output) {
-    output.talk(&evidence(found));
+    output.note(&evidence(found));
     if found.uncommitted_count > 0 {
-        output.talk(&format!(
+        output.note(&format!(
             "{} entries may not have been committed, and will be kept:",
             found.uncommitted_count
         ));
-        output.talk(&uncommitted(found));
+        output.note(&uncommitted(found));
     }
-    output.talk(&format!(
+    output.note(&format!(
         "promotion point: entry {}, new epoch {}\ndata loss: {} ({})",
         entry(terms.boundary.as_ref()),
         terms.epoch,
@@ -192,23 +192,23 @@ fn print_assessment(found: &AssessPromotionResponse, terms: &PromotionTerms, out
         found.claim_reason
     ));
     if found.best_loss() == Loss::None && terms.accepted_loss() != Loss::None {
-        output.talk(
+        output.note(
             "data loss is 0 if the old primary acknowledges fencing and was still \
                  replicating synchronously",
         );
     }
     match found.primary_heard_node_ids.as_slice() {
-        [] if found.contested => output.talk(&format!(
+        [] if found.contested => output.note(&format!(
             "a competing main line for this epoch was started by unreachable nodes of {}",
             found.primary
         )),
-        [] => output.talk(&format!("{} is unreachable", found.primary)),
-        heard if found.contested => output.talk(&format!(
+        [] => output.note(&format!("{} is unreachable", found.primary)),
+        heard if found.contested => output.note(&format!(
             "a competing main line for this epoch was started by node {} of {}",
             listed(heard),
             found.primary
         )),
-        heard => output.talk(&format!(
+        heard => output.note(&format!(
             "node {} of {} is still reachable: try tidemark centre switchover first, which \
                  loses no data",
             listed(heard),
@@ -233,11 +233,11 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
     let node = Operator::connect_at(&flags.connection, &flags.to).await?;
     let status = node.status().await?;
     former_primary::refuse_if_stopped(&status, &flags.to)?;
-    let seen = Seen::of(&status)?;
-    output.talk(&super::topology(&status));
+    let seen = LinePosition::from_status(&status)?;
+    output.note(&super::topology(&status));
     // The assessment freezes nodes, so a signal during it must wait until they can be released.
     let mut interrupts = Interrupts::catch()?;
-    output.talk(&format!("freezing the nodes of {}", flags.to));
+    output.note(&format!("freezing the nodes of {}", flags.to));
     let assessed = node
         .centre()
         .assess_promotion(node.request(AssessPromotionRequest {}, Some(&flags.reason)))
@@ -268,7 +268,7 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
                 (Ok(_), Ok(back)) => print_dry_run(&found, &back, output),
                 (Ok(_), Err(left)) => Err(left.next(release_command(&flags.to))),
                 (Err(failure), Ok(back)) => {
-                    output.talk(&back);
+                    output.note(&back);
                     Err(failure)
                 }
                 (Err(failure), Err(left)) => Err(with_unfreeze_failure(failure, &left, &flags.to)),
@@ -283,7 +283,7 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
         () = interrupts.recv() => return Err(interrupted_after_approval(&flags.to, node.node())),
     };
     if !answer.primary.is_empty() {
-        output.talk(&super::topology(&node.status().await?));
+        output.note(&super::topology(&node.status().await?));
         calendar::warn_after_role_change(&node, output).await;
     }
     show(&answer, node.node(), output)
@@ -319,7 +319,7 @@ fn interrupted_after_approval(centre: &str, node: u64) -> Failure {
 async fn signed(
     flags: &Promote,
     node: &Operator,
-    seen: &Seen,
+    seen: &LinePosition,
     found: &AssessPromotionResponse,
     interrupts: &mut Interrupts,
     output: Output,
@@ -398,7 +398,7 @@ fn decided(
         ..terms
     };
     if let Some(waiting) = found.waiting.as_ref().filter(|waiting| **waiting != terms) {
-        output.talk(&format!(
+        output.note(&format!(
             "{} approved different terms: loss {}, split brain {}, reason \"{}\". If you \
                  continue, that approval is discarded.",
             found.approvers.join(", "),

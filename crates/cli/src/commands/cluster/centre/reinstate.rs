@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The failure, with its exit code.
 pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure> {
     let operator = Operator::connect(&flags.connection).await?;
-    output.talk(&super::topology(&operator.status().await?));
+    output.note(&super::topology(&operator.status().await?));
     let message = AssessReinstatementRequest {
         centre: flags.centre.clone(),
         dead_node_ids: flags.name_dead.clone(),
@@ -39,14 +39,14 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
             .await,
     )?;
     for (node, why) in &found.problems {
-        output.talk(&format!("node {node} could not be read: {why}"));
+        output.note(&format!("node {node} could not be read: {why}"));
     }
     let kept = listed(&found.kept_node_ids);
     super::dropped::report(&operator, &found, flags.out.as_deref(), output).await?;
     if found.record_count == 0 {
-        output.talk("no writes were lost: the main line has everything that the old primary had");
+        output.note("no writes were lost: the main line has everything that the old primary had");
     } else {
-        output.talk(&format!(
+        output.note(&format!(
             "{} audit records are not on the main line; nodes {kept} archive them as {}",
             found.record_count, found.line
         ));
@@ -55,7 +55,7 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
     let lost = change.tail.as_ref().map(|tail| tail.lost_node_ids.clone());
     let lost = lost.unwrap_or_default();
     if !lost.is_empty() {
-        output.talk(&format!(
+        output.note(&format!(
             "the list may be incomplete: writes held only by node {} cannot be listed",
             listed(&lost)
         ));
@@ -71,7 +71,7 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
     let began = Instant::now();
     if node::change::submit(&operator, change, &flags.change, output).await? {
         wait_for_catch_up(&operator, &back, began, output).await?;
-        output.talk(&super::topology(&operator.status().await?));
+        output.note(&super::topology(&operator.status().await?));
         if !lost.is_empty() {
             let what = format!(
                 "reinstated, but writes held only by node {} are lost and cannot be listed",
@@ -123,7 +123,7 @@ async fn wait_for_catch_up(
             bar.set_position(count as u64);
             if count == back.len() {
                 bar.finish_and_clear();
-                output.talk(&format!(
+                output.note(&format!(
                     "{count} of {count} nodes are back, {:.1} s after the approval",
                     began.elapsed().as_secs_f64()
                 ));

@@ -17,7 +17,7 @@ use crate::render::Output;
 /// The failure, with its exit code.
 pub(super) async fn run(flags: &Release, output: Output) -> Result<(), Failure> {
     let node = Operator::connect_at(&flags.connection, &flags.centre).await?;
-    output.talk(&super::topology(&node.status().await?));
+    output.note(&super::topology(&node.status().await?));
     if flags.dry_run {
         return would_release(flags, output).await;
     }

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use consensus::clock::{Clock as _, WallClock};
+use consensus::runtime::clock::{Clock as _, WallClock};
 use credential::SystemEntropy;
 use credential::keys::key_file::{self, KEYS_MAX, Purpose};
 use credential::keys::keyring::Keyring;
@@ -113,7 +113,7 @@ pub(super) fn add(flags: &Add, output: Output) -> Result<(), Failure> {
         args::Purpose::Digest => Purpose::Digest,
     };
     if flags.dry_run {
-        output.talk("dry run: nothing was changed");
+        output.note("dry run: nothing was changed");
     } else {
         // Reserve up front: a reallocation would leave key material in freed memory.
         let mut text = Zeroizing::new(String::with_capacity(before.len().saturating_add(512)));
@@ -121,7 +121,7 @@ pub(super) fn add(flags: &Add, output: Output) -> Result<(), Failure> {
         let entropy = SystemEntropy::new();
         key_file::add(&mut text, id, WallClock.now(), purpose, &entropy);
         write(path, &text)?;
-        output.talk(&format!(
+        output.note(&format!(
             "next: copy the file to every node, then run tidemark key announce {id}"
         ));
     }
@@ -145,7 +145,7 @@ fn write(path: &Path, text: &str) -> Result<(), Failure> {
     let written = file
         .write_all(text.as_bytes())
         .and_then(|()| file.sync_all())
-        .and_then(|()| consensus::place::rename(&partial, path));
+        .and_then(|()| consensus::storage::layout::rename(&partial, path));
     written.map_err(|error| {
         // What was begun holds a key.
         let _gone = fs::remove_file(&partial);

@@ -144,7 +144,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     let connection = flags.connection.get("a key file with --file FILE")?;
     let answer = fetch_keys(&connection).await?;
     if !answer.file_problem.is_empty() {
-        output.talk(&format!("node {}: {}", answer.node_id, answer.file_problem));
+        output.note(&format!("node {}: {}", answer.node_id, answer.file_problem));
     }
     let keys: Vec<_> = answer.keys.iter().map(document).collect();
     let document = serde_json::json!({
@@ -158,7 +158,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
 
 fn print_key(output: Output, dry_run: bool, id: u32, key: Option<&KeyInfo>) -> Result<(), Failure> {
     if dry_run {
-        output.talk("dry run: nothing was changed");
+        output.note("dry run: nothing was changed");
     }
     let document = serde_json::json!({ "dry_run": dry_run, "key": key.map(document) });
     output.data(&document, || match key {
@@ -178,7 +178,7 @@ async fn announce(flags: &KeyChange, output: Output) -> Result<(), Failure> {
     let ask = |request| async { node.keys().announce_key(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
     if !flags.change.dry_run {
-        output.talk("next: when tidemark key list shows that every node has the key, run tidemark key use ID");
+        output.note("next: when tidemark key list shows that every node has the key, run tidemark key use ID");
     }
     print_key(output, flags.change.dry_run, flags.key, answer.key.as_ref())
 }

@@ -99,7 +99,7 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
         health: like_others(others.and_then(|listen| listen.health), 4),
         metrics: like_others(others.and_then(|listen| listen.metrics), 5),
     };
-    let peer_name = server::node::peer_name(node.id);
+    let peer_name = server::peer_name(node.id);
     let issued = authority
         .issue_node(
             profile.cluster(),
@@ -140,9 +140,9 @@ fn fill(folder: &Path, like: &Path, node: &PlannedNode, issued: &Issued) -> Resu
         create(&folder.join(name), &read(&like.join(name))?, mode)?;
     }
     // What a restored cluster begins with.
-    let base = like.join(consensus::base::FILE);
+    let base = like.join(consensus::storage::base::FILE);
     if base.exists() {
-        let copy = folder.join(consensus::base::FILE);
+        let copy = folder.join(consensus::storage::base::FILE);
         fs::copy(&base, &copy).map_err(|error| file_failure("write", &copy, &error))?;
     }
     create(&folder.join("node.pem"), &issued.certificate_pem, 0o644)?;

@@ -2,7 +2,7 @@
 //! (S34).
 
 use domain::access::approval::Act;
-use domain::directory::participant::{self, Wanted};
+use domain::directory::participant::{self, ParticipantChange};
 use proto::admin::v1::{
     DeleteParticipantRequest, GetParticipantRequest, Participant, ResumeParticipantRequest,
     SuspendParticipantRequest,
@@ -90,7 +90,7 @@ pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failu
 fn act(
     flags: &ParticipantChange,
     found: &Participant,
-    wanted: Wanted,
+    wanted: ParticipantChange,
 ) -> Result<participant::Act, Failure> {
     let usage = |wrong: domain::primitives::id::Malformed| Failure::usage(wrong.to_string());
     Ok(participant::Act {
@@ -104,7 +104,7 @@ pub(super) async fn resume(flags: &ParticipantChange, output: Output) -> Result<
     let reason = wanted(flags)?;
     let node = Operator::connect(&flags.connection).await?;
     let found = before(&node, flags, output).await?;
-    let act = Act::Participant(act(flags, &found, Wanted::Resume)?);
+    let act = Act::Participant(act(flags, &found, ParticipantChange::Resume)?);
     let seen = node.seen().await?;
     let dry_run = flags.change.dry_run;
     let approval = node.sign_unless_dry(&flags.change, &act, &seen, output)?;
@@ -132,7 +132,7 @@ pub(super) async fn delete(flags: &Delete, output: Output) -> Result<(), Failure
     let reason = wanted(of)?;
     let node = Operator::connect(&of.connection).await?;
     let found = before(&node, of, output).await?;
-    let act = Act::Participant(act(of, &found, Wanted::Delete)?);
+    let act = Act::Participant(act(of, &found, ParticipantChange::Delete)?);
     let seen = node.seen().await?;
     let dry_run = of.change.dry_run;
     let approval = if dry_run {

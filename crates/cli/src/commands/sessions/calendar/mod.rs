@@ -131,10 +131,10 @@ pub(crate) async fn warn_after_role_change(node: &Operator, output: Output) {
         Ok(answer) => {
             for finding in answer.findings {
                 let verdict = verdict(finding.verdict());
-                output.talk(&format!("{verdict}  timetable: {}", finding.text));
+                output.note(&format!("{verdict}  timetable: {}", finding.text));
             }
         }
-        Err(_) => output.talk("check that the upcoming sessions can open: tidemark calendar lint"),
+        Err(_) => output.note("check that the upcoming sessions can open: tidemark calendar lint"),
     }
 }
 
@@ -317,7 +317,7 @@ async fn submit(
         "changes": changes,
     });
     if change.dry_run {
-        output.talk("dry run: nothing was changed");
+        output.note("dry run: nothing was changed");
     }
     output.data(&document, || {
         let holidays = answer.holidays.len();

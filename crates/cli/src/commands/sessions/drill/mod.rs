@@ -47,7 +47,7 @@ pub(crate) fn finish(
 ) -> Result<(), Failure> {
     if let Some(folder) = folder {
         report.write(folder)?;
-        output.talk(&format!("report: {}", folder.join("report.md").display()));
+        output.note(&format!("report: {}", folder.join("report.md").display()));
     }
     if output.json() {
         output.data(report, String::new)?;

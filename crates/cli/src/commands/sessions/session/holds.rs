@@ -19,7 +19,7 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
         );
         return Err(Failure::new(Exit::Already, what));
     }
-    output.talk(&format!("on hold since the rollover:\n{}", listed(&held)));
+    output.note(&format!("on hold since the rollover:\n{}", listed(&held)));
     let given = DecisionFlags {
         repeat: &flags.repeat,
         waive: &flags.waive,

@@ -88,7 +88,7 @@ pub(crate) async fn entry(node: &Operator, session: &str) -> Result<SessionEntry
 /// Shows the session as it stands, on stderr.
 pub(crate) fn show(entry: &SessionEntry, output: Output) {
     if let Some(row) = session_row(entry) {
-        output.talk(&format!(
+        output.note(&format!(
             "{} at {} ({}), {} to {}, {}; approved by {}",
             row.session,
             row.centre,

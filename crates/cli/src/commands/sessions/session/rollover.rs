@@ -35,7 +35,7 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
     };
     let request = node.request(message, None);
     let preview = told(node.session().preview_rollover(request).await)?;
-    output.talk(&preview_text(&preview));
+    output.note(&preview_text(&preview));
     let answers = answers(&preview.must_repeat, given(flags))?;
     if !flags.change.dry_run {
         let warning = "Rollover permanently discards the changes made in this session.";
@@ -52,7 +52,7 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
     let ask = |request| async { node.session().roll_over(request).await };
     let answer = node.change(id, &flags.change, message, ask).await?;
     if flags.change.dry_run && !answer.already_done {
-        output.talk("dry run: nothing was changed");
+        output.note("dry run: nothing was changed");
         let (forgotten, day) = (preview.forgotten_count, &preview.next_business_day);
         let document = json!({
             "dry_run": true, "session": flags.session, "forgotten": forgotten,

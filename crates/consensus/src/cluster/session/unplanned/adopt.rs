@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use domain::primitives::encoding;
 use domain::schedule::session::Command;
-use domain::schedule::session::unplanned::{Found, Order};
+use domain::schedule::session::unplanned::{BoundaryOutcome, Order};
 use domain::{LogId, NodeId, SessionId, State};
 
 use crate::cluster::session::reconcile;
@@ -106,7 +106,7 @@ pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<boo
         // What former leaders left is settled once this one has committed.
         main.read_index().await?;
         let found = look(main, &order).await?;
-        tracing::warn!(session = %order.session.id, on_main_line = matches!(found, Found::OnMainLine), "adopting a session that was opened without the primary");
+        tracing::warn!(session = %order.session.id, on_main_line = matches!(found, BoundaryOutcome::OnMainLine), "adopting a session that was opened without the primary");
         let order = Box::new(order);
         reconcile::step(node, main, Command::Adopt { order, found }).await?;
         return Ok(true);
@@ -116,7 +116,7 @@ pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<boo
 
 /// As `look`, of a main line that a promotion began: it has what the old one had up to the boundary
 /// that was signed.
-fn on_later(state: &State, order: &Order) -> Found {
+fn on_later(state: &State, order: &Order) -> BoundaryOutcome {
     let certificate = state.certificate();
     let next = certificate.filter(|one| one.terms.epoch == order.epoch.saturating_add(1));
     let end = next.map_or(LogId::default(), |one| one.terms.boundary);
@@ -127,23 +127,23 @@ fn on_later(state: &State, order: &Order) -> Found {
         *at <= end && (*at <= order.committed || is_of_one_leader)
     };
     if is_there(&order.boundary) {
-        return Found::OnMainLine;
+        return BoundaryOutcome::OnMainLine;
     }
     let gone = order.used.iter().map(|used| &used.at);
     let first = gone.filter(|at| !is_there(at)).map(|at| at.index).min();
-    Found::NotOnMainLine {
+    BoundaryOutcome::NotOnMainLine {
         from: first.unwrap_or(order.boundary.index),
     }
 }
 
 /// Whether the entries that the order used are on this line.
-async fn look(main: &Line, order: &Order) -> Result<Found, Error> {
+async fn look(main: &Line, order: &Order) -> Result<BoundaryOutcome, Error> {
     if order.epoch < main.reference().epoch {
         return Ok(on_later(&main.state(), order));
     }
     let digests = main.digests_at(order.boundary);
     if digests.is_some_and(|digests| digests.full == order.genesis) {
-        return Ok(Found::OnMainLine);
+        return Ok(BoundaryOutcome::OnMainLine);
     }
     let shared = Arc::clone(&main.inner.shared);
     let order = order.clone();
@@ -162,12 +162,12 @@ async fn look(main: &Line, order: &Order) -> Result<Found, Error> {
                 .rebuild(order.boundary)
                 .map_or(true, |state| state.digests().full == order.genesis);
             if same {
-                return Ok(Found::OnMainLine);
+                return Ok(BoundaryOutcome::OnMainLine);
             }
         }
         let gone = order.used.iter().map(|used| &used.at);
         let first = gone.filter(|at| !is_there(at)).map(|at| at.index).min();
-        Ok(Found::NotOnMainLine {
+        Ok(BoundaryOutcome::NotOnMainLine {
             from: first.unwrap_or(order.boundary.index),
         })
     })

@@ -199,10 +199,13 @@ impl UnplannedOpen {
     fn candidate(&self, tail: &Tail, wanted: &OpenRequest) -> Result<Order, Error> {
         let header = tail.state.header();
         let now = wanted.at.max(header.clock);
-        let (session, approved_by) = tail
-            .state
-            .may_open_unplanned(now, &wanted.by, &wanted.session)
-            .map_err(|rejection| refused(format!("node {}: {rejection:?}", self.local.id())))?;
+        let (session, approved_by) = domain::schedule::session::may_open_unplanned(
+            &tail.state,
+            now,
+            &wanted.by,
+            &wanted.session,
+        )
+        .map_err(|rejection| refused(format!("node {}: {rejection:?}", self.local.id())))?;
         let centres = tail.state.centres();
         let here = centres.and_then(|centres| centres.of_node(self.local.id()));
         if here.is_none_or(|here| here.name != session.centre) {

@@ -1,7 +1,7 @@
 //! Suspends a participant (one operator), and resumes or deletes it (two operators, S34).
 
 use domain::Carry;
-use domain::directory::participant::{Act, Command, Wanted};
+use domain::directory::participant::{Act, Command, ParticipantChange};
 use domain::primitives::id::ParticipantId;
 use proto::admin::v1 as admin;
 
@@ -62,7 +62,7 @@ async fn approve<B>(
     ask: &RpcCall<B>,
     call: ApprovalRequest<'_>,
     [name, etag, reason]: [&str; 3],
-    wanted: Wanted,
+    wanted: ParticipantChange,
 ) -> Result<((u32, u32), Option<admin::Participant>), Refusal> {
     let id = read_name(name)?;
     let act = Act {
@@ -83,7 +83,7 @@ pub(super) async fn resume(
     let call = approval_request!(edge, ask)?;
     let fields = [&*ask.body.name, &ask.body.etag, &ask.body.reason];
     let ((approval_count, needed_count), participant) =
-        approve(edge, &ask, call, fields, Wanted::Resume).await?;
+        approve(edge, &ask, call, fields, ParticipantChange::Resume).await?;
     Ok(admin::ResumeParticipantResponse {
         participant,
         approval_count,
@@ -98,7 +98,7 @@ pub(super) async fn delete(
     let call = approval_request!(edge, ask)?;
     let fields = [&*ask.body.name, &ask.body.etag, &ask.body.reason];
     let ((approval_count, needed_count), participant) =
-        approve(edge, &ask, call, fields, Wanted::Delete).await?;
+        approve(edge, &ask, call, fields, ParticipantChange::Delete).await?;
     Ok(admin::DeleteParticipantResponse {
         participant,
         approval_count,

@@ -14,34 +14,33 @@ use proto::auth::v1 as auth;
 
 mod second;
 
-use second::{Given, Holder};
+use second::{Holder, SubmittedProof};
 
 use super::login::is_callers;
 use super::text;
-use crate::admission::rate_limit;
 use crate::convert;
-use crate::convert::carry_forward;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::factor::{self, Claimed};
-use crate::edge::request::Ask;
+use crate::edge::factor::{self, ClaimedUser};
+use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge, card};
 use crate::mail::Letter;
+use crate::rpc::carry_forward;
 
 /// Asks for a code. The answer is the same for everybody (R8).
 pub(super) async fn request(
     edge: &Edge,
-    ask: Ask<auth::RequestActivationRequest>,
+    ask: RpcCall<auth::RequestActivationRequest>,
 ) -> Result<auth::RequestActivationResponse, Refusal> {
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
     let portal = convert::required_portal(body.portal)?;
-    let address = rate_limit::address(&ask, &body.client_address)?;
-    let (line, state) = edge.fresh(&ask).await?;
-    edge.hear(&ask, address)?;
-    let claimed = Claimed::look_up(edge, &state, &body.user_id)?;
+    let address = ask.client_address(&body.client_address)?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
+    edge.throttle().charge(&ask, address)?;
+    let claimed = ClaimedUser::look_up(edge, &state, &body.user_id)?;
     let half = Half::random(edge.entropy());
     let associated = Associated::activation(&claimed.row(), ActivationHalf::Mailed);
-    let sealed = factor::seal(edge, half.as_bytes(), &associated)?;
+    let sealed = factor::encrypt(edge, half.as_bytes(), &associated)?;
     let here = claimed
         .account
         .as_ref()
@@ -111,16 +110,16 @@ fn post_half(
 /// Shows the codes and names the channel.
 pub(super) async fn begin(
     edge: &Edge,
-    ask: Ask<auth::BeginInitiationRequest>,
+    ask: RpcCall<auth::BeginInitiationRequest>,
 ) -> Result<auth::BeginInitiationResponse, Refusal> {
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
     let portal = convert::required_portal(body.portal)?;
-    let address = rate_limit::address(&ask, &body.client_address)?;
+    let address = ask.client_address(&body.client_address)?;
     let kind = convert::read_channel(body.channel)?;
-    let (line, state) = edge.fresh(&ask).await?;
-    edge.hear(&ask, address)?;
-    let claimed = Claimed::look_up(edge, &state, &body.user_id)?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
+    edge.throttle().charge(&ask, address)?;
+    let claimed = ClaimedUser::look_up(edge, &state, &body.user_id)?;
     let account = claimed
         .account
         .as_ref()
@@ -134,7 +133,7 @@ pub(super) async fn begin(
         ActivationHalf::Mailed,
         &body.activation_code,
     )?;
-    let given = body.proof.as_ref().map(Given::read).transpose()?;
+    let given = body.proof.as_ref().map(SubmittedProof::read).transpose()?;
     // Who lacks the mailed code is told nothing of what goes with it, and costs no hashing.
     let second = match (account, activation, given) {
         (Some(account), Some(activation), Some(given)) if code_matched => {
@@ -167,7 +166,7 @@ pub(super) async fn begin(
         .await?;
     let ends_at = opened(settled.answer)?;
     if let Some(account) = account {
-        edge.proved(&ask, address, &account.id);
+        edge.throttle().refund(&ask, address, &account.id);
     }
     if let (Some(code), Some(email)) = (
         begun.code,
@@ -188,7 +187,7 @@ pub(super) async fn begin(
 }
 
 /// What is set up, and what the person must be told or sent for it.
-struct Begun {
+struct PendingSetUp {
     setting: Setting,
     set_up: SetUp,
     authenticator: Option<auth::AuthenticatorEnrolment>,
@@ -204,18 +203,18 @@ fn setting(
     row: &AccountId,
     procedure: ProcedureId,
     kind: ChannelKind,
-) -> Result<Begun, Refusal> {
+) -> Result<PendingSetUp, Refusal> {
     let set_up = account.and_then(Account::set_up).unwrap_or(SetUp::Both);
     let own = account.and_then(|account| account.otp.as_ref());
     let enrolment = factor::enrol(edge, &line.reference().line, row, procedure, kind)?;
     match (set_up, own.map(|otp| otp.channel.kind())) {
-        (SetUp::Both | SetUp::Channel, _) | (SetUp::Password, None) => Ok(Begun {
+        (SetUp::Both | SetUp::Channel, _) | (SetUp::Password, None) => Ok(PendingSetUp {
             setting: Setting::Channel(enrolment.channel),
             set_up,
             authenticator: enrolment.authenticator,
             code: enrolment.code,
         }),
-        (SetUp::Password, Some(ChannelKind::Authenticator)) => Ok(Begun {
+        (SetUp::Password, Some(ChannelKind::Authenticator)) => Ok(PendingSetUp {
             setting: Setting::Password { code: None },
             set_up,
             authenticator: None,
@@ -224,8 +223,8 @@ fn setting(
         (SetUp::Password, Some(ChannelKind::Email)) => {
             let code = Code::random(edge.entropy());
             let associated = Associated::procedure_code(row, procedure);
-            let sealed = factor::seal(edge, code.as_bytes(), &associated)?;
-            Ok(Begun {
+            let sealed = factor::encrypt(edge, code.as_bytes(), &associated)?;
+            Ok(PendingSetUp {
                 setting: Setting::Password { code: Some(sealed) },
                 set_up,
                 authenticator: None,
@@ -254,7 +253,7 @@ fn half_matches(
         return Ok(false);
     };
     let associated = Associated::activation(&account.id, half);
-    let opened = edge.keyring().open(sealed, &associated)?;
+    let opened = edge.keyring().decrypt(sealed, &associated)?;
     let text = std::str::from_utf8(&opened).unwrap_or_default();
     Ok(Half::parse(text).is_ok_and(|kept| kept.matches(&typed)))
 }
@@ -262,13 +261,13 @@ fn half_matches(
 /// Shows a code of the channel, and sets what was begun at once.
 pub(super) async fn confirm(
     edge: &Edge,
-    ask: Ask<auth::ConfirmInitiationRequest>,
+    ask: RpcCall<auth::ConfirmInitiationRequest>,
 ) -> Result<auth::ConfirmInitiationResponse, Refusal> {
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
-    let address = rate_limit::address(&ask, &body.client_address)?;
+    let address = ask.client_address(&body.client_address)?;
     let id = read_procedure(&body.initiation_id, "initiation_id")?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let found = state.procedure(&id, now);
     let setting = found.and_then(|procedure| match &procedure.kind {
@@ -277,7 +276,8 @@ pub(super) async fn confirm(
     });
     let under_way = found
         .filter(|procedure| setting.is_some() && is_callers(&procedure.front_end, &ask.caller));
-    edge.hear_on(&ask, address, under_way.map(|procedure| procedure.id.0))?;
+    edge.throttle()
+        .charge_step(&ask, address, under_way.map(|procedure| procedure.id.0))?;
     let account = found.and_then(|procedure| state.account(&procedure.account));
     // Proposed even if nothing is found: a repeated call must find its first answer.
     let proof = match (account, setting) {
@@ -318,7 +318,11 @@ pub(super) async fn confirm(
     let carry = carry_forward::carry(&settled)?;
     Ok(auth::ConfirmInitiationResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: format!(
+            "{} The code that you just entered cannot be used to log in: use a new code. \
+                 剛輸入的驗證碼不能用作登入，請使用新的驗證碼。",
+            convert::notice_text(carry)
+        ),
     })
 }
 

@@ -17,22 +17,22 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::card::{CardEvidence, CardVerdict};
 use crate::edge::factor;
-use crate::edge::request::Ask;
+use crate::edge::request::RpcCall;
 
 /// What was shown, as far as it can be read without looking at the account.
-pub(super) enum Given<'a> {
+pub(super) enum SubmittedProof<'a> {
     /// A password, as one of this method.
     Password(Method, Password),
     SecondHalf(&'a str),
     Card(CardEvidence<'a>),
 }
 
-impl<'a> Given<'a> {
+impl<'a> SubmittedProof<'a> {
     /// # Errors
     /// `MALFORMED_…` for a password that is empty or longer than any.
     pub(super) fn read(proof: &'a Proof) -> Result<Self, Refusal> {
         let password = |method, text: &str, field| {
-            let typed = factor::typed(text, Field::Other(field))?;
+            let typed = factor::parse_password(text, Field::Other(field))?;
             Ok(Self::Password(method, typed))
         };
         match proof {
@@ -62,28 +62,29 @@ impl Holder<'_> {
     pub(super) async fn second<B>(
         &self,
         edge: &Edge,
-        ask: &Ask<B>,
+        ask: &RpcCall<B>,
         (line, state): (&consensus::Line, &State),
-        given: Given<'_>,
+        given: SubmittedProof<'_>,
     ) -> Result<SecondProof, Refusal> {
         let (account, now) = (self.account, self.now);
         match given {
-            Given::Password(method, typed) => {
-                factor::may_try(account, method, self.address, now)?;
+            SubmittedProof::Password(method, typed) => {
+                factor::check_wait(account, method, self.address, now)?;
                 let lane = ask.lane(self.address, account.id.as_str());
-                let verdict = factor::judge(edge, &lane, typed, Some(account), method).await?;
+                let verdict =
+                    factor::verify_password(edge, &lane, typed, Some(account), method).await?;
                 Ok(match method {
                     Method::Smartcard => SecondProof::CardPassword(verdict),
                     Method::Otp => SecondProof::CurrentPassword(verdict),
                 })
             }
-            Given::SecondHalf(typed) => {
+            SubmittedProof::SecondHalf(typed) => {
                 let issued = self.activation.issued(now);
                 let half = ActivationHalf::Spoken;
                 let matched = half_matches(edge, Some(account), issued, half, typed)?;
                 Ok(SecondProof::IssuedHalf { matched })
             }
-            Given::Card(signed) => {
+            SubmittedProof::Card(signed) => {
                 let open = self
                     .activation
                     .challenge(now)

@@ -1,6 +1,6 @@
 //! Converts the terms and findings of a promotion to and from protobuf messages.
 
-use consensus::promotion::Report;
+use consensus::cluster::failover::promotion::Report;
 use domain::NodeId;
 use domain::schedule::session::unplanned::Used;
 use domain::topology::promotion::{Loss, SealId, Terms};

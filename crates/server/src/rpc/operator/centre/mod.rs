@@ -6,15 +6,13 @@ use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 use proto::operator::v1::centre_service_server::CentreService;
 use tokio::time::{Duration, Instant};
-use tonic::{Request, Response, Status};
 
 use super::cluster::checks;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::request::Ask;
-use crate::rpc::admin::account::reason;
-use crate::rpc::answered;
+use crate::edge::request::RpcCall;
+use crate::rpc::service;
 
 mod message;
 pub(crate) mod promote;
@@ -22,44 +20,16 @@ pub(crate) mod promote;
 /// How long a call waits for the secondary to catch up and for the voters to change.
 const SWITCH_MAX: Duration = Duration::from_secs(20);
 
-type Answered<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl CentreService for Edge {
-    async fn check_switchover(
-        &self,
-        request: Request<operator::CheckSwitchoverRequest>,
-    ) -> Answered<operator::CheckSwitchoverResponse> {
-        answered!(self, request, check)
-    }
-
-    async fn switchover(
-        &self,
-        request: Request<operator::SwitchoverRequest>,
-    ) -> Answered<operator::SwitchoverResponse> {
-        answered!(self, request, switch)
-    }
-
-    async fn assess_promotion(
-        &self,
-        request: Request<operator::AssessPromotionRequest>,
-    ) -> Answered<operator::AssessPromotionResponse> {
-        answered!(self, request, promote::assess)
-    }
-
-    async fn promote(
-        &self,
-        request: Request<operator::PromoteRequest>,
-    ) -> Answered<operator::PromoteResponse> {
-        answered!(self, request, promote::promote)
-    }
-
-    async fn release_seals(
-        &self,
-        request: Request<operator::ReleaseSealsRequest>,
-    ) -> Answered<operator::ReleaseSealsResponse> {
-        answered!(self, request, promote::release)
-    }
+service! {
+    impl CentreService;
+    fn check_switchover(operator::CheckSwitchoverRequest)
+        -> operator::CheckSwitchoverResponse = check;
+    fn switchover(operator::SwitchoverRequest) -> operator::SwitchoverResponse = switch;
+    fn assess_promotion(operator::AssessPromotionRequest)
+        -> operator::AssessPromotionResponse = promote::assess;
+    fn promote(operator::PromoteRequest) -> operator::PromoteResponse = promote::promote;
+    fn release_seals(operator::ReleaseSealsRequest)
+        -> operator::ReleaseSealsResponse = promote::release;
 }
 
 pub(super) fn read_centre(text: &str) -> Result<CentreName, Refusal> {
@@ -76,10 +46,10 @@ fn primary(state: &State) -> String {
 
 async fn check(
     edge: &Edge,
-    ask: Ask<operator::CheckSwitchoverRequest>,
+    ask: RpcCall<operator::CheckSwitchoverRequest>,
 ) -> Result<operator::CheckSwitchoverResponse, Refusal> {
     let to = read_centre(&ask.body.centre)?;
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     Ok(operator::CheckSwitchoverResponse {
         checks: checks::before_switchover(edge, &state, &to).await,
         primary: primary(&state),
@@ -88,16 +58,16 @@ async fn check(
 
 async fn switch(
     edge: &Edge,
-    ask: Ask<operator::SwitchoverRequest>,
+    ask: RpcCall<operator::SwitchoverRequest>,
 ) -> Result<operator::SwitchoverResponse, Refusal> {
     let began = Instant::now();
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
     let to = read_centre(&body.centre)?;
-    let reason = reason(&ask, &body.reason)?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let reason = ask.reason(&body.reason)?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     // A retry finds the switchover started or done, and gets the first call's recorded result.
-    if state.may_switch(&to).is_ok() {
+    if domain::topology::centre::may_switch(&state, &to).is_ok() {
         let failed = checks::before_switchover(edge, &state, &to)
             .await
             .into_iter()

@@ -8,10 +8,9 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::approvals;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
 use crate::failover::{Coordinator, Fencing};
-use crate::rpc::admin::account::reason;
 
 /// The failover coordinator of this node.
 #[must_use]
@@ -26,7 +25,7 @@ pub fn coordinator(edge: &Edge) -> Coordinator<'_> {
 
 pub(super) async fn assess(
     edge: &Edge,
-    ask: Ask<operator::AssessPromotionRequest>,
+    ask: RpcCall<operator::AssessPromotionRequest>,
 ) -> Result<operator::AssessPromotionResponse, Refusal> {
     let coordinator = coordinator(edge);
     let centre = coordinator.promotable_centre().await?;
@@ -34,7 +33,8 @@ pub(super) async fn assess(
         Some(reason) => format!("assessment of {}: {reason}", centre.name),
         None => format!("assessment of {}", centre.name),
     };
-    edge.note_read(&ask, &edge.node().main().state(), Read::of(what, 0))?;
+    edge.reads()
+        .record(&ask, &edge.node().main().state(), ReadRecord::new(what, 0))?;
     let found = coordinator.assess(&centre).await?;
     let pending = edge.waiting().read();
     let (nodes, uncommitted) = (found.reports.0.iter(), found.best.uncommitted.iter());
@@ -60,7 +60,7 @@ pub(super) async fn assess(
 
 pub(super) async fn promote(
     edge: &Edge,
-    ask: Ask<operator::PromoteRequest>,
+    ask: RpcCall<operator::PromoteRequest>,
 ) -> Result<operator::PromoteResponse, Refusal> {
     let began = Instant::now();
     let terms = ask.body.terms.as_ref();
@@ -99,13 +99,14 @@ pub(super) async fn promote(
 
 pub(super) async fn release(
     edge: &Edge,
-    ask: Ask<operator::ReleaseSealsRequest>,
+    ask: RpcCall<operator::ReleaseSealsRequest>,
 ) -> Result<operator::ReleaseSealsResponse, Refusal> {
     let coordinator = coordinator(edge);
     let centre = coordinator.releasable_centre()?;
-    let reason = reason(&ask, &ask.body.reason)?;
+    let reason = ask.reason(&ask.body.reason)?;
     let what = format!("seals of {} released: {reason}", centre.name);
-    edge.note_read(&ask, &edge.node().main().state(), Read::of(what, 0))?;
+    edge.reads()
+        .record(&ask, &edge.node().main().state(), ReadRecord::new(what, 0))?;
     let released = coordinator.release(&centre).await;
     Ok(operator::ReleaseSealsResponse {
         node_ids: released.iter().map(|node| node.0).collect(),

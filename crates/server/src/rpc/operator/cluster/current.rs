@@ -5,10 +5,10 @@ use domain::schedule::session::Phase;
 use domain::{CentreName, SessionId, State};
 use proto::operator::v1::Verdict;
 
-use super::heard::Known;
 use super::reasons::branch_is_led;
 use super::status::waiting;
 use crate::edge::Edge;
+use crate::edge::monitor::heard::Known;
 
 /// Whether a session is open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Current {
     /// The session that is open, is fencing the main line, or comes next.
     pub(super) fn of(edge: &Edge, state: &State, known: &[Known]) -> Option<Self> {
         let now = edge.now(state);
-        let line = edge.serving_line();
+        let line = edge.router().serving_line();
         let serving = line.state();
         let open = serving.open_session(now).ok().map(|plan| &plan.session);
         let fence = state.header().fence.as_ref().and_then(|id| state.plan(id));
@@ -58,7 +58,7 @@ impl Current {
             false => Open::Unheard,
         };
         if let Some(session) = open {
-            let heard = edge.answers(&line) && edge.superseded().is_none();
+            let heard = edge.router().has_leader(&line) && edge.router().superseded().is_none();
             return Some(current(session, when(heard)));
         }
         if let Some(plan) = fence {

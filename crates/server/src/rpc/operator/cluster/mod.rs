@@ -8,50 +8,29 @@ use domain::{LineId, LogId};
 use futures::Stream;
 use proto::operator::v1 as operator;
 use proto::operator::v1::cluster_service_server::ClusterService;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::request::Ask;
-use crate::rpc::answered;
+use crate::edge::request::RpcCall;
+use crate::rpc::service;
 
 pub(in crate::rpc) mod checks;
 mod current;
-mod heard;
 mod node_faults;
 mod outlook;
-pub(crate) mod progress;
 mod reasons;
 mod status;
-pub(crate) mod tally;
 mod waiting;
 
-#[tonic::async_trait]
-impl ClusterService for Edge {
+service! {
+    impl ClusterService;
     type ExportLogStream =
         Pin<Box<dyn Stream<Item = Result<operator::ExportLogResponse, Status>> + Send>>;
-
-    async fn get_status(
-        &self,
-        request: Request<operator::GetStatusRequest>,
-    ) -> Result<Response<operator::GetStatusResponse>, Status> {
-        answered!(self, request, status::status)
-    }
-
-    async fn get_digests(
-        &self,
-        request: Request<operator::GetDigestsRequest>,
-    ) -> Result<Response<operator::GetDigestsResponse>, Status> {
-        answered!(self, request, digests)
-    }
-
-    async fn export_log(
-        &self,
-        request: Request<operator::ExportLogRequest>,
-    ) -> Result<Response<Self::ExportLogStream>, Status> {
-        answered!(self, request, super::export::log)
-    }
+    fn get_status(operator::GetStatusRequest) -> operator::GetStatusResponse = status::status;
+    fn get_digests(operator::GetDigestsRequest) -> operator::GetDigestsResponse = digests;
+    fn export_log(operator::ExportLogRequest) -> Self::ExportLogStream = super::export::log;
 }
 
 /// The line that runs here by its name: `main`, or the session whose branch it is.
@@ -76,7 +55,7 @@ const APPLIED_WITHIN: Duration = Duration::from_secs(10);
 
 async fn digests(
     edge: &Edge,
-    ask: Ask<operator::GetDigestsRequest>,
+    ask: RpcCall<operator::GetDigestsRequest>,
 ) -> Result<operator::GetDigestsResponse, Refusal> {
     let line = running(edge, &ask.body.line)?;
     let mut applied = line.applied();
@@ -92,7 +71,7 @@ async fn digests(
             applied.wait_for(|applied| applied.is_some_and(|applied| applied.index >= at.index));
         // What was not applied by then has no digest here, and is told so.
         if let Ok(Err(_)) = tokio::time::timeout(APPLIED_WITHIN, reached).await {
-            return Err(Refusal::Line(consensus::line::Error::Stopped));
+            return Err(Refusal::Line(consensus::replication::line::Error::Stopped));
         }
     }
     let digests = line.digests_at(at).ok_or_else(|| Refusal::NotFound {

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use domain::{CentreName, LineId, NodeId, UnixMs};
 use proto::operator::v1::Verdict;
 
-use super::heard::{Known, listed};
-use super::progress::Lag;
 use super::reasons::Reason;
+use crate::edge::monitor::heard::{Known, listed};
+use crate::edge::monitor::progress::Lag;
 use crate::health::certificates;
 
 /// The reasons as node `own` reports them. `machine_time` is the time that TLS goes by.
@@ -141,11 +141,11 @@ fn expired_certificates(node: &Known, now: UnixMs) -> Vec<Reason> {
 mod tests {
     use std::time::Duration;
 
-    use consensus::facts::Certificate;
+    use consensus::cluster::monitor::facts::Certificate;
     use tokio::time::Instant;
 
-    use super::super::progress::ProgressTracker;
     use super::*;
+    use crate::edge::monitor::progress::ProgressTracker;
 
     fn cluster(applied: [u64; 3]) -> Vec<Known> {
         let nodes = (1..).zip(applied);

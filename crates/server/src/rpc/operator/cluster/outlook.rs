@@ -8,7 +8,7 @@ use domain::topology::protection;
 use domain::{CentreName, State};
 use proto::operator::v1 as operator;
 
-use super::heard::Known;
+use crate::edge::monitor::heard::Known;
 
 /// None where no other centre could take over, or a switchover is under way.
 pub(super) fn of(

@@ -11,11 +11,11 @@ use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 
 use super::super::session;
-use super::heard::{Known, listed};
-use super::progress::BEHIND_MAX;
 use super::status::waiting;
 use super::{node_faults, waiting};
 use crate::edge::Edge;
+use crate::edge::monitor::heard::{Known, listed};
+use crate::edge::monitor::progress::BEHIND_MAX;
 
 /// Whose access waits for an operator's answer.
 fn held(of: &Whose) -> String {
@@ -81,7 +81,7 @@ pub(super) fn all(
     // They wait while all is as planned: `doctor` says when it is for too long.
     let reviews = waiting::reviews(state, now);
     reasons.extend(reviews.map(|text| (Verdict::Ok, text)));
-    for finding in state.lint(state.calendar(), now) {
+    for finding in domain::schedule::calendar::lint_for_cluster(&state, state.calendar(), now) {
         let verdict = match finding.severity {
             domain::schedule::calendar::Severity::Warning => Verdict::Warning,
             domain::schedule::calendar::Severity::Error => Verdict::Error,
@@ -100,7 +100,9 @@ fn of_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
     }
     if let Some(text) = stands_still(node) {
         reasons.push((Verdict::Error, text));
-    } else if node.standing().releasable().is_none() && !edge.answers(&node.main()) {
+    } else if node.failover().standing().releasable().is_none()
+        && !edge.router().has_leader(&node.main())
+    {
         let text =
             "the main line has no leader that this node can reach, so writes fail: check the \
              primary's nodes"
@@ -117,12 +119,12 @@ fn of_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
 /// Whether two lines began in the epoch of this one.
 pub(super) fn is_contested(node: &consensus::Node) -> bool {
     let epoch = node.main().reference().epoch;
-    node.standing().is_contested(epoch)
+    node.failover().standing().is_contested(epoch)
 }
 
 /// Why a promotion has stopped the main line at this node. `node_faults` reports a frozen node.
 fn stands_still(node: &consensus::Node) -> Option<String> {
-    let (standing, id) = (node.standing(), node.id());
+    let (standing, id) = (node.failover().standing(), node.id());
     let epoch = node.main().reference().epoch;
     if let (Some(known), Some(other), true) = (
         &standing.accepted,
@@ -323,7 +325,8 @@ fn of_plan(state: &State, known: &[Known], now: domain::UnixMs, reasons: &mut Ve
         reasons.push((Verdict::Error, text));
     }
     let overdue = plan.phase == Phase::Closed
-        && consensus::follow::rollover_due(plan, state).is_some_and(|due| due <= now);
+        && consensus::cluster::session::reconcile::rollover_due(plan, state)
+            .is_some_and(|due| due <= now);
     if overdue {
         let text = format!(
             "the rollover of {id} is overdue: run tidemark session rollover {id} to see what \
@@ -421,8 +424,8 @@ fn of_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut Ve
 mod tests {
     use domain::{CentreName, ClusterId, Digest, Digests, LogId};
 
-    use super::super::heard::{Heard, differing_from};
     use super::*;
+    use crate::edge::monitor::heard::{Heard, differing_from};
 
     fn node(id: u64, runs_as: u64, epoch: u64) -> Known {
         let west = CentreName::parse("west").unwrap();

@@ -10,18 +10,19 @@ use proto::operator::v1::Verdict;
 
 use super::super::session;
 use super::current::{self, Current, Open};
-use super::heard::{self, Known, differing};
 use super::reasons::{self, is_contested};
-use super::{outlook, tally, waiting};
+use super::{outlook, waiting};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::request::Ask;
+use crate::edge::monitor::heard::{self, Known, differing};
+use crate::edge::monitor::tally;
+use crate::edge::request::RpcCall;
 use crate::rpc::audit;
 
 pub(super) async fn status(
     edge: &Edge,
-    _ask: Ask<operator::GetStatusRequest>,
+    _ask: RpcCall<operator::GetStatusRequest>,
 ) -> Result<operator::GetStatusResponse, Refusal> {
     heard::refresh(edge).await;
     let node = edge.node();
@@ -31,7 +32,7 @@ pub(super) async fn status(
     let known = heard::nodes(edge);
     let differing = differing(edge, &known);
     let current = Current::of(edge, &state, &known);
-    let superseded = edge.superseded();
+    let superseded = edge.router().superseded();
     let rollover = rollover(edge, &state).await;
     let reasons = reasons::all(edge, &state, &known, &differing);
     let verdict = reasons.first().map_or(Verdict::Ok, |(verdict, _)| *verdict);
@@ -76,7 +77,7 @@ pub(super) async fn status(
                 session.serving &= current.open == Open::Served;
                 Some(session)
             }),
-        refused_outside_session_count: edge.refused_outside_session(),
+        refused_outside_session_count: edge.router().refused_outside_session(),
         rules_version: state.header().rules_version,
         rollover,
         digests_differ: !differing.is_empty(),
@@ -85,7 +86,11 @@ pub(super) async fn status(
         mail_delivery: Some(edge.parts().outbox.stats().status()),
         pending_acts: waiting::pending_acts(edge, &state, now),
         held_count: waiting::held_count(&state),
-        sealed_epoch: node.standing().releasable().map_or(0, |seal| seal.epoch),
+        sealed_epoch: node
+            .failover()
+            .standing()
+            .releasable()
+            .map_or(0, |seal| seal.epoch),
         // A line that stands still knows no more of what another centre has.
         promotion: match &superseded {
             None => outlook::of(&centres, &state, &known, is_contested(node)),
@@ -97,7 +102,7 @@ pub(super) async fn status(
 }
 
 fn backup(node: &consensus::Node) -> operator::BackupStatus {
-    let known = node.backups();
+    let known = node.audit().backups();
     operator::BackupStatus {
         last_time: known.last.map(convert::time),
         line_time: known.began.map(convert::time),
@@ -119,7 +124,8 @@ async fn rollover(edge: &Edge, state: &State) -> Option<operator::RolloverStatus
     };
     Some(operator::RolloverStatus {
         session: id.to_string(),
-        due_time: consensus::follow::rollover_due(plan, state).map(convert::time),
+        due_time: consensus::cluster::session::reconcile::rollover_due(plan, state)
+            .map(convert::time),
         forgotten_count: counts.map(|counts| counts.changes),
         forgotten_account_count: counts.map(|counts| counts.accounts),
         must_repeat_count: counts.map(|counts| counts.repeats),

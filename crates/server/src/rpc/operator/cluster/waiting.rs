@@ -46,7 +46,7 @@ pub(super) fn pending_acts(edge: &Edge, state: &State, now: UnixMs) -> Vec<opera
         expire_time: Some(convert::time(proposal.ends_at)),
     });
     // The promotion may have been finished or released through another node.
-    let is_frozen = edge.node().standing().releasable().is_some();
+    let is_frozen = edge.node().failover().standing().releasable().is_some();
     let signed = edge.waiting().read().filter(|_| is_frozen);
     let promotion = signed.and_then(|(terms, by)| {
         let ends_at = by.values().map(|given| given.statement.expires_at).max();

@@ -8,20 +8,19 @@ use proto::operator::v1 as operator;
 
 use super::{read_session, shown};
 use crate::convert::status::Refusal;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
-use crate::edge::{Edge, Validity};
-use crate::rpc::admin::account::reason;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
+use crate::edge::{Edge, WriteMode};
 
 pub(super) async fn abandon(
     edge: &Edge,
-    ask: Ask<operator::AbandonSessionRequest>,
+    ask: RpcCall<operator::AbandonSessionRequest>,
 ) -> Result<operator::AbandonSessionResponse, Refusal> {
     let key = ask.key(&ask.body.request_id, edge.keyring())?;
     let session = read_session(&ask.body.session)?;
-    let reason = reason(&ask, &ask.body.reason)?;
-    let validity = Validity::of(ask.body.validate_only);
-    let line = edge.line(&ask)?;
+    let reason = ask.reason(&ask.body.reason)?;
+    let validity = WriteMode::from_flag(ask.body.validate_only);
+    let line = edge.router().line(&ask)?;
     let command = |refused: Vec<NodeId>| {
         domain::Command::Session(Command::Abandon {
             session: session.clone(),
@@ -35,19 +34,20 @@ pub(super) async fn abandon(
             // A refusal to start is permanent, so validate the command before requesting one.
             let voters = voters(edge, plan);
             let judged = (&line, state.clone());
-            edge.judge(&ask, judged, Some(key), command(voters.clone()))?;
+            edge.validate(&ask, judged, Some(key), command(voters.clone()))?;
             check_not_running(edge, &session, &voters)?;
             match validity {
-                Validity::CarryOut => edge.node().collect_refusals(&session).await,
+                WriteMode::Commit => edge.node().evidence().collect_refusals(&session).await,
                 // Assume that every voter would refuse.
-                Validity::ValidateOnly => voters,
+                WriteMode::ValidateOnly => voters,
             }
         }
         Some(_) | None => Vec::new(),
     };
-    if validity == Validity::ValidateOnly {
-        edge.note_read(&ask, &state, Read::of("validate only".to_owned(), 1))?;
-        edge.judge(&ask, (&line, state), Some(key), command(refused))?;
+    if validity == WriteMode::ValidateOnly {
+        edge.reads()
+            .record(&ask, &state, ReadRecord::new("validate only".to_owned(), 1))?;
+        edge.validate(&ask, (&line, state), Some(key), command(refused))?;
         return Ok(operator::AbandonSessionResponse {
             session: shown(edge, &session),
             refused_node_ids: Vec::new(),
@@ -79,11 +79,13 @@ fn check_not_running(edge: &Edge, session: &SessionId, voters: &[NodeId]) -> Res
         let known: Vec<LineRef> = if node == edge.node().id() {
             runs_here().into_iter().collect()
         } else {
-            let heard = edge.node().heard().from(node);
+            let heard = edge.node().monitor().heard().from(node);
             heard
                 .into_iter()
                 .flat_map(|(_, status)| status.lines)
-                .filter_map(|line| consensus::wire::read_line_ref(line.line).ok())
+                .filter_map(|line| {
+                    consensus::replication::transport::wire::read_line_ref(line.line).ok()
+                })
                 .collect()
         };
         known.iter().any(|line| match &line.line {

@@ -1,7 +1,7 @@
 //! Reports a session's evidence: its discarded changes, and the items that needed an answer.
 
-use consensus::follow::Wanted;
-use consensus::node;
+use consensus::cluster::node;
+use consensus::cluster::session::reconcile::EvidenceGoal;
 use domain::Rejection;
 use domain::audit::{Repeat, Row};
 use domain::primitives::id::SessionId;
@@ -14,8 +14,8 @@ use crate::convert;
 use crate::convert::plan;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
 
 /// How long a report waits for evidence that the main line does not hold yet.
 const GATHER_MAX: Duration = Duration::from_secs(3);
@@ -26,14 +26,14 @@ const PAGE_MAX: usize = 5_000;
 
 pub(super) async fn evidence(
     edge: &Edge,
-    ask: Ask<operator::GetEvidenceRequest>,
+    ask: RpcCall<operator::GetEvidenceRequest>,
 ) -> Result<operator::GetEvidenceResponse, Refusal> {
     let session = read_session(&ask.body.session)?;
     let page = Page::read(ask.body.page_size, &ask.body.page_token)?;
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     let evidence = evidence_of(edge, &session, &page).await?;
-    let read = Read::of(session.to_string(), evidence.forgotten.len());
-    edge.note_read(&ask, &state, read)?;
+    let read = ReadRecord::new(session.to_string(), evidence.forgotten.len());
+    edge.reads().record(&ask, &state, read)?;
     Ok(operator::GetEvidenceResponse {
         evidence: Some(evidence),
     })
@@ -74,7 +74,10 @@ pub(super) async fn evidence_of(
             // The branch closes a moment after the main line's plan does.
             let deadline = Instant::now() + GATHER_MAX;
             let node = edge.node();
-            let gathered = node.gather_by(session, Wanted::Evidence, deadline).await;
+            let gathered = node
+                .evidence()
+                .gather_by(session, EvidenceGoal::Evidence, deadline)
+                .await;
             Some(gathered.map_err(|error| not_gathered(&error))?.evidence)
         }
         (None, Phase::Opening | Phase::Open) => {
@@ -111,7 +114,7 @@ pub(super) async fn evidence_of(
 
 /// Explains why an abandoned session has no finalised evidence.
 async fn why_not_finalised(edge: &Edge, session: &SessionId) -> String {
-    match tokio::time::timeout(GATHER_MAX, edge.node().gather(session)).await {
+    match tokio::time::timeout(GATHER_MAX, edge.node().evidence().gather(session)).await {
         Ok(Ok(_)) => {
             "the branch's evidence is available but not finalised; run tidemark session rollover"
                 .into()
@@ -235,12 +238,13 @@ pub(super) async fn forgotten(
 ) -> Result<DiscardedChanges, Refusal> {
     let branch = edge
         .node()
+        .branches()
         .branch_reference(&evidence.session, evidence.genesis);
     let end = evidence.audit.sequence;
     let mut at = page.from.max(evidence.audit_from);
     let mut found = DiscardedChanges::default();
     while at < end {
-        let rows = edge.node().closed_branch_rows(&branch, at).await;
+        let rows = edge.node().audit().closed_branch_rows(&branch, at).await;
         let rows = rows.map_err(|error| not_gathered(&error))?;
         let Some(last) = rows.last() else { break };
         at = last.sequence.saturating_add(1);

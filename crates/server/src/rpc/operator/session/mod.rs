@@ -12,17 +12,16 @@ use domain::{Actor, LineId, Rejection, State};
 use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 use proto::operator::v1::session_service_server::SessionService;
-use tonic::{Request, Response, Status};
 
 use super::cluster::checks;
 use crate::convert;
 use crate::convert::plan;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::approvals::{self, Call};
-use crate::edge::request::Ask;
-use crate::edge::{Edge, Validity};
-use crate::rpc::answered;
-use crate::transport::identity::Caller;
+use crate::edge::approvals::{self, approval_request};
+use crate::edge::request::RpcCall;
+use crate::edge::{Edge, WriteMode};
+use crate::identity::Caller;
+use crate::rpc::service;
 
 mod abandon;
 mod evidence;
@@ -34,79 +33,23 @@ const PAGE_MAX: usize = 500;
 /// Sessions are listed this far before and after now.
 const LISTED_MS: u64 = 35 * 24 * 3_600_000;
 
-type Answered<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl SessionService for Edge {
-    async fn approve_plan(
-        &self,
-        request: Request<operator::ApprovePlanRequest>,
-    ) -> Answered<operator::ApprovePlanResponse> {
-        answered!(self, request, approve)
-    }
-
-    async fn open_session(
-        &self,
-        request: Request<operator::OpenSessionRequest>,
-    ) -> Answered<operator::OpenSessionResponse> {
-        answered!(self, request, open)
-    }
-
-    async fn open_unplanned(
-        &self,
-        request: Request<operator::OpenUnplannedRequest>,
-    ) -> Answered<operator::OpenUnplannedResponse> {
-        answered!(self, request, unplanned::open)
-    }
-
-    async fn close_session(
-        &self,
-        request: Request<operator::CloseSessionRequest>,
-    ) -> Answered<operator::CloseSessionResponse> {
-        answered!(self, request, close)
-    }
-
-    async fn abandon_session(
-        &self,
-        request: Request<operator::AbandonSessionRequest>,
-    ) -> Answered<operator::AbandonSessionResponse> {
-        answered!(self, request, abandon::abandon)
-    }
-
-    async fn preview_rollover(
-        &self,
-        request: Request<operator::PreviewRolloverRequest>,
-    ) -> Answered<operator::PreviewRolloverResponse> {
-        answered!(self, request, rollover::preview)
-    }
-
-    async fn roll_over(
-        &self,
-        request: Request<operator::RollOverRequest>,
-    ) -> Answered<operator::RollOverResponse> {
-        answered!(self, request, rollover::roll_over)
-    }
-
-    async fn answer_holds(
-        &self,
-        request: Request<operator::AnswerHoldsRequest>,
-    ) -> Answered<operator::AnswerHoldsResponse> {
-        answered!(self, request, rollover::answer_holds)
-    }
-
-    async fn get_evidence(
-        &self,
-        request: Request<operator::GetEvidenceRequest>,
-    ) -> Answered<operator::GetEvidenceResponse> {
-        answered!(self, request, evidence::evidence)
-    }
-
-    async fn list_sessions(
-        &self,
-        request: Request<operator::ListSessionsRequest>,
-    ) -> Answered<operator::ListSessionsResponse> {
-        answered!(self, request, list)
-    }
+service! {
+    impl SessionService;
+    fn approve_plan(operator::ApprovePlanRequest) -> operator::ApprovePlanResponse = approve;
+    fn open_session(operator::OpenSessionRequest) -> operator::OpenSessionResponse = open;
+    fn open_unplanned(operator::OpenUnplannedRequest)
+        -> operator::OpenUnplannedResponse = unplanned::open;
+    fn close_session(operator::CloseSessionRequest) -> operator::CloseSessionResponse = close;
+    fn abandon_session(operator::AbandonSessionRequest)
+        -> operator::AbandonSessionResponse = abandon::abandon;
+    fn preview_rollover(operator::PreviewRolloverRequest)
+        -> operator::PreviewRolloverResponse = rollover::preview;
+    fn roll_over(operator::RollOverRequest) -> operator::RollOverResponse = rollover::roll_over;
+    fn answer_holds(operator::AnswerHoldsRequest)
+        -> operator::AnswerHoldsResponse = rollover::answer_holds;
+    fn get_evidence(operator::GetEvidenceRequest)
+        -> operator::GetEvidenceResponse = evidence::evidence;
+    fn list_sessions(operator::ListSessionsRequest) -> operator::ListSessionsResponse = list;
 }
 
 fn read_session(text: &str) -> Result<SessionId, Refusal> {
@@ -140,14 +83,10 @@ pub(super) fn branch_state(edge: &Edge, id: &SessionId) -> Option<Arc<State>> {
 
 async fn approve(
     edge: &Edge,
-    ask: Ask<operator::ApprovePlanRequest>,
+    ask: RpcCall<operator::ApprovePlanRequest>,
 ) -> Result<operator::ApprovePlanResponse, Refusal> {
     let body = &ask.body;
-    let unsigned = operator::ApprovePlanRequest {
-        approval: None,
-        ..body.clone()
-    };
-    let key = ask.key_of(&body.request_id, &unsigned, edge.keyring())?;
+    let call = approval_request!(edge, ask)?;
     let session = read_session(&body.session)?;
     let act = match operator::PlanAct::try_from(body.act) {
         Ok(operator::PlanAct::Open) => Act::Open(session),
@@ -161,11 +100,6 @@ async fn approve(
     };
     let plan = convert::read_digest(&body.plan_digest, "plan_digest")?;
     let command = domain::Command::Session(Command::Approve { act, plan });
-    let call = Call {
-        key,
-        approval: body.approval.as_ref(),
-        validity: Validity::of(body.validate_only),
-    };
     let (approval_count, needed_count) = approvals::approve(edge, &ask, call, command).await?;
     Ok(operator::ApprovePlanResponse {
         approval_count,
@@ -175,23 +109,23 @@ async fn approve(
 
 async fn open(
     edge: &Edge,
-    ask: Ask<operator::OpenSessionRequest>,
+    ask: RpcCall<operator::OpenSessionRequest>,
 ) -> Result<operator::OpenSessionResponse, Refusal> {
     let key = ask.key(&ask.body.request_id, edge.keyring())?;
     let session = read_session(&ask.body.session)?;
     let is_known = edge.node().main().state().plan(&session).is_some();
-    if !is_known && edge.node().is_ordered(&session) {
+    if !is_known && edge.node().unplanned().is_ordered(&session) {
         return Err(Refusal::AlreadyOpen { session });
     }
-    let line = edge.line(&ask)?;
+    let line = edge.router().line(&ask)?;
     let command = domain::Command::Session(Command::Open {
         session: session.clone(),
     });
-    let validity = Validity::of(ask.body.validate_only);
+    let validity = WriteMode::from_flag(ask.body.validate_only);
     if !is_known {
         check_centre_quorum(edge, &line.state(), &session).await?;
     }
-    edge.propose_or_judge(&ask, &line, (Some(key), validity), command)
+    edge.propose_or_validate(&ask, &line, (Some(key), validity), command)
         .await
         .map_err(|refusal| already_open(refusal, &session))?;
     let state = line.state();
@@ -233,11 +167,11 @@ fn already_open(refusal: Refusal, session: &SessionId) -> Refusal {
 /// Closes the session on its own line. On a branch this is the last entry, and the main line follows.
 async fn close(
     edge: &Edge,
-    ask: Ask<operator::CloseSessionRequest>,
+    ask: RpcCall<operator::CloseSessionRequest>,
 ) -> Result<operator::CloseSessionResponse, Refusal> {
     let key = ask.key(&ask.body.request_id, edge.keyring())?;
     let session = read_session(&ask.body.session)?;
-    let line = match edge.line(&ask) {
+    let line = match edge.router().line(&ask) {
         // While the branch does not serve, close the plan on the main line; the branch follows.
         Err(refusal) if is_paused_for(&refusal, &session) => edge.node().main(),
         found => found?,
@@ -248,8 +182,8 @@ async fn close(
         })
     };
     if ask.body.validate_only {
-        let request = (Some(key), Validity::ValidateOnly);
-        edge.propose_or_judge(&ask, &line, request, command())
+        let request = (Some(key), WriteMode::ValidateOnly);
+        edge.propose_or_validate(&ask, &line, request, command())
             .await?;
         return Ok(operator::CloseSessionResponse {
             closed_log_id: None,
@@ -285,7 +219,7 @@ async fn close(
 /// Charges a script's close to its grant on the main line, unless the branch would reject the close.
 async fn count_run(
     edge: &Edge,
-    ask: &Ask<operator::CloseSessionRequest>,
+    ask: &RpcCall<operator::CloseSessionRequest>,
     line: &Line,
     key: Key,
     close: domain::Command,
@@ -297,7 +231,7 @@ async fn count_run(
         return Ok(());
     };
     let state = line.read_state().await?;
-    edge.judge(ask, (line, state), Some(key), close)?;
+    edge.validate(ask, (line, state), Some(key), close)?;
     let run = domain::Command::Script(script::Command::Run {
         session,
         deed: script::Deed::Close,
@@ -317,7 +251,7 @@ fn is_paused_for(refusal: &Refusal, named: &SessionId) -> bool {
 /// Lists the timetable's sessions around today, and every session that was opened.
 async fn list(
     edge: &Edge,
-    ask: Ask<operator::ListSessionsRequest>,
+    ask: RpcCall<operator::ListSessionsRequest>,
 ) -> Result<operator::ListSessionsResponse, Refusal> {
     let size = convert::page_size(ask.body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
     let after: usize = match ask.body.page_token.as_str() {
@@ -329,7 +263,7 @@ async fn list(
             )
         })?,
     };
-    let state = edge.look(&ask).await.state;
+    let state = edge.router().view_main(&ask).await.state;
     let main = edge.node().main();
     let Some(primary) = state.primary() else {
         return Ok(operator::ListSessionsResponse::default());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use consensus::Line;
-use consensus::follow::Wanted;
+use consensus::cluster::session::reconcile::EvidenceGoal;
 use domain::apply::request::Key;
 use domain::audit::Repeat;
 use domain::auth::factor::Method;
@@ -21,8 +21,8 @@ use super::evidence::{Page, count, evidence_of, forgotten, item, not_gathered, r
 use super::{read_session, shown};
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::read_log::Read;
-use crate::edge::request::{Ask, check_shown};
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::{RpcCall, check_shown};
 
 /// Longest wait for the branch's records to be durable in both centres.
 const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -31,22 +31,23 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 pub(super) async fn preview(
     edge: &Edge,
-    ask: Ask<operator::PreviewRolloverRequest>,
+    ask: RpcCall<operator::PreviewRolloverRequest>,
 ) -> Result<operator::PreviewRolloverResponse, Refusal> {
     let session = read_session(&ask.body.session)?;
     let page = Page::read(ask.body.page_size, &ask.body.page_token)?;
-    let (_, state) = edge.fresh(&ask).await?;
+    let (_, state) = edge.router().read_latest(&ask).await?;
     check_closed(&state, &session)?;
     let gathered = edge
         .node()
-        .gather_by(&session, Wanted::Evidence, gather_deadline(&ask))
+        .evidence()
+        .gather_by(&session, EvidenceGoal::Evidence, gather_deadline(&ask))
         .await;
     let evidence = gathered.map_err(|error| not_gathered(&error))?.evidence;
     let day = state.plan(&session).map(|plan| plan.session.day);
     let next = day.and_then(|day| state.calendar().next_business_day(day));
     let found = forgotten(edge, &evidence, &page).await?;
-    let read = Read::of(session.to_string(), found.changes.len());
-    edge.note_read(&ask, &state, read)?;
+    let read = ReadRecord::new(session.to_string(), found.changes.len());
+    edge.reads().record(&ask, &state, read)?;
     Ok(operator::PreviewRolloverResponse {
         forgotten: found.changes,
         next_page_token: found.next_page_token,
@@ -124,13 +125,13 @@ fn read_answers(
 /// Validates the command before any item is repeated, so that a rejected command changes nothing.
 async fn may_repeat<B>(
     edge: &Edge,
-    ask: &Ask<B>,
+    ask: &RpcCall<B>,
     line: &Line,
     key: Key,
     command: domain::Command,
 ) -> Result<(), Refusal> {
     let state = line.read_state().await?;
-    match edge.judge(ask, (line, state), Some(key), command) {
+    match edge.validate(ask, (line, state), Some(key), command) {
         Ok(_)
         | Err(Refusal::Rejected {
             rejection: Rejection::NotRepeated { .. },
@@ -200,7 +201,7 @@ fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Ve
 /// Repeats the chosen items on the main line. Skips those that are in effect or were superseded.
 async fn repeat<B>(
     edge: &Edge,
-    ask: &Ask<B>,
+    ask: &RpcCall<B>,
     (evidence, items): (&Evidence, &[MustRepeat]),
     replies: &BTreeMap<u64, Reply>,
 ) -> Result<(), Refusal> {
@@ -235,7 +236,7 @@ async fn repeat<B>(
 }
 
 /// When to stop waiting for the branch's records: early enough for the caller to get a response.
-fn gather_deadline<B>(ask: &Ask<B>) -> Instant {
+fn gather_deadline<B>(ask: &RpcCall<B>) -> Instant {
     let now = Instant::now();
     let wait = ask.deadline.map_or(WAIT_MAX, |deadline| {
         let left = deadline.saturating_duration_since(now);
@@ -270,26 +271,27 @@ fn missing_at(edge: &Edge, durable_at: &[NodeId]) -> String {
 
 pub(super) async fn roll_over(
     edge: &Edge,
-    ask: Ask<operator::RollOverRequest>,
+    ask: RpcCall<operator::RollOverRequest>,
 ) -> Result<operator::RollOverResponse, Refusal> {
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
     let session = read_session(&body.session)?;
     let replies = read_answers(&body.answers, ask.reason.as_deref())?;
     check_shown("accept_gap", &body.accept_gap)?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     if state.plan(&session).is_some_and(is_finalised) {
         return rolled_over(edge, &session, true).await;
     }
     check_closed(&state, &session)?;
     // A caller who accepts the gap does not wait for replication.
     let wanted = if body.accept_gap.is_empty() {
-        Wanted::InBothCentres
+        EvidenceGoal::InBothCentres
     } else {
-        Wanted::Evidence
+        EvidenceGoal::Evidence
     };
     let gathered = edge
         .node()
+        .evidence()
         .gather_by(&session, wanted, gather_deadline(&ask))
         .await;
     let gathered = gathered.map_err(|error| not_gathered(&error))?;
@@ -316,7 +318,8 @@ pub(super) async fn roll_over(
         });
     }
     if body.validate_only {
-        edge.note_read(&ask, &state, Read::of("validate only".to_owned(), 1))?;
+        edge.reads()
+            .record(&ask, &state, ReadRecord::new("validate only".to_owned(), 1))?;
         return Ok(operator::RollOverResponse::default());
     }
     repeat(edge, &ask, (&evidence, &evidence.must_repeat), &replies).await?;
@@ -349,12 +352,12 @@ async fn rolled_over(
 
 pub(super) async fn answer_holds(
     edge: &Edge,
-    ask: Ask<operator::AnswerHoldsRequest>,
+    ask: RpcCall<operator::AnswerHoldsRequest>,
 ) -> Result<operator::AnswerHoldsResponse, Refusal> {
     let key = ask.key(&ask.body.request_id, edge.keyring())?;
     let session = read_session(&ask.body.session)?;
     let replies = read_answers(&ask.body.answers, ask.reason.as_deref())?;
-    let (line, state) = edge.fresh(&ask).await?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
     let held = state.plan(&session).and_then(held);
     let command = domain::Command::Session(Command::AnswerHolds {
         session,
@@ -362,7 +365,8 @@ pub(super) async fn answer_holds(
     });
     may_repeat(edge, &ask, &line, key, command.clone()).await?;
     if ask.body.validate_only {
-        edge.note_read(&ask, &state, Read::of("validate only".to_owned(), 1))?;
+        edge.reads()
+            .record(&ask, &state, ReadRecord::new("validate only".to_owned(), 1))?;
         return Ok(operator::AnswerHoldsResponse {});
     }
     if let Some((evidence, held)) = &held {

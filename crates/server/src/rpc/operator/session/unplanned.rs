@@ -1,8 +1,8 @@
 //! Opens a session at the secondary while the primary is unreachable (R41), and reports on such
 //! sessions. Opening does not need the main line.
 
-use consensus::unplanned::Wanted;
-use domain::schedule::session::unplanned::{Found, Unplanned, Used};
+use consensus::cluster::session::unplanned::OpenRequest;
+use domain::schedule::session::unplanned::{BoundaryOutcome, Unplanned, Used};
 use domain::{Rejection, SessionId, State};
 use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
@@ -13,10 +13,9 @@ use crate::convert;
 use crate::convert::plan;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::read_log::Read;
-use crate::edge::request::Ask;
-use crate::rpc::admin::account::reason;
-use crate::transport::identity::Caller;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
+use crate::identity::Caller;
 
 /// How long the response waits for the branch to start.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) async fn open(
     edge: &Edge,
-    ask: Ask<operator::OpenUnplannedRequest>,
+    ask: RpcCall<operator::OpenUnplannedRequest>,
 ) -> Result<operator::OpenUnplannedResponse, Refusal> {
     let session = read_session(&ask.body.session)?;
     let node = edge.node();
@@ -39,19 +38,19 @@ pub(super) async fn open(
             return Err(rejected(Rejection::NotAllowed));
         }
     };
-    let reason = reason(&ask, &ask.body.reason)?;
+    let reason = ask.reason(&ask.body.reason)?;
     if reason.is_empty() {
         return Err(Refusal::malformed(
             Field::Required("reason"),
             "the reason for opening without the primary",
         ));
     }
-    if node.order(&session).is_some() || state.plan(&session).is_some() {
+    if node.order_store().order(&session).is_some() || state.plan(&session).is_some() {
         return Err(Refusal::AlreadyOpen { session });
     }
-    let (planned, _) = state
-        .may_open_unplanned(edge.now(&state), &by, &session)
-        .map_err(rejected)?;
+    let (planned, _) =
+        domain::schedule::session::may_open_unplanned(&state, edge.now(&state), &by, &session)
+            .map_err(rejected)?;
     if !node.is_at(&planned.centre) {
         return Err(Refusal::NotOpened {
             why: format!(
@@ -60,7 +59,7 @@ pub(super) async fn open(
             ),
         });
     }
-    let (heard, answers) = node.primary_heard();
+    let (heard, answers) = node.monitor().primary_heard();
     if answers && let Some(primary) = state.primary() {
         return Err(Refusal::PrimaryAnswers {
             centre: primary.name.clone(),
@@ -68,18 +67,19 @@ pub(super) async fn open(
         });
     }
     if ask.body.validate_only {
-        edge.note_read(&ask, &state, Read::of("validate only".to_owned(), 1))?;
+        edge.reads()
+            .record(&ask, &state, ReadRecord::new("validate only".to_owned(), 1))?;
         return Ok(operator::OpenUnplannedResponse {
             session: shown(edge, &session),
         });
     }
-    let wanted = Wanted {
+    let wanted = OpenRequest {
         session: session.clone(),
         by,
         reason,
         at: edge.now(&state),
     };
-    let opened = Box::pin(node.open_unplanned(&wanted)).await;
+    let opened = Box::pin(node.unplanned().open_unplanned(&wanted)).await;
     opened.map_err(|error| Refusal::NotOpened {
         why: error.to_string(),
     })?;
@@ -103,7 +103,7 @@ async fn begun(edge: &Edge, session: &SessionId) {
 fn opening(edge: &Edge, state: &State, id: &SessionId) -> Option<Unplanned> {
     let known = state.plan(id).and_then(|plan| plan.unplanned.as_deref());
     known.cloned().or_else(|| {
-        let order = edge.node().order(id)?;
+        let order = edge.node().order_store().order(id)?;
         Some(Unplanned { order, found: None })
     })
 }
@@ -131,8 +131,8 @@ fn message(unplanned: &Unplanned) -> operator::UnplannedOpening {
     let order = &unplanned.order;
     let finding = match unplanned.found {
         None => operator::BoundaryFinding::Unspecified,
-        Some(Found::OnMainLine) => operator::BoundaryFinding::OnMainLine,
-        Some(Found::NotOnMainLine { .. }) => operator::BoundaryFinding::NotOnMainLine,
+        Some(BoundaryOutcome::OnMainLine) => operator::BoundaryFinding::OnMainLine,
+        Some(BoundaryOutcome::NotOnMainLine { .. }) => operator::BoundaryFinding::NotOnMainLine,
     };
     operator::UnplannedOpening {
         actor: order.by.to_string(),
@@ -166,7 +166,7 @@ fn change(used: &Used) -> operator::Change {
 
 /// Status warnings for unplanned sessions that are not rolled over yet.
 pub(in crate::rpc) fn reasons(edge: &Edge, state: &State) -> Vec<(Verdict, String)> {
-    let orders = edge.node().orders().into_iter();
+    let orders = edge.node().order_store().orders().into_iter();
     let unknown = orders
         .filter(|order| state.plan(&order.session.id).is_none())
         .map(|order| Unplanned { order, found: None });
@@ -186,8 +186,8 @@ fn text(unplanned: &Unplanned) -> String {
         .map(|since| format!("; it lacks the writes that the primary acknowledged since {since}"));
     let found = match unplanned.found {
         None => "the main line does not know of it yet".to_owned(),
-        Some(Found::OnMainLine) => "boundary on the main line".to_owned(),
-        Some(Found::NotOnMainLine { from }) => format!(
+        Some(BoundaryOutcome::OnMainLine) => "boundary on the main line".to_owned(),
+        Some(BoundaryOutcome::NotOnMainLine { from }) => format!(
             "boundary not on the main line from entry {from} on: tidemark session report {} lists \
              the lost changes",
             order.session.id

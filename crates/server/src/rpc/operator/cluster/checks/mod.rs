@@ -1,11 +1,11 @@
 //! Pre-checks for a switchover. All of them run, so the operator sees every problem at once.
 
-use consensus::clockwatch::AHEAD_MS_MAX;
+use consensus::runtime::clock::AHEAD_MS_MAX;
 use domain::{CentreName, LineId, Rejection, State, UnixMs};
 use proto::operator::v1::{Check, Verdict};
 
-use super::heard::{self, Known, differing};
 use crate::edge::Edge;
+use crate::edge::monitor::heard::{self, Known, differing};
 
 /// Entries that a node of the other centre may lack.
 const LAG_MAX: u64 = 1_000;
@@ -53,7 +53,7 @@ pub(in crate::rpc) async fn before_switchover(
 
 /// What is known of the nodes, each asked anew.
 async fn asked_anew(edge: &Edge) -> Vec<Known> {
-    let answered = edge.node().hear().await;
+    let answered = edge.node().monitor().hear().await;
     let mut known = heard::nodes(edge);
     let silent = |node: &&mut Known| node.id != edge.node().id() && !answered.contains(&node.id);
     for node in known.iter_mut().filter(silent) {
@@ -70,7 +70,7 @@ pub(in crate::rpc) async fn of_nodes(edge: &Edge, centre: &CentreName) -> Check 
 }
 
 fn plan(state: &State, to: &CentreName) -> Check {
-    let text = match state.may_switch(to) {
+    let text = match domain::topology::centre::may_switch(&state, to) {
         Ok(()) => return check("PLAN", Verdict::Ok, format!("{to} can become the primary")),
         Err(Rejection::AlreadySo) => {
             format!("{to} is already the primary, or is becoming the primary")

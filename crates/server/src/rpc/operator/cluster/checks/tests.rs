@@ -1,11 +1,11 @@
 //! Tests that each pre-check refuses on its own.
 
-use consensus::facts::{Certificate, Facts, Room};
+use consensus::cluster::monitor::facts::{Certificate, DiskSpace, Facts};
 use domain::{Digest, Digests, LineRef, LogId, NodeId};
 use proto::operator::v1::LineRole;
 
-use super::heard::{Heard, differing_from};
 use super::*;
+use crate::edge::monitor::heard::{Heard, differing_from};
 
 fn node(id: u64, facts: Facts, version: &str) -> Known {
     Known {
@@ -27,7 +27,7 @@ fn certificate(ends: u64) -> Facts {
 
 fn room(free_bytes: u64) -> Facts {
     Facts {
-        room: Some(Room {
+        room: Some(DiskSpace {
             free_bytes,
             total_bytes: 100,
         }),
@@ -139,7 +139,7 @@ fn a_node_that_trails_or_does_not_follow_refuses_the_switchover() {
 #[test]
 fn a_stalled_node_refuses_the_switchover_however_little_it_trails() {
     let nodes = [Known::example(1, 9), Known::example(2, 8)];
-    let tracker = super::super::progress::ProgressTracker::default();
+    let tracker = crate::edge::monitor::progress::ProgressTracker::default();
     let start = tokio::time::Instant::now();
     tracker.record(&nodes, None, start);
     tracker.record(&nodes, None, start + std::time::Duration::from_secs(7));

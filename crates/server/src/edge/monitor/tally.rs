@@ -31,10 +31,10 @@ pub(crate) struct Tally {
 
 /// The numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Counts {
-    pub(super) changes: u64,
-    pub(super) accounts: u64,
-    pub(super) repeats: u64,
+pub(crate) struct Counts {
+    pub(crate) changes: u64,
+    pub(crate) accounts: u64,
+    pub(crate) repeats: u64,
 }
 
 impl Tally {
@@ -76,7 +76,7 @@ impl Tally {
 }
 
 /// The branch counted up to now; none if nobody who has its rows can be asked.
-pub(super) async fn count(edge: &Edge, line: &LineRef, voters: &[NodeId]) -> Option<Counts> {
+pub(crate) async fn count(edge: &Edge, line: &LineRef, voters: &[NodeId]) -> Option<Counts> {
     let mut kept = edge.tally().lock().await;
     let tally = match kept.as_mut() {
         Some(tally) if tally.line == *line => tally,
@@ -96,13 +96,13 @@ async fn rows(edge: &Edge, line: &LineRef, from: u64, voters: &[NodeId]) -> Opti
     let node = edge.node();
     let page = usize::try_from(PAGE).unwrap_or(usize::MAX);
     // A trail that is being copied grows from its beginning.
-    if let Ok(rows) = node.audit_rows(line, from, page).await
+    if let Ok(rows) = node.audit().audit_rows(line, from, page).await
         && (!rows.is_empty() || node.line(line).is_ok())
     {
         return Some(rows);
     }
     for voter in voters.iter().filter(|voter| runs_at(edge, line, **voter)) {
-        let asked = node.fetch_audit(line, from, PAGE, *voter);
+        let asked = node.audit().fetch_audit(line, from, PAGE, *voter);
         if let Ok(Ok(rows)) = tokio::time::timeout(ANSWER_MAX, asked).await {
             return Some(rows);
         }
@@ -111,10 +111,12 @@ async fn rows(edge: &Edge, line: &LineRef, from: u64, voters: &[NodeId]) -> Opti
 }
 
 fn runs_at(edge: &Edge, line: &LineRef, node: NodeId) -> bool {
-    let heard = edge.node().heard().from(node);
+    let heard = edge.node().monitor().heard().from(node);
     let mut lines = heard.into_iter().flat_map(|(_, status)| status.lines);
     let is_branch = matches!(line.line, LineId::Branch { .. });
     is_branch
-        && lines
-            .any(|said| consensus::wire::read_line_ref(said.line).is_ok_and(|said| said == *line))
+        && lines.any(|said| {
+            consensus::replication::transport::wire::read_line_ref(said.line)
+                .is_ok_and(|said| said == *line)
+        })
 }

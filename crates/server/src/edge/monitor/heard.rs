@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use consensus::Line;
-use consensus::facts::{self, Facts, VERSION};
-use consensus::line::Role;
+use consensus::cluster::monitor::facts::{self, Facts, VERSION};
+use consensus::replication::line::Role;
 use domain::primitives::id::{CentreName, NodeId};
 use domain::topology::cluster::Centre;
 use domain::{Digest, Digests, LineRef, LogId};
@@ -24,49 +24,49 @@ const REFRESH_MAX: Duration = Duration::from_millis(300);
 const REFRESH_POLL: Duration = Duration::from_millis(2);
 
 /// A line at a node.
-pub(super) struct Heard {
-    pub(super) reference: LineRef,
-    pub(super) applied: Option<LogId>,
-    pub(super) digests: Option<Digests>,
-    pub(super) leader: Option<NodeId>,
-    pub(super) role: operator::LineRole,
-    pub(super) running: bool,
+pub(crate) struct Heard {
+    pub(crate) reference: LineRef,
+    pub(crate) applied: Option<LogId>,
+    pub(crate) digests: Option<Digests>,
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) role: operator::LineRole,
+    pub(crate) running: bool,
     /// The last entry in its log, committed or not.
-    pub(super) last_index: u64,
-    pub(super) voters: Vec<NodeId>,
+    pub(crate) last_index: u64,
+    pub(crate) voters: Vec<NodeId>,
     /// How far the line's clock is ahead of the node's, if that affects logins.
-    pub(super) clock_ahead_ms: Option<u64>,
+    pub(crate) clock_ahead_ms: Option<u64>,
 }
 
 /// A node, as it is known here.
-pub(super) struct Known {
-    pub(super) id: NodeId,
+pub(crate) struct Known {
+    pub(crate) id: NodeId,
     /// The id that the machine at its place has, by its own word.
-    pub(super) runs_as: NodeId,
+    pub(crate) runs_as: NodeId,
     /// Whether that machine has stopped for good, by its own word.
-    pub(super) is_fenced: bool,
+    pub(crate) is_fenced: bool,
     /// Whether it is frozen for a promotion. None for version 0.1.0, which does not report it.
-    pub(super) frozen: Option<bool>,
-    pub(super) clock_step_held_ms: Option<u64>,
-    pub(super) stalls: Vec<Lag>,
-    pub(super) centre: CentreName,
-    pub(super) address: String,
-    pub(super) heard_ms: Option<u64>,
-    pub(super) ahead_ms: Option<i64>,
-    pub(super) clock_is_off: bool,
+    pub(crate) frozen: Option<bool>,
+    pub(crate) clock_step_held_ms: Option<u64>,
+    pub(crate) stalls: Vec<Lag>,
+    pub(crate) centre: CentreName,
+    pub(crate) address: String,
+    pub(crate) heard_ms: Option<u64>,
+    pub(crate) ahead_ms: Option<i64>,
+    pub(crate) clock_is_off: bool,
     /// How old what it has of the main line is.
-    pub(super) canary_age_ms: Option<u64>,
+    pub(crate) canary_age_ms: Option<u64>,
     /// Empty if it was never heard.
-    pub(super) version: String,
+    pub(crate) version: String,
     /// Why it does not talk to this one, as it says.
-    pub(super) refusal: Option<String>,
-    pub(super) facts: Facts,
-    pub(super) lines: Vec<Heard>,
+    pub(crate) refusal: Option<String>,
+    pub(crate) facts: Facts,
+    pub(crate) lines: Vec<Heard>,
 }
 
 impl Known {
     /// A node that has said nothing yet.
-    pub(super) fn unheard(id: NodeId, centre: &CentreName) -> Self {
+    pub(crate) fn unheard(id: NodeId, centre: &CentreName) -> Self {
         Self {
             id,
             runs_as: id,
@@ -87,20 +87,20 @@ impl Known {
         }
     }
 
-    pub(super) fn is_reachable(&self) -> bool {
+    pub(crate) fn is_reachable(&self) -> bool {
         self.heard_ms
             .is_some_and(|ms| u128::from(ms) <= WORD_AGE_MAX.as_millis())
     }
 
-    pub(super) fn is_frozen(&self) -> bool {
+    pub(crate) fn is_frozen(&self) -> bool {
         self.frozen == Some(true)
     }
 
-    pub(super) fn line(&self, reference: &LineRef) -> Option<&Heard> {
+    pub(crate) fn line(&self, reference: &LineRef) -> Option<&Heard> {
         self.lines.iter().find(|line| line.reference == *reference)
     }
 
-    pub(super) fn message(&self) -> operator::NodeStatus {
+    pub(crate) fn message(&self) -> operator::NodeStatus {
         let (fence_hook, fence_hook_problem) = self.facts.fence_hook.told();
         operator::NodeStatus {
             node_id: self.id.0,
@@ -128,11 +128,11 @@ impl Known {
 }
 
 impl Heard {
-    pub(super) fn applied_index(&self) -> u64 {
+    pub(crate) fn applied_index(&self) -> u64 {
         self.applied.map_or(0, |at| at.index)
     }
 
-    pub(super) fn message(&self) -> operator::LineStatus {
+    pub(crate) fn message(&self) -> operator::LineStatus {
         operator::LineStatus {
             line: Some(convert::line_reference(&self.reference)),
             applied_log_id: self.applied.map(convert::log_id),
@@ -153,10 +153,10 @@ fn certificate(one: &facts::Certificate) -> operator::NodeCertificate {
 
 /// Polls the peers now, so that a status shows what the previous command did. The regular poll
 /// runs only once a second. Peers that have gone silent are not waited for.
-pub(super) async fn refresh(edge: &Edge) {
+pub(crate) async fn refresh(edge: &Edge) {
     let (node, began) = (edge.node(), Instant::now());
     let heard_within = |peer: NodeId, limit: Duration| {
-        let heard = node.heard().from(peer);
+        let heard = node.monitor().heard().from(peer);
         heard.is_some_and(|(ago, _)| ago <= limit)
     };
     let others = node.peers().others().into_iter().map(|peer| peer.node);
@@ -171,15 +171,15 @@ pub(super) async fn refresh(edge: &Edge) {
     };
     tokio::select! {
         biased;
-        _ = node.hear() => {}
+        _ = node.monitor().hear() => {}
         () = refreshed => {}
     }
 }
 
 /// All registered nodes, the primary's first.
-pub(super) fn nodes(edge: &Edge) -> Vec<Known> {
+pub(crate) fn nodes(edge: &Edge) -> Vec<Known> {
     let centres = edge.node().centres();
-    let canaries = edge.node().canaries();
+    let canaries = edge.node().monitor().canaries();
     centres
         .all()
         .flat_map(|centre| centre.nodes.iter().map(move |node| (centre, node)))
@@ -201,7 +201,7 @@ fn ms(of: &Duration) -> u64 {
 fn known(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Node) -> Known {
     let mut known = Known {
         address: node.address.clone(),
-        refusal: edge.node().heard().refusal(node.id),
+        refusal: edge.node().monitor().heard().refusal(node.id),
         ..Known::unheard(node.id, &centre.name)
     };
     let own = edge.node();
@@ -210,14 +210,14 @@ fn known(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Node) -
         known.ahead_ms = Some(0);
         known.clock_is_off = !own.clock_verdict().is_good();
         known.version = VERSION.to_owned();
-        known.facts = own.facts();
-        known.frozen = Some(own.standing().releasable().is_some());
+        known.facts = own.monitor().facts();
+        known.frozen = Some(own.failover().standing().releasable().is_some());
         known.clock_step_held_ms = own.clock_step_held_ms();
         known.lines = std::iter::once(&own.main())
             .chain(own.branch().as_ref())
             .map(|line| own_line(own, line))
             .collect();
-    } else if let Some((ago, said)) = own.heard().from(node.id) {
+    } else if let Some((ago, said)) = own.monitor().heard().from(node.id) {
         let ago_ms = ms(&ago);
         let then = own.base_time().minus(ago_ms).0;
         known.heard_ms = Some(ago_ms);
@@ -260,7 +260,7 @@ fn own_line(node: &consensus::Node, line: &Line) -> Heard {
         role,
         running,
         last_index: line.last_log_index().unwrap_or(0),
-        voters: line.membership().voters.into_iter().collect(),
+        voters: line.group().membership().voters.into_iter().collect(),
         clock_ahead_ms: node.line_clock_ahead_ms(line),
     }
 }
@@ -272,10 +272,12 @@ fn heard_line(line: peer::LineStatus) -> Option<Heard> {
         peer::LineRole::Learner => operator::LineRole::Learner,
         peer::LineRole::Unspecified => operator::LineRole::Unspecified,
     };
-    let digest = |bytes: &[u8]| consensus::wire::read_digest(bytes).ok();
+    let digest = |bytes: &[u8]| consensus::replication::transport::wire::read_digest(bytes).ok();
     Some(Heard {
-        reference: consensus::wire::read_line_ref(line.line).ok()?,
-        applied: line.applied.map(consensus::wire::read_log_id),
+        reference: consensus::replication::transport::wire::read_line_ref(line.line).ok()?,
+        applied: line
+            .applied
+            .map(consensus::replication::transport::wire::read_log_id),
         digests: line.digests.and_then(|digests| {
             Some(Digests {
                 account: digest(&digests.account)?,
@@ -292,7 +294,7 @@ fn heard_line(line: peer::LineStatus) -> Option<Heard> {
 }
 
 /// Nodes that have another digest than others at one entry of a line, and where.
-pub(super) fn differing(edge: &Edge, nodes: &[Known]) -> Vec<String> {
+pub(crate) fn differing(edge: &Edge, nodes: &[Known]) -> Vec<String> {
     let own = edge.node();
     differing_from(own.id(), nodes, |line, at| {
         own.line(line).ok()?.digests_at(at).map(|here| here.full)
@@ -300,7 +302,7 @@ pub(super) fn differing(edge: &Edge, nodes: &[Known]) -> Vec<String> {
 }
 
 /// The same, with what this node had at an entry that others have applied.
-pub(super) fn differing_from(
+pub(crate) fn differing_from(
     own: NodeId,
     nodes: &[Known],
     here: impl Fn(&LineRef, LogId) -> Option<Digest>,
@@ -337,7 +339,7 @@ pub(super) fn differing_from(
         .collect()
 }
 
-pub(super) fn listed(nodes: &[NodeId]) -> String {
+pub(crate) fn listed(nodes: &[NodeId]) -> String {
     let texts: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     texts.join(", ")
 }
@@ -346,7 +348,7 @@ pub(super) fn listed(nodes: &[NodeId]) -> String {
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 impl Known {
     /// A reachable node of `east` on a main line that node 1 leads and nodes 1 to 3 vote on.
-    pub(super) fn example(id: u64, applied: u64) -> Self {
+    pub(crate) fn example(id: u64, applied: u64) -> Self {
         let main = Heard {
             reference: LineRef {
                 cluster: domain::ClusterId([7; 16]),

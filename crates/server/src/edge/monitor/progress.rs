@@ -15,21 +15,20 @@ use proto::operator::v1 as operator;
 use tokio::time::Instant;
 
 use super::heard::{self, Heard, Known};
-use super::status::waiting;
 use crate::convert;
 use crate::edge::Edge;
 
 /// A node that stays behind for this long without applying an entry is stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
 /// A node that is further behind than this is still catching up.
-pub(super) const BEHIND_MAX: u64 = 1_000;
+pub(crate) const BEHIND_MAX: u64 = 1_000;
 const SAMPLE_EVERY: Duration = Duration::from_millis(500);
 
 /// A node that is behind on a line.
 #[derive(Debug, Clone)]
 pub(crate) struct Lag {
     node: NodeId,
-    pub(super) line: LineRef,
+    pub(crate) line: LineRef,
     applied: u64,
     /// How many entries it is behind.
     pub(crate) entries: u64,
@@ -56,7 +55,7 @@ impl Lag {
         self.node == node && self.line == *line && self.applied == applied
     }
 
-    pub(super) fn message(&self) -> operator::LineStall {
+    pub(crate) fn message(&self) -> operator::LineStall {
         operator::LineStall {
             line: Some(convert::line_reference(&self.line)),
             behind_count: self.entries,
@@ -75,7 +74,7 @@ impl ProgressTracker {
     }
 
     /// Records a sample. `open_session` names the branch that all its voters must be running.
-    pub(super) fn record(&self, nodes: &[Known], open_session: Option<&SessionId>, now: Instant) {
+    pub(crate) fn record(&self, nodes: &[Known], open_session: Option<&SessionId>, now: Instant) {
         let mut lags = self.lags();
         let mut current = Vec::new();
         for (leader, led) in leaders(nodes) {
@@ -110,7 +109,7 @@ impl ProgressTracker {
     }
 
     /// The lines on which a node is stalled. Progress since the last sample clears a stall.
-    pub(super) fn stalls(&self, node: &Known) -> Vec<Lag> {
+    pub(crate) fn stalls(&self, node: &Known) -> Vec<Lag> {
         let is_current = |lag: &Lag| {
             let applied = node.line(&lag.line).map_or(0, Heard::applied_index);
             node.is_reachable() && lag.is_at(node.id, &lag.line, applied)
@@ -175,7 +174,12 @@ pub(crate) async fn track(edge: Edge) {
     let mut stopping = edge.parts().stopping.clone();
     loop {
         let state = edge.node().main().state();
-        let open = waiting(&state).filter(|plan| plan.phase == Phase::Open);
+        let open = state
+            .header()
+            .fence
+            .as_ref()
+            .and_then(|id| state.plan(id))
+            .filter(|plan| plan.phase == Phase::Open);
         let open = open.map(|plan| &plan.session.id);
         edge.progress()
             .record(&heard::nodes(&edge), open, Instant::now());
