@@ -1,4 +1,4 @@
-//! Promotion: seal, read, assess, sign, fence, accept, go on (LINES.md, "Promotion"), and the
+//! Promotion: seal, read, assess, sign, fence, accept, go on (replication.md, "Promotion"), and the
 //! reinstatement's list.
 //!
 //! What may be claimed of the loss is computed by `domain::topology::promotion` itself.

@@ -1,4 +1,4 @@
-//! A session at the secondary: opening, branch, close, evidence, rollover (LINES.md, "The plan of a
+//! A session at the secondary: opening, branch, close, evidence, rollover (replication.md, "The plan of a
 //! session").
 
 use crate::line::{Phase, Said};

@@ -1,6 +1,6 @@
 //! Requests that are sent again: some marks are asked for under a request id, and once their line
 //! has given way to another one, somebody asks for them there under the same id, as a front end does
-//! that never heard an answer. Nothing may come of it (LINES.md, "Request ids").
+//! that never heard an answer. Nothing may come of it (replication.md, "Request ids").
 
 use consensus::simulated::dice;
 use consensus::{Line, Proposal};

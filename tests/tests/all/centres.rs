@@ -1,4 +1,4 @@
-//! The primary's role moves, planned and not (LINES.md, "Switchover", "Promotion"; I11, I12).
+//! The primary's role moves, planned and not (replication.md, "Switchover", "Promotion"; I11, I12).
 
 use client::{Endpoint, request};
 use domain::NodeId;

@@ -1,4 +1,4 @@
-//! A centre is lost for good in the middle of a drill, over the API (LINES.md, "A real disaster
+//! A centre is lost for good in the middle of a drill, over the API (replication.md, "A real disaster
 //! during a drill", "Abandon").
 #![allow(clippy::print_stdout, reason = "it says what it measured")]
 

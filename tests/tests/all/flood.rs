@@ -1,6 +1,6 @@
 //! A flood of logins, at what a password costs in service: it is shed with when to come again.
 //! Through one front end, the people of another log in meanwhile; on one account, or from one address
-//! on many, everybody else does, through the same front end too (LOGIN.md, "Login"). What an address
+//! on many, everybody else does, through the same front end too (accounts.md, "Login"). What an address
 //! asks beyond its allowance leaves nothing in the log.
 
 use std::collections::BTreeMap;

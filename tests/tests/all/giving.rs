@@ -1,5 +1,5 @@
 //! Who can give access over the API, tried by caller: no token alone, no operator alone, and nobody
-//! by a password that it chose (LOGIN.md, "Administration"; S24, S25, S34; R9).
+//! by a password that it chose (accounts.md, "Administration"; S24, S25, S34; R9).
 
 use proto::account::v1::AccountClass;
 use proto::admin::v1::change_act::Act;

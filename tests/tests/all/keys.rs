@@ -1,4 +1,4 @@
-//! Keys rotate online over six nodes: proved by every one, used, sealed anew, retired (LOGIN.md,
+//! Keys rotate online over six nodes: proved by every one, used, sealed anew, retired (accounts.md,
 //! "Keys"; S22, S39).
 
 use credential::keys::key_file::Purpose;

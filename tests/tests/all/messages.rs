@@ -77,7 +77,7 @@ async fn an_rpc_of_another_listener_is_unknown() {
         .unwrap_err();
     assert_eq!(refusal::reason(&refused).as_deref(), Some("UNKNOWN_RPC"));
 
-    // What there is to call is told to operators alone (LOGIN.md, "Who calls").
+    // What there is to call is told to operators alone (accounts.md, "Who calls").
     let reflected = async |door: &Endpoint| send(door, REFLECTION, LIST_SERVICES.to_vec()).await;
     reflected(&cluster.operators(1)[0]).await.unwrap();
     for door in [&cluster.front()[0], &cluster.back()[0]] {

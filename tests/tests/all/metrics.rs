@@ -1,4 +1,4 @@
-//! The figures that a node gives to a monitoring system (LINES.md, "Protection": degradations are
+//! The figures that a node gives to a monitoring system (replication.md, "Protection": degradations are
 //! counted).
 
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! The primary's role moves while people log in and change their passwords and operators enter
 //! firms. What those clients were answered is what is judged, not what the service says of itself
-//! (LINES.md, "Switchover", "Promotion", "Reinstate"; I11, I12).
+//! (replication.md, "Switchover", "Promotion", "Reinstate"; I11, I12).
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
 //! Two centres with a link between them that is cut: both ways, one way, again and again. People go
-//! on to log in at the primary, and are told whether it is protected (LINES.md, "Protection"); the
+//! on to log in at the primary, and are told whether it is protected (replication.md, "Protection"); the
 //! role moves, the other centre is promoted, the old primary comes back, and a drill is held.
 //!
 //! Needs network namespaces, so `scripts/netns test` runs it, where they are allowed.

@@ -1,4 +1,4 @@
-//! What a promotion claims of the loss, and which certificates it takes (LINES.md, "Promotion"; I11,
+//! What a promotion claims of the loss, and which certificates it takes (replication.md, "Promotion"; I11,
 //! S34).
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! What people and operators are told when the secondary centre confirms nothing (LINES.md,
+//! What people and operators are told when the secondary centre confirms nothing (replication.md,
 //! "Protection").
 
 use client::request;

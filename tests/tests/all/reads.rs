@@ -1,4 +1,4 @@
-//! One record a read call (LOGIN.md, "Audit"): every rpc that reads is called here, by the list in
+//! One record a read call (accounts.md, "Audit"): every rpc that reads is called here, by the list in
 //! the proto descriptors. A new one fails this test until it says here whether it leaves a record.
 
 use client::{Endpoint, request, request_as};

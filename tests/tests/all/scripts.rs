@@ -1,5 +1,5 @@
 //! What scripts are told where their grant does not hold: outside its window, of a plan that was
-//! changed, taken back, used up. Each as the script itself hears it (LOGIN.md, "Administration").
+//! changed, taken back, used up. Each as the script itself hears it (accounts.md, "Administration").
 
 use std::collections::BTreeSet;
 

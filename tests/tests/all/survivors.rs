@@ -1,5 +1,5 @@
 //! What is left of a disaster that went wrong itself: a promotion whose seals were taken back in the
-//! middle, and an old primary of which one machine was found (LINES.md, "Promotion", "Reinstate").
+//! middle, and an old primary of which one machine was found (replication.md, "Promotion", "Reinstate").
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Session 2 with the primary switched off, over the API (R41; LINES.md, "Opening, unplanned").
+//! Session 2 with the primary switched off, over the API (R41; replication.md, "Opening, unplanned").
 #![allow(clippy::print_stdout, reason = "it says what it measured")]
 
 use std::time::{Duration, Instant};

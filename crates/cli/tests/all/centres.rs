@@ -1,5 +1,5 @@
 //! The primary's role moves by the verbs of `centre`, with six processes of the built binary
-//! (LINES.md, "Switchover", "Promotion").
+//! (replication.md, "Switchover", "Promotion").
 
 use crate::cluster::{Cluster, said, tidemark, until};
 use crate::exit::{ALREADY, LOSS, PRE_CHECK, REFUSED, USAGE};

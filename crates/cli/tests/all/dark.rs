@@ -1,4 +1,4 @@
-//! Machines that are lost without a word, and what an operator waits for then (LINES.md,
+//! Machines that are lost without a word, and what an operator waits for then (replication.md,
 //! "Promotion").
 
 #![allow(clippy::print_stdout, reason = "it says what it measured")]

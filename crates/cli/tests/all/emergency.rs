@@ -1,5 +1,5 @@
 //! Emergencies at the desk of the clearing house: a token turns up, and access is taken away while
-//! a session is on a branch, by a command of its own on each line (LOGIN.md, "Administration").
+//! a session is on a branch, by a command of its own on each line (accounts.md, "Administration").
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};

@@ -1,6 +1,6 @@
 //! The fence hook of a promotion, with six processes of the built binary: it is called with the
 //! old primary's name, and unless it says that the old primary has stopped, nothing is promoted
-//! (LINES.md, "Promotion", 5). And the hook that is shipped, with a false `ipmitool`.
+//! (replication.md, "Promotion", 5). And the hook that is shipped, with a false `ipmitool`.
 
 use std::fs;
 use std::io::Read as _;

@@ -1,6 +1,6 @@
 //! Processes end with SIGKILL in the middle of a switchover, of a promotion and of a reinstatement,
 //! or one after the other with SIGTERM, and are started again, while clients call. Repeated, each
-//! command comes to its end; what the clients were answered is judged (LINES.md, "Switchover",
+//! command comes to its end; what the clients were answered is judged (replication.md, "Switchover",
 //! "Promotion", "Reinstate"; I9, I11, I12).
 
 #![allow(clippy::print_stdout, reason = "it says what it measured")]

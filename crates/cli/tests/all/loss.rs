@@ -1,4 +1,4 @@
-//! What dies with a primary that is lost at once, by how answers wait for the secondary (LINES.md,
+//! What dies with a primary that is lost at once, by how answers wait for the secondary (replication.md,
 //! "Protection"; I11).
 
 #![allow(clippy::print_stdout, reason = "it says what it measured")]

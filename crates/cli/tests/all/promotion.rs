@@ -1,4 +1,4 @@
-//! `centre promote` as operators meet it, with six processes of the built binary (LINES.md,
+//! `centre promote` as operators meet it, with six processes of the built binary (replication.md,
 //! "Promotion").
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

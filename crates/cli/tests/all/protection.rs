@@ -1,4 +1,4 @@
-//! What the command line says of changes that the secondary centre does not confirm (LINES.md,
+//! What the command line says of changes that the secondary centre does not confirm (replication.md,
 //! "Protection"), with six processes of the built binary.
 
 use crate::cluster::{Cluster, tidemark, until};

@@ -1,4 +1,4 @@
-//! Two certificates for one epoch (LINES.md, "Promotion", 6).
+//! Two certificates for one epoch (replication.md, "Promotion", 6).
 
 use crate::harness::{Cluster, approved_by, marking, until};
 use crate::nodes::{address_of, change, has_members, say};

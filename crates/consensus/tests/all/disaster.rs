@@ -1,5 +1,5 @@
 //! The primary is lost in the middle of a drill: the base is promoted, the branch dropped, and what
-//! it did is sealed on the new main line (LINES.md, "A real disaster during a drill").
+//! it did is sealed on the new main line (replication.md, "A real disaster during a drill").
 
 use consensus::storage::layout;
 use domain::directory::account;

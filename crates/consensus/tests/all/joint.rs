@@ -1,5 +1,5 @@
 //! The link dies inside the joint phase of a switchover, and stays dead: promotion works at either
-//! centre (LINES.md, "Switchover").
+//! centre (replication.md, "Switchover").
 
 use crate::harness::{Cluster, asked, marking, until};
 use crate::promotion::{certified_for, has_mark, seal_of, serves, show, six};

@@ -1,4 +1,4 @@
-//! What a promotion leaves behind, and what only looks so (LINES.md, "Promotion", "Reinstate").
+//! What a promotion leaves behind, and what only looks so (replication.md, "Promotion", "Reinstate").
 
 use consensus::storage::genesis;
 use domain::NodeId;

@@ -1,4 +1,4 @@
-//! Branches that are over and have notices left, which no mail server took yet (LOGIN.md, "Mail").
+//! Branches that are over and have notices left, which no mail server took yet (accounts.md, "Mail").
 
 use std::collections::BTreeSet;
 

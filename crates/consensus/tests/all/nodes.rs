@@ -1,4 +1,4 @@
-//! Nodes that come, go and come back (LINES.md, "Reinstate").
+//! Nodes that come, go and come back (replication.md, "Reinstate").
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The other centre goes on without the primary (LINES.md, "Promotion"; I11, I12).
+//! The other centre goes on without the primary (replication.md, "Promotion"; I11, I12).
 
 use std::collections::BTreeMap;
 

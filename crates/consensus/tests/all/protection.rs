@@ -1,4 +1,4 @@
-//! What an answer waits for beyond the primary's own quorum (LINES.md, "Protection"; I11).
+//! What an answer waits for beyond the primary's own quorum (replication.md, "Protection"; I11).
 
 use std::time::{Duration, Instant};
 

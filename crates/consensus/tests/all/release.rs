@@ -1,5 +1,5 @@
 //! Seals that are taken back between the fence and the certificate: the old primary has stopped for
-//! a line that never begins, and the next promotion is as any other (LINES.md, "Promotion").
+//! a line that never begins, and the next promotion is as any other (replication.md, "Promotion").
 
 use consensus::cluster::failover::promotion::{best, stopped};
 use domain::NodeId;

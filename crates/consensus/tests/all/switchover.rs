@@ -1,4 +1,4 @@
-//! The primary's role moves to the other centre and back (LINES.md, "Switchover"; I11, I12).
+//! The primary's role moves to the other centre and back (replication.md, "Switchover"; I11, I12).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Session 2 is opened with the primary switched off, and taken over when it is back (R41;
-//! LINES.md, "Opening, unplanned").
+//! replication.md, "Opening, unplanned").
 
 use consensus::cluster::session::unplanned::Wanted;
 use domain::schedule::session::Phase;

@@ -29,7 +29,7 @@ use crate::topology::centre::{self, nodes};
 use crate::topology::cluster::KeyPin;
 use crate::topology::promotion;
 
-/// Longest that an approval may be valid: 30 minutes (LOGIN.md, "Administration").
+/// Longest that an approval may be valid: 30 minutes (accounts.md, "Administration").
 pub const LIFE_MS_MAX: u64 = 30 * 60 * 1_000;
 /// Most bytes of a certificate in an approval.
 pub const CERTIFICATE_BYTES_MAX: usize = 4 * 1_024;

@@ -18,9 +18,9 @@ pub const TOKEN_LIFE_MS_MAX: u64 = 24 * HOUR_MS;
 pub const TOKEN_IDLE_MS_MAX: u64 = HOUR_MS;
 /// Longest life of an e-mailed code that policy may set (S10).
 pub const CODE_LIFE_MS_MAX: u64 = 10 * MINUTE_MS;
-/// Longest life of a step-up that policy may set (LOGIN.md, "Administration").
+/// Longest life of a step-up that policy may set (accounts.md, "Administration").
 pub const STEP_UP_LIFE_MS_MAX: u64 = 5 * MINUTE_MS;
-/// Most activation codes an hour that policy may set (LOGIN.md, "Initiation").
+/// Most activation codes an hour that policy may set (accounts.md, "Initiation").
 pub const ACTIVATIONS_AN_HOUR_MAX: u32 = 3;
 
 /// Longest time before its step that policy may accept an authenticator code (S8).
@@ -51,7 +51,7 @@ pub struct Policy {
     pub clock_jump_ms: u64,
     /// How far clocks of nodes may be apart.
     pub clock_skew_ms: u64,
-    /// How long a changed e-mail address gets no code (LOGIN.md, "Initiation").
+    /// How long a changed e-mail address gets no code (accounts.md, "Initiation").
     pub email_hold_ms: u64,
     /// How long a change request can be approved.
     pub change_request_life_ms: u64,
@@ -67,7 +67,7 @@ pub struct Policy {
     /// Whether an authority's cards are refused as long as no revocation list of it was set.
     #[serde(default)]
     pub revocation_list_required: bool,
-    /// What answers of the main line wait for (LINES.md, "Protection").
+    /// What answers of the main line wait for (replication.md, "Protection").
     #[serde(default)]
     pub protection: Mode,
     /// How long the secondary may confirm nothing before the line degrades, by the leader's

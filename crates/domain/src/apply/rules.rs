@@ -5,8 +5,6 @@
 //! could not decode, or would apply differently, is refused until the version has been raised.
 
 use crate::apply::envelope::Command;
-use crate::apply::outcome::Rejection;
-use crate::state::State;
 use crate::topology::cluster;
 
 /// The rules of release 0.1.0.

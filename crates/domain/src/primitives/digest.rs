@@ -98,7 +98,7 @@ pub struct NotADigest;
 /// Lanes of the multiset hash.
 const LANES: usize = 1024;
 
-/// A multiset hash of records (LINES.md, "Digests").
+/// A multiset hash of records (replication.md, "Digests").
 #[derive(Clone, PartialEq, Eq)]
 pub struct SetHash(Arc<[u16; LANES]>);
 

@@ -241,7 +241,7 @@ bytes16!(
     ClusterId
 );
 bytes16!(
-    /// A request, chosen by its caller: a UUIDv7, so that it carries its time (LINES.md).
+    /// A request, chosen by its caller: a UUIDv7, so that it carries its time (replication.md).
     RequestId
 );
 bytes16!(

@@ -7,7 +7,7 @@ use crate::directory::notice::Counts;
 use crate::primitives::digest::{Digest, SetHash};
 use crate::primitives::encoding;
 
-/// The two digests of a state (LINES.md, "Digests").
+/// The two digests of a state (replication.md, "Digests").
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digests {
     /// Over participants, accounts, factors and change requests.

@@ -8,7 +8,7 @@ use crate::directory::notice::REMINDERS_ROOM;
 use crate::directory::participant::Participant;
 use crate::line::LineId;
 use crate::primitives::id::{AccountId, ParticipantId};
-use crate::primitives::table::Record as _;
+use crate::primitives::table::Expires as _;
 use crate::schedule::clock_repair::TOLERANCE_MS;
 use crate::schedule::session::Plan;
 use crate::schedule::session::Whose;

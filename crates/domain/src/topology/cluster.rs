@@ -78,7 +78,7 @@ pub struct BackEnd {
     pub key: KeyPin,
 }
 
-/// That whoever made it holds a key, without telling the key (LOGIN.md, "Keys").
+/// That whoever made it holds a key, without telling the key (accounts.md, "Keys").
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyProof {
     /// Which key.
@@ -171,7 +171,7 @@ impl Founding {
         }
         let ids: BTreeSet<_> = self.operators.iter().map(|operator| &operator.id).collect();
         let keys: BTreeSet<_> = self.operators.iter().map(|operator| operator.key).collect();
-        // Two names with one key are one person (LOGIN.md, "Who calls").
+        // Two names with one key are one person (accounts.md, "Who calls").
         if ids.len() != self.operators.len() || keys.len() != self.operators.len() {
             problems.push("two operators have one id or one key".to_owned());
         }

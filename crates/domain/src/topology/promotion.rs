@@ -218,7 +218,7 @@ pub struct Stopped {
 }
 
 impl LossEvidence {
-    /// What can be claimed of the loss, and why (LINES.md, Promotion 4).
+    /// What can be claimed of the loss, and why (replication.md, Promotion 4).
     #[must_use]
     pub fn claim(&self) -> (Loss, &'static str) {
         if self.contested {

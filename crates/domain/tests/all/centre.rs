@@ -1,4 +1,4 @@
-//! The roles of the centres: switchover, and what a promotion rests on (LINES.md).
+//! The roles of the centres: switchover, and what a promotion rests on (replication.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 

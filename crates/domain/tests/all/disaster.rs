@@ -1,5 +1,5 @@
 //! A real disaster in the middle of a drill: the base is promoted, the branch dropped, and what it
-//! did is sealed on the new main line (LINES.md).
+//! did is sealed on the new main line (replication.md).
 
 use std::collections::BTreeMap;
 

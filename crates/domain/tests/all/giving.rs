@@ -1,5 +1,5 @@
 //! Who may give access: what a delegated administrator proves again first, what is the clearing
-//! house's alone, and whose accounts are whose (LOGIN.md, "Administration").
+//! house's alone, and whose accounts are whose (accounts.md, "Administration").
 
 use crate::world::*;
 use domain::access::approval;

@@ -1,4 +1,4 @@
-//! Keys: announced, proved, used, retired; and values sealed anew behind a change (LOGIN.md,
+//! Keys: announced, proved, used, retired; and values sealed anew behind a change (accounts.md,
 //! "Keys"; S22, S39).
 
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
 //! What a rollover must not forget unasked: access that was taken away in session 2, and what was
-//! replaced there because it may be in other hands (LOGIN.md, "Administration").
+//! replaced there because it may be in other hands (accounts.md, "Administration").
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What one person took away at once is on a list until another person has looked at it (LOGIN.md,
+//! What one person took away at once is on a list until another person has looked at it (accounts.md,
 //! "Administration"; R50, S34).
 
 use crate::approval::retire;

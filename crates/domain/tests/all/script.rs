@@ -1,5 +1,5 @@
 //! What a script may do besides opening, closing and rolling over: open without the primary, and
-//! move the primary's role. Each only as two operators granted it (LOGIN.md, "Administration").
+//! move the primary's role. Each only as two operators granted it (accounts.md, "Administration").
 
 use std::collections::BTreeSet;
 

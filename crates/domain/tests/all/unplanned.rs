@@ -1,4 +1,4 @@
-//! A session that is opened without the primary, through `apply` (R41; LINES.md, "Opening,
+//! A session that is opened without the primary, through `apply` (R41; replication.md, "Opening,
 //! unplanned").
 
 use std::collections::BTreeMap;

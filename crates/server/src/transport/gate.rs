@@ -28,7 +28,7 @@ use crate::transport::method_table::{MethodTable, Rpc, Target};
 use crate::transport::rpc_metrics::RpcMetrics;
 
 /// Said with an answer that is committed and not protected: `degraded`, or `async` where policy
-/// waits for nobody (LINES.md, "Protection"); and with one that nobody confirmed, [`UNCONFIRMED`].
+/// waits for nobody (replication.md, "Protection"); and with one that nobody confirmed, [`UNCONFIRMED`].
 /// An answer of a line without it is protected. What a node says of itself is none: its status, its
 /// clock, what a landing page offers, the digests, signatures and logs that it has.
 pub const PROTECTION: &str = "tidemark-protection";

@@ -1,4 +1,4 @@
-//! What operators look at of the main line, with and without somebody who can confirm it (LINES.md,
+//! What operators look at of the main line, with and without somebody who can confirm it (replication.md,
 //! "Protection").
 
 use std::time::Duration;

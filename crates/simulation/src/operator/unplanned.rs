@@ -1,4 +1,4 @@
-//! Sessions that are opened while the primary is away (LINES.md, "Opening, unplanned"; R41). Whoever
+//! Sessions that are opened while the primary is away (replication.md, "Opening, unplanned"; R41). Whoever
 //! acts at a primary that is only cut off knows nothing of them.
 
 use consensus::Node;

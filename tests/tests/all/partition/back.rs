@@ -1,6 +1,6 @@
 //! The other centre is promoted while the primary is cut off and goes on by itself; then the link is
 //! back, and so is the old primary, as the secondary. Clients of both centres call all the while,
-//! and what they were answered is judged (LINES.md, "Promotion", "Reinstate"; I11, I12).
+//! and what they were answered is judged (replication.md, "Promotion", "Reinstate"; I11, I12).
 
 use std::time::{Duration, Instant};
 

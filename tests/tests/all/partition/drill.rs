@@ -1,5 +1,5 @@
 //! Session 2 while the primary is cut off, and alive: it goes on with the main line, and hears of
-//! the session once the link is back (R41; LINES.md, "Opening, unplanned").
+//! the session once the link is back (R41; replication.md, "Opening, unplanned").
 
 use client::request;
 use proto::operator::v1::session_service_client::SessionServiceClient;

@@ -1,4 +1,4 @@
-//! Compares this node's clock with its peers' (LINES.md, Time): a node that is more than two
+//! Compares this node's clock with its peers' (replication.md, Time): a node that is more than two
 //! seconds from them does not lead, propose or serve.
 //!
 //! The clocks that are compared are the machines' own, before the offset of a simulated clock:

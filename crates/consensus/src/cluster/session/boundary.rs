@@ -1,6 +1,6 @@
 //! Keeps the state at each boundary: when the main line applies the entry that opens a session,
 //! this node takes an O(1) clone and writes it to a genesis file in the background. Until the
-//! file is durable, the store keeps what rebuilding that state needs (LINES.md, Opening).
+//! file is durable, the store keeps what rebuilding that state needs (replication.md, Opening).
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

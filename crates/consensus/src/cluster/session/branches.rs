@@ -93,7 +93,7 @@ impl Branches {
     }
 
     /// Keeps the state at a boundary that was applied here, so that the branch need not wait for
-    /// the disk: what is pinned brings it back (LINES.md, Opening).
+    /// the disk: what is pinned brings it back (replication.md, Opening).
     pub(crate) fn note_fork(&self, session: &SessionId, at: LogId, state: State) {
         let digest = state.digests().full;
         let mut forks = self.forks();
@@ -343,7 +343,7 @@ impl Branches {
     }
 
     /// Promises durably never to start the session's branch here, so that it can be given up
-    /// (LINES.md, Abandon). Refused while the branch runs here.
+    /// (replication.md, Abandon). Refused while the branch runs here.
     ///
     /// # Errors
     /// `Branch` when it runs here; else the disk's.

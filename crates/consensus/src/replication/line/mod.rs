@@ -410,7 +410,7 @@ impl Line {
         }
     }
 
-    /// Says whether this node's clock is near its peers' (LINES.md, Time). While it is not, this
+    /// Says whether this node's clock is near its peers' (replication.md, Time). While it is not, this
     /// node does not stand for election, hands its leadership over, and refuses proposals. May be
     /// repeated: each time, a leader tries again to hand over.
     pub fn set_clock_ok(&self, ok: bool) {

@@ -224,7 +224,7 @@ impl Line {
     }
 
     /// The entry that must come before this one, because the line was idle for so long that its
-    /// clock would jump (LINES.md, Time). Only a node whose peers confirm its clock gets here.
+    /// clock would jump (replication.md, Time). Only a node whose peers confirm its clock gets here.
     fn advance(&self, next: &Envelope) -> Option<Envelope> {
         if matches!(
             next.command,

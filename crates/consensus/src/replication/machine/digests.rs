@@ -1,5 +1,5 @@
 //! The digests of the latest states, by log id: two nodes compare theirs at one entry only
-//! (LINES.md, "Digests").
+//! (replication.md, "Digests").
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,6 +1,6 @@
 //! Pins: what must stay on the disk until a genesis is durable, whatever openraft purges.
 //!
-//! Opening a session makes the state at the boundary the genesis of a branch (LINES.md, "Opening,
+//! Opening a session makes the state at the boundary the genesis of a branch (replication.md, "Opening,
 //! planned"). Until its file is durable, a snapshot at or before the boundary and the log from
 //! there to the boundary stay, or a power cut after a purge leaves no node with the genesis.
 

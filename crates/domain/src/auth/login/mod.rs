@@ -223,7 +223,7 @@ pub enum Command {
         token: TokenId,
     },
     /// Counts attempts that a node refused without looking at anything of them, of about a minute:
-    /// whoever must wait leaves no record of each (LOGIN.md, "Audit").
+    /// whoever must wait leaves no record of each (accounts.md, "Audit").
     Unheard {
         /// How many, by the person's address as the front end stated it.
         counts: Vec<(Option<IpAddr>, u32)>,

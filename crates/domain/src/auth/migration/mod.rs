@@ -335,7 +335,7 @@ impl Command {
 }
 
 /// Whether a login by the method can be at `now` at all: a fact of the whole service, told to
-/// everybody before anything is asked of them (LOGIN.md).
+/// everybody before anything is asked of them (accounts.md).
 ///
 /// # Errors
 /// `MethodOff`.

@@ -14,7 +14,7 @@ use crate::primitives::time::UnixMs;
 use crate::state::State;
 
 /// Sets a list. It takes access away, as a suspension does, so a paused main line accepts it too.
-/// So does a branch, whose lists are discarded with it and must be repeated (LOGIN.md,
+/// So does a branch, whose lists are discarded with it and must be repeated (accounts.md,
 /// "Administration").
 pub(crate) fn set(state: &mut State, context: &Context<'_>, list: &List) -> Effect {
     let detail = format!(

@@ -208,7 +208,7 @@ fn open_for_people(state: &State, context: &Context<'_>) -> Result<(), Rejection
 }
 
 /// Takes access away at once. A fenced main line takes it too: an emergency is two commands, one
-/// a line, and nothing flows between them (LOGIN.md, "Administration").
+/// a line, and nothing flows between them (accounts.md, "Administration").
 fn suspend(
     state: &mut State,
     context: &Context<'_>,
@@ -406,7 +406,7 @@ fn issue_activation(
     let now = context.now;
     match &account.email {
         None => return Effect::rejected(Rejection::NoEmail, event),
-        // Half and mailbox would be one person's (LOGIN.md, "Initiation").
+        // Half and mailbox would be one person's (accounts.md, "Initiation").
         Some(email) if email.held_for(by, now) && email.unproved => {
             return Effect::rejected(Rejection::IssuerChoseEmail, event);
         }

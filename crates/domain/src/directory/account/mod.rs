@@ -96,7 +96,7 @@ pub struct Email {
     pub address: String,
     /// When it was registered.
     pub since: UnixMs,
-    /// From when on it gets codes: a changed address waits (LOGIN.md, "Initiation").
+    /// From when on it gets codes: a changed address waits (accounts.md, "Initiation").
     pub codes_from: UnixMs,
     /// Who chose it: those who made and approved the change, or the account with it.
     pub changed_by: Vec<By>,

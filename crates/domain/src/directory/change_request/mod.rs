@@ -126,7 +126,7 @@ impl Act {
         }
     }
 
-    /// Whether it opens a way around a factor, which who changed the e-mail may not do (LOGIN.md).
+    /// Whether it opens a way around a factor, which who changed the e-mail may not do (accounts.md).
     pub(crate) fn resets(&self) -> bool {
         match self {
             Self::ResetPassword | Self::ResetChannel | Self::ResetBoth => true,

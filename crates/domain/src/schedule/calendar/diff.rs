@@ -1,10 +1,7 @@
 //! Compares two calendars session by session, so that operators see the effect of a change.
 
-use std::collections::BTreeMap;
 
-use super::{Calendar, Day, SEARCH_DAYS_MAX, Session};
-use crate::UnixMs;
-use crate::primitives::id::{CentreName, SessionId};
+use super::Session;
 
 /// A session that differs between two calendars.
 #[derive(Debug, Clone, PartialEq, Eq)]

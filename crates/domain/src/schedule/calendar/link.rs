@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::timetable::{Fields, Presence, Problem, told};
-use super::{Calendar, Day};
+use super::{Day};
 use crate::UnixMs;
 use crate::auth::portal::Portal;
 use crate::primitives::id::LinkId;

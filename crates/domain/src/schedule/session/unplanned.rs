@@ -326,7 +326,7 @@ pub(super) fn begin(
         return Err(Rejection::EvidenceDiffers);
     }
     reason_fits(&order.reason)?;
-    let (session, _) = state.may_open_from(order.clock, order.at, &order.by, id)?;
+    let (session, _) = may_open_from(state, order.clock, order.at, &order.by, id)?;
     if session != order.session {
         return Err(Rejection::PlanDiffers);
     }

@@ -24,7 +24,7 @@ use crate::edge::request::RpcCall;
 
 /// How often a watch looks again when nothing was applied: a branch may have come or gone.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// Oldest state that a watch or a local answer rests on (LOGIN.md, "Login", 5).
+/// Oldest state that a watch or a local answer rests on (accounts.md, "Login", 5).
 pub(super) const AGE_MAX: Duration = Duration::from_secs(1);
 /// How long after its answer the line is asked again; the next answer may take what is left of
 /// the greatest age. All watches of a node share its rounds.

@@ -1,4 +1,4 @@
-//! How somebody sets up a second factor: by a mailed code and the card's password (LOGIN.md,
+//! How somebody sets up a second factor: by a mailed code and the card's password (accounts.md,
 //! "Initiation").
 
 use proto::account::v1::Channel as Kind;

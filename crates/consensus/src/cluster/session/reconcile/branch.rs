@@ -50,7 +50,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
 
 /// The plan whose branch is looked after: one that was opened here without the primary and that the
 /// main line has yet to take over, else the one that stands, else the last one if it was given up and
-/// its evidence may still be found and attached (LINES.md, Abandon).
+/// its evidence may still be found and attached (replication.md, Abandon).
 pub(super) fn attended(node: &Node, state: &State) -> Option<Plan> {
     let epoch = node.main().reference().epoch;
     let ordered = node.order_store().orders().into_iter().find(|order| {
@@ -420,7 +420,7 @@ async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
         return step(node, branch, first).await;
     }
     let skew_ms = state.policy().clock_skew_ms;
-    // The main line says close, or the timetable does: the branch asks nobody (LINES.md, Close).
+    // The main line says close, or the timetable does: the branch asks nobody (replication.md, Close).
     let is_over = match plan.phase {
         Phase::Closed | Phase::Abandoned | Phase::RolledOver => true,
         Phase::Opening | Phase::Open => false,

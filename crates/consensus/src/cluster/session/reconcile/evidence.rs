@@ -118,7 +118,7 @@ impl EvidenceCollector {
     }
 
     /// Has the nodes that vote on the session's branch promise never to start it, and gives those
-    /// that did (LINES.md, Abandon). A node on which it was started, or that cannot be reached,
+    /// that did (replication.md, Abandon). A node on which it was started, or that cannot be reached,
     /// is not among them.
     #[crate::boxed]
     pub async fn collect_refusals(&self, session: &SessionId) -> Vec<NodeId> {

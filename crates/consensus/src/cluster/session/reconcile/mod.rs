@@ -42,7 +42,7 @@ enum Lane {
 impl Lane {
     /// Does what there is to do, while a main line runs here. A branch that has failed does not end
     /// this: it is left to its other nodes, and dropped in its time. Nor does a main line that stands
-    /// still end what a branch does by the timetable (LINES.md, Close).
+    /// still end what a branch does by the timetable (replication.md, Close).
     async fn follow(self, node: &Node) {
         loop {
             let main = node.main();

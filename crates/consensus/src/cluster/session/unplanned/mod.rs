@@ -1,4 +1,4 @@
-//! Opening a session of the secondary while the primary cannot be asked (LINES.md, "Opening,
+//! Opening a session of the secondary while the primary cannot be asked (replication.md, "Opening,
 //! unplanned"; R41): what a node promises, accepts and is told.
 //!
 //! The centre's nodes agree on one order by single-decree Paxos (the `paxos` crate). This module is
