@@ -120,7 +120,8 @@ async fn promote(cluster: &Cluster) -> Duration {
             .get_status(request(GetStatusRequest {}))
             .await
             .unwrap();
-        let seen = tidemark::approval::LinePosition::from_status(&status.into_inner()).unwrap();
+        let seen =
+            tidemark::operator::approval::LinePosition::from_status(&status.into_inner()).unwrap();
         let message = PromoteRequest {
             terms: Some(wanted.clone()),
             approval: Some(cluster.pen(operator).sign(&act, &seen).unwrap()),

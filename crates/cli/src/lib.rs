@@ -8,7 +8,6 @@
     reason = "clap prints the doc comment of a flattened field as help"
 )]
 
-pub mod approval;
 pub mod args;
 pub mod bench;
 pub mod bootstrap;
@@ -16,14 +15,12 @@ pub mod commands;
 pub mod drill;
 pub mod exit;
 pub mod import;
-mod interrupt;
 pub mod logging;
 pub mod operator;
 pub mod parser;
 mod poll;
 pub mod profile;
 pub mod render;
-mod wire;
 
 use exit::{Exit, Failure};
 use parser::Tidemark;

@@ -13,6 +13,8 @@ use tracing_subscriber::EnvFilter;
 
 /// The filter unless `TIDEMARK_LOG` sets one. openraft warns about every brief loss of a peer.
 const DEFAULT_FILTER: &str = "warn,openraft=error";
+/// A node also logs elections, session phases, rollovers and failovers.
+const NODE_FILTER: &str = "warn,openraft=error,consensus=info,server::card_listener=info";
 const QUEUED_MESSAGES_MAX: usize = 4_096;
 const MESSAGE_BYTES_MAX: usize = 16 * 1024;
 /// How long an exiting process waits for stderr to take the queued messages.
@@ -35,15 +37,16 @@ impl Drop for LogGuard {
 ///
 /// # Errors
 /// If the writer thread cannot be started.
-pub fn init() -> io::Result<LogGuard> {
+pub fn init(is_node: bool) -> io::Result<LogGuard> {
     let queue = LogQueue::start(io::stderr())?;
     let queue = QUEUE.get_or_init(|| queue);
+    let default = if is_node { NODE_FILTER } else { DEFAULT_FILTER };
     let filter = EnvFilter::try_from_env("TIDEMARK_LOG");
     tracing_subscriber::fmt()
         .with_ansi(io::stderr().is_terminal())
         // It would report them with `eprintln!`, which panics if stderr fails.
         .log_internal_errors(false)
-        .with_env_filter(filter.unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER)))
+        .with_env_filter(filter.unwrap_or_else(|_| EnvFilter::new(default)))
         .with_writer(move || queue)
         .init();
     std::panic::set_hook(Box::new(|panic| {

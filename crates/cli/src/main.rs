@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Parser as _;
 use tidemark::exit::{Exit, Failure};
 use tidemark::logging;
-use tidemark::parser::Tidemark;
+use tidemark::parser::{Command, Tidemark};
 use tidemark::render::{Format, Output, stdout};
 
 /// A change makes hundreds of allocations on several threads. With the system allocator, they take
@@ -32,7 +32,7 @@ fn main() -> ExitCode {
 }
 
 fn run(flags: Tidemark) -> io::Result<Exit> {
-    let _log = logging::init()?;
+    let _log = logging::init(matches!(flags.command, Command::Serve(_)))?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;

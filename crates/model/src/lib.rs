@@ -1,5 +1,5 @@
 //! The protocol of sessions and promotion as a model: every order of its steps, within bounds, is
-//! tried by stateright (docs/reliability.md, "Model").
+//! tried by stateright (docs/testing.md, "Model checking").
 //!
 //! A step is atomic, and may never come: so a node that is down, a cut link and a late message need
 //! no rules of their own. What is in flight is what is not done yet. What an answer waits for and

@@ -19,7 +19,7 @@ use server::identity::Listener;
 use server::simulated::{self, Given, SimulatedChain};
 use tokio::sync::watch;
 
-use crate::net;
+use crate::world::net;
 use crate::world::{EPOCH_MS, Shared};
 
 /// Where every node listens for front ends, and for back ends.

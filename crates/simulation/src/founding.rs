@@ -12,8 +12,8 @@ use domain::topology::protection::Mode;
 use domain::{CentreName, NodeId, OperatorId, SessionId, UnixMs};
 
 use crate::edge::{self, Callers};
-use crate::net;
 use crate::operator::Kept;
+use crate::world::net;
 use crate::world::{EAST, EPOCH_MS, WEST, host};
 
 /// Days with sessions: more than a simulation comes to.

@@ -13,8 +13,10 @@ use consensus::storage::base;
 use consensus::{Line, Node};
 use domain::{NodeId, UnixMs};
 
+use crate::client::{self, registers};
+use crate::world::net;
 use crate::world::{Shared, base_file, data};
-use crate::{client, edge, net, operator, registers};
+use crate::{edge, operator};
 
 /// A machine's clock with its faults, without the hours that operators let pass.
 struct MachineClock {

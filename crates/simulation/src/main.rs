@@ -3,7 +3,7 @@
 //! is from one seed. One seed gives one trace. Run it by `scripts/sim`.
 //!
 //! Deliberately absent: TLS, and what the edge does beside its callers' questions
-//! (docs/reliability.md).
+//! (docs/testing.md).
 
 #![allow(
     clippy::print_stdout,
@@ -16,15 +16,11 @@ mod client;
 mod edge;
 mod founding;
 mod host;
-mod net;
 mod operator;
 mod people;
 mod planted;
-mod registers;
-mod requests;
 mod run;
 mod summary;
-mod trace;
 mod world;
 
 /// A run asks for small pieces of memory all the time.

@@ -13,11 +13,11 @@ use rand::rngs::StdRng;
 
 use crate::chaos::{Chaos, one_of};
 use crate::checks::{self, Seen};
+use crate::client::registers::KEYS;
 use crate::operator::{ClockIncident, Kept, Mood};
 use crate::people;
 use crate::planted::{self, Planted};
-use crate::registers::KEYS;
-use crate::trace::Trace;
+use crate::world::trace::Trace;
 use crate::world::{World, all};
 
 /// How long things go wrong at least and at most.

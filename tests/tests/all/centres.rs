@@ -148,7 +148,9 @@ pub(crate) async fn promote(
     promotion: &PromotionTerms,
 ) -> Result<PromoteResponse, Status> {
     let act = Act::Promotion(Box::new(terms::read(promotion).unwrap()));
-    let seen = tidemark::approval::LinePosition::from_status(&status(cluster, node).await).unwrap();
+    let seen =
+        tidemark::operator::approval::LinePosition::from_status(&status(cluster, node).await)
+            .unwrap();
     let message = PromoteRequest {
         terms: Some(promotion.clone()),
         approval: Some(cluster.pen(operator).sign(&act, &seen).unwrap()),

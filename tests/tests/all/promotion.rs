@@ -280,7 +280,8 @@ async fn a_forged_certificate_stops_nobody_s34() {
     let found = assess(&cluster, 4).await.unwrap();
     let wanted = terms::read(&accepting(&found, Loss::Unknown, 0)).unwrap();
     let act = Act::Promotion(Box::new(wanted.clone()));
-    let seen = tidemark::approval::LinePosition::from_status(&status(&cluster, 4).await).unwrap();
+    let seen = tidemark::operator::approval::LinePosition::from_status(&status(&cluster, 4).await)
+        .unwrap();
     let of = |operator: usize, act: &Act| {
         let signed = cluster.pen(operator).sign(act, &seen).unwrap();
         let expires = signed.expire_time.unwrap();

@@ -13,12 +13,12 @@ use tests::cast::CHAN;
 use tests::cluster::{EAST, WEST, refused, until_said};
 use tests::record::{Answer, Kept, listed};
 use tests::{Cluster, Recorder};
-use tidemark::approval::LinePosition;
 use tidemark::commands;
 use tidemark::commands::cluster::centre::args::{Centre, Reinstate};
 use tidemark::commands::cluster::centre::terms;
 use tidemark::commands::cluster::node::args::{Add, Node};
 use tidemark::exit::{Exit, Failure};
+use tidemark::operator::approval::LinePosition;
 use tidemark::render::{Format, Output};
 
 use crate::centres::{assess, promote, protected, release, status};

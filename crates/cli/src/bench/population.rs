@@ -25,9 +25,10 @@ use tokio::sync::Mutex;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::drill::{Clock, Connections, Mailbox, at, import_rows, pool};
+use crate::drill::{Clock, Connections, at, import_rows, pool};
 use crate::exit::{Exit, Failure};
 use crate::import::{ROWS_MAX, Rows};
+use crate::operator::mailbox::Mailbox;
 use crate::poll::Poller;
 use crate::profile::Profile;
 use crate::render::Output;

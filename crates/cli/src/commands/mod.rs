@@ -3,6 +3,7 @@
 pub mod access;
 pub mod cluster;
 pub mod directory;
+pub(crate) mod interrupt;
 pub mod sessions;
 pub mod setup;
 

@@ -11,7 +11,7 @@ use proto::operator::v1::{AdvanceClockRequest, GetClockRequest};
 use super::connections::pool;
 use super::step::{POLL_INTERVAL, StepError};
 use crate::exit::Failure;
-use crate::wire;
+use crate::render::wire;
 
 /// How long a node may take to apply a clock change, including a restart.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(20);

@@ -10,9 +10,9 @@ use proto::operator::v1::GetStatusRequest;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 
 use super::step::StepError;
-use crate::approval::{LinePosition, Signer};
 use crate::exit::Failure;
 use crate::operator;
+use crate::operator::approval::{LinePosition, Signer};
 use crate::profile::{Identity, Node, Profile};
 
 /// A call outlasts three frozen nodes. The short pause keeps a step's measured time accurate.

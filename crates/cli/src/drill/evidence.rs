@@ -12,7 +12,7 @@ use super::report::{Answered, Boundary, Cell, Change, SessionRow};
 use super::step::StepError;
 use crate::exit::Failure;
 use crate::render::evidence::{answered, change, session_row};
-use crate::wire;
+use crate::render::wire;
 
 /// The most sessions or accounts that a drill lists.
 pub(super) const PAGE_SIZE: i32 = 500;

@@ -25,7 +25,7 @@ pub use connections::{Connections, at, pool, seen};
 pub use context::Setting;
 pub use file::Drill;
 pub(crate) use operators::import_rows;
-pub use people::{Mailbox, read_challenge};
+pub use people::read_challenge;
 pub use proofs::Replayed;
 pub use report::Report;
 pub use runner::{failure, play};

@@ -30,7 +30,7 @@ use super::journal::Journal;
 use super::step::{StepError, StepOutput, StepResult};
 use crate::exit::Failure;
 use crate::import::{self, Rows};
-use crate::wire;
+use crate::render::wire;
 
 /// Performs steps as the profile's operators.
 pub(super) struct Operators<'a> {

@@ -3,7 +3,7 @@
 use proto::operator::v1::{Answer, Evidence, SessionEntry};
 use serde::{Deserialize, Serialize};
 
-use crate::wire;
+use crate::render::wire;
 
 /// A session of the timetable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

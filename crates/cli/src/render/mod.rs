@@ -17,6 +17,7 @@ pub(crate) mod progress;
 pub mod refusal;
 pub mod stdout;
 mod table;
+pub(crate) mod wire;
 
 pub use table::Table;
 

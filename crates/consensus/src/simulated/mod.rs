@@ -1,5 +1,5 @@
 //! What a node stands on in a simulation: one thread, chance from a seed, disks in memory that
-//! forget what was not synced. In builds with the feature `simulation` alone (docs/reliability.md).
+//! forget what was not synced. In builds with the feature `simulation` alone (docs/testing.md).
 //!
 //! Deliberately absent: the network and the time, which are turmoil's, and what goes wrong when,
 //! which is the `simulation` crate's.

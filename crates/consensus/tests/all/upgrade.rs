@@ -1,4 +1,4 @@
-//! A cluster whose nodes are started anew one by one, with a later program (R55; DESIGN.md).
+//! A cluster whose nodes are started anew one by one, with a later program (R55).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -241,7 +241,7 @@ pub enum Command {
         reason: String,
     },
     /// The leader raises the rules that entries are applied by, once every node of both centres
-    /// runs a program that knows them. There is no way back (DESIGN.md).
+    /// runs a program that knows them. There is no way back.
     RaiseRules {
         /// The rules from now on.
         to: u32,

@@ -16,8 +16,8 @@ use server::edge::Edge;
 use tonic::{Request, Status};
 use tonic_types::StatusExt as _;
 
+use crate::client::requests;
 use crate::founding::OPERATORS;
-use crate::requests;
 use crate::world::{Shared, Theme};
 
 mod accounts;

@@ -8,7 +8,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 use tonic_types::StatusExt as _;
 
-use crate::net;
+use crate::world::net;
 use crate::world::{Shared, host};
 
 /// How long an answer is waited for.

@@ -16,10 +16,12 @@ use crate::chaos::one_of;
 use crate::founding::{founding, restored};
 use crate::host::serve;
 use crate::operator::{self, Desk, Kept, Mood};
-use crate::trace::Trace;
+use crate::world::trace::Trace;
 use crate::{edge, people};
 
+pub(crate) mod net;
 mod shared;
+pub(crate) mod trace;
 
 pub(crate) use shared::Shared;
 use shared::lock;

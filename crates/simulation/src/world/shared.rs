@@ -13,7 +13,7 @@ use crate::client::Record;
 use crate::operator::Desk;
 use crate::people;
 use crate::summary::Summary;
-use crate::trace::Trace;
+use crate::world::trace::Trace;
 
 /// What the hosts and the one who watches them share.
 pub(crate) struct Shared {

@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 
-use indicatif::{ProgressBar, ProgressStyle};
 use jiff::{Span, SpanRound, Unit};
 use proto::line::v1::LogId;
 use proto::operator::v1::{ProtectionMode, ProtectionStatus};
@@ -34,7 +33,9 @@ pub(crate) fn duration(ms: u64) -> String {
 
 /// A log id, or nothing if there is none.
 pub(crate) fn log_position(id: Option<LogId>) -> String {
-    id.as_ref().map(crate::wire::log_id).unwrap_or_default()
+    id.as_ref()
+        .map(crate::render::wire::log_id)
+        .unwrap_or_default()
 }
 
 /// A duration of the API in milliseconds.
@@ -51,12 +52,6 @@ pub(super) fn mode(protection: &ProtectionStatus) -> &'static str {
         ProtectionMode::Strict => "strict",
         ProtectionMode::Unspecified => "unknown",
     }
-}
-
-/// A progress bar on stderr. It is drawn only on a terminal, and cleared when dropped.
-pub(super) fn progress_bar(template: &str) -> ProgressBar {
-    let style = ProgressStyle::with_template(template);
-    ProgressBar::no_length().with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()))
 }
 
 #[cfg(test)]

@@ -11,11 +11,11 @@ use domain::{LineRef, UnixMs};
 use proto::account::v1::Portal;
 use proto::auth::v1::{AuthenticatorEnrolment, CardChallenge, CardProof};
 
-use super::mailbox::Mailbox;
 use crate::drill::clock::Clock;
 use crate::drill::context::DrillContext;
 use crate::drill::file::Person;
 use crate::exit::Failure;
+use crate::operator::mailbox::Mailbox;
 
 const TOTP_STEP_MS: u64 = 30_000;
 const YEAR_MS: u64 = 365 * 86_400_000;

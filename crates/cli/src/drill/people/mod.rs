@@ -4,7 +4,6 @@
 mod change;
 mod credentials;
 mod initiation;
-mod mailbox;
 
 use std::collections::BTreeMap;
 
@@ -25,7 +24,6 @@ use super::words;
 use crate::exit::Failure;
 use credentials::Credentials;
 pub use credentials::read_challenge;
-pub use mailbox::Mailbox;
 
 /// The client address that the front end reports for every person.
 const ADDRESS: &str = "192.0.2.10";

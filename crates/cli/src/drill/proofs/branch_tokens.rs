@@ -27,7 +27,7 @@ use crate::drill::context::DrillContext;
 use crate::drill::people::{HeldToken, HeldTokens};
 use crate::drill::step::StepError;
 use crate::exit::Failure;
-use crate::wire;
+use crate::render::wire;
 
 /// The reason for every token that the server does not know or accept.
 const TOKEN_REFUSED: &str = "TOKEN_EXPIRED";

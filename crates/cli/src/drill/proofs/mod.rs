@@ -25,7 +25,7 @@ use super::step::{POLL_INTERVAL, StepError, StepOutput, StepResult};
 use super::words;
 use crate::exit::Failure;
 use crate::poll::Poller;
-use crate::wire;
+use crate::render::wire;
 use branch_tokens::LiveTokens;
 pub(super) use introspect::introspect;
 pub use replay::Replayed;

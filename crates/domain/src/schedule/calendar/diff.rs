@@ -1,6 +1,5 @@
 //! Compares two calendars session by session, so that operators see the effect of a change.
 
-
 use super::Session;
 
 /// A session that differs between two calendars.

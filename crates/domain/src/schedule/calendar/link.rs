@@ -19,8 +19,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
+use super::Day;
 use super::timetable::{Fields, Presence, Problem, told};
-use super::{Day};
 use crate::UnixMs;
 use crate::auth::portal::Portal;
 use crate::primitives::id::LinkId;

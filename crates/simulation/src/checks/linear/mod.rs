@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::cluster::node::FIRST_EPOCH;
 
+use crate::client::registers::{Did, History, KEYS, Operation};
 use crate::operator::Claim;
-use crate::registers::{Did, History, KEYS, Operation};
 
 /// Most orders that are tried of one register.
 const TRIED_MAX: usize = 2_000_000;

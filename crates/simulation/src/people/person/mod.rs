@@ -23,9 +23,9 @@ use super::ask::{Answer, ask, next};
 use super::record::{Accepted, Event, On, Secrets};
 use super::{PAUSE_MS, Who, places};
 use crate::chaos::one_of;
+use crate::client::requests;
 use crate::edge::FRONT;
 use crate::operator::Mood;
-use crate::requests;
 use crate::world::Shared;
 
 mod administer;

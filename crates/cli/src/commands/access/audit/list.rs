@@ -6,8 +6,8 @@ use super::coverage::Coverage;
 use crate::commands::access::audit::args::{Filter, List};
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 const PAGE: usize = 1_000;
 

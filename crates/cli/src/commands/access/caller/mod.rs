@@ -22,8 +22,8 @@ use crate::commands::{already, confirmed};
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, send, told};
 use crate::profile::Profile;
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 /// Lists, shows, registers, retires or deletes.
 ///

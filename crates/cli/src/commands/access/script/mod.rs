@@ -19,8 +19,8 @@ use crate::commands::directory::method::moment;
 use crate::commands::sessions::session::entry;
 use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 /// Lists, grants, approves or withdraws.
 ///

@@ -10,10 +10,10 @@ use proto::operator::v1::{TakeBackupRequest, TakeBackupResponse};
 use tonic::Streaming;
 
 use self::args::{Backup as Flags, Show, Take, Verify};
-use super::format::{listed, progress_bar};
+use super::format::listed;
 use super::key::file::KeyFile;
+use crate::commands::interrupt::Interrupts;
 use crate::exit::{Failure, file_failure};
-use crate::interrupt::Interrupts;
 use crate::operator::Operator;
 use crate::render::Output;
 use crate::render::refusal::{self, Asked};
@@ -229,7 +229,7 @@ async fn receive(
     mut parts: Streaming<TakeBackupResponse>,
     mut part: PartialFile,
 ) -> Result<(PartialFile, u64), Failure> {
-    let bar = progress_bar("{spinner} received {bytes} ({bytes_per_sec})");
+    let bar = crate::render::progress::bytes("received");
     let mut bytes = 0_u64;
     loop {
         let next = tokio::time::timeout(node.patience(), parts.message()).await;

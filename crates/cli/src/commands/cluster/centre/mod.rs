@@ -69,7 +69,7 @@ fn topology(status: &GetStatusResponse) -> String {
         let nodes = status.nodes.iter();
         let nodes = nodes.filter(|node| node.centre == centre.centre);
         let reachable = nodes.clone().filter(|node| node.reachable).count();
-        let role = crate::wire::centre_role(centre.role);
+        let role = crate::render::wire::centre_role(centre.role);
         table.row([
             centre.centre.as_str(),
             role,

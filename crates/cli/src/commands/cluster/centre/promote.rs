@@ -17,17 +17,17 @@ use proto::operator::v1::{
 use super::args::Promote;
 use super::former_primary;
 use super::release::{release_command, unfreeze};
-use crate::approval::LinePosition;
 use crate::commands::cluster::centre::terms;
 use crate::commands::cluster::format::{duration, listed, millis};
 use crate::commands::confirmed;
+use crate::commands::interrupt::Interrupts;
 use crate::commands::sessions::calendar;
 use crate::exit::{Exit, Failure};
-use crate::interrupt::Interrupts;
+use crate::operator::approval::LinePosition;
 use crate::operator::{Operator, acted, told};
 use crate::render::refusal::malformed;
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 /// How long the prompt may keep the centre frozen. A dead SSH connection sends no hang-up.
 const PROMPT_MAX: Duration = Duration::from_secs(10 * 60);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use proto::operator::v1::{AssessReinstatementRequest, NodeStatus};
 
 use super::args::Reinstate;
-use crate::commands::cluster::format::{listed, progress_bar};
+use crate::commands::cluster::format::listed;
 use crate::commands::cluster::node;
 use crate::commands::confirmed;
 use crate::exit::{Exit, Failure};
@@ -113,7 +113,7 @@ async fn wait_for_catch_up(
     began: Instant,
     output: Output,
 ) -> Result<(), Failure> {
-    let bar = progress_bar("{bar:30} {pos} of {len} nodes have caught up ({elapsed})");
+    let bar = crate::render::progress::items("nodes that have caught up", 0);
     bar.set_length(back.len() as u64);
     let mut poller = Poller::new(BACK_MAX, POLL_INTERVAL);
     while poller.tick().await {

@@ -8,7 +8,7 @@ use self::args::Clock;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, told};
 use crate::render::Output;
-use crate::wire;
+use crate::render::wire;
 
 /// Repairs the main line and any open branch.
 ///

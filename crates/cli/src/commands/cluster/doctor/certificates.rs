@@ -10,7 +10,7 @@ use proto::operator::v1::{GetStatusResponse, NodeCertificate};
 use super::{Check, Level, NodeProbe};
 use crate::commands::setup::init;
 use crate::profile::{Identity, Profile};
-use crate::wire;
+use crate::render::wire;
 
 /// An expiry within this time is a warning.
 const SOON_MS: u64 = 30 * DAY_MS;

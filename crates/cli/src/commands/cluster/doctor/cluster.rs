@@ -4,7 +4,7 @@ use proto::operator::v1::{GetStatusResponse, ProtectionMode, Verdict};
 
 use super::{Check, Level};
 use crate::commands::cluster::format::{ESCALATE, duration, mode};
-use crate::wire;
+use crate::render::wire;
 
 /// A larger lag, in log entries, is a warning.
 const TRAILS_MAX: u64 = 1_000;

@@ -10,7 +10,7 @@ use crate::commands::access::script;
 use crate::commands::sessions::session;
 use crate::exit::Failure;
 use crate::operator::Operator;
-use crate::wire;
+use crate::render::wire;
 
 /// How far ahead the check looks.
 const TONIGHT_MS: u64 = 86_400_000;

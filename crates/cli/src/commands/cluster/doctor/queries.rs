@@ -19,7 +19,7 @@ use crate::commands::cluster::format::listed;
 use crate::commands::directory::revocation;
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
-use crate::wire;
+use crate::render::wire;
 
 const DAY_MS: u64 = 86_400_000;
 /// A change request that expires within this time is a warning.

@@ -14,8 +14,8 @@ use crate::commands::{already, confirmed};
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
 use crate::poll::Poller;
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 pub mod args;
 pub(super) mod file;

@@ -6,7 +6,7 @@ use proto::operator::v1::{
 use serde::Serialize;
 
 use crate::render::Table;
-use crate::wire;
+use crate::render::wire;
 
 /// One line at one node.
 #[derive(Debug, Serialize)]

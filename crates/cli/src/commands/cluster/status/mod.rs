@@ -15,7 +15,7 @@ use crate::commands::sessions::calendar::verdict;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, told};
 use crate::render::Output;
-use crate::wire;
+use crate::render::wire;
 
 pub mod args;
 mod lines;

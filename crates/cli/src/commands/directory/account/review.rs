@@ -6,8 +6,8 @@ use crate::commands::already;
 use crate::commands::directory::account::args::{Review, Reviews};
 use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 /// Acts on one page.
 const PAGE: i32 = 500;

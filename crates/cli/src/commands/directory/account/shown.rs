@@ -9,8 +9,8 @@ use serde::Serialize;
 use crate::commands::directory::account::person_args::{self, List, Show};
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 /// An account for people and scripts.
 #[derive(Serialize)]

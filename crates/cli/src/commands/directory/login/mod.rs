@@ -15,13 +15,14 @@ use zeroize::Zeroizing;
 pub use self::args::Login;
 use self::args::{Channel, Portal};
 use crate::args::Connection;
-use crate::drill::Mailbox;
+use crate::commands::interrupt;
 use crate::exit::Failure;
+use crate::operator::mailbox::Mailbox;
 use crate::operator::{self, Operator};
 use crate::profile::Profile;
 use crate::render::refusal::{self, Asked};
+use crate::render::wire;
 use crate::render::{self, Output};
-use crate::{interrupt, wire};
 
 /// The person's address, for rate limits. They are at this machine.
 const CLIENT_ADDRESS: &str = "127.0.0.1";

@@ -21,8 +21,8 @@ use crate::commands::directory::method::args::{
 };
 use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 /// Shows or changes methods and go-live.
 ///

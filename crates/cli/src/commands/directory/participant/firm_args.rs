@@ -27,7 +27,7 @@ pub enum Firm {
         after_help = "Example:\n  tidemark participant resume C00001 --reason \"membership \
          restored\""
     )]
-    Resume(ParticipantChange),
+    Resume(ParticipantFlags),
     /// Permanently delete a participant and its accounts. Two operators must run this.
     #[command(
         after_help = "Example:\n  tidemark participant delete C00001 --reason \"membership ended\""
@@ -52,12 +52,12 @@ pub struct Suspend {
     #[arg(long)]
     pub main_line: bool,
     #[command(flatten)]
-    pub of: ParticipantChange,
+    pub of: ParticipantFlags,
 }
 
 /// A change to one participant.
 #[derive(Debug, Clone, Args)]
-pub struct ParticipantChange {
+pub struct ParticipantFlags {
     /// The participant's id.
     pub participant: String,
     #[command(flatten)]
@@ -70,7 +70,7 @@ pub struct ParticipantChange {
 #[derive(Debug, Clone, Args)]
 pub struct Delete {
     #[command(flatten)]
-    pub of: ParticipantChange,
+    pub of: ParticipantFlags,
     #[command(flatten)]
     pub confirm: Confirm,
 }

@@ -11,14 +11,14 @@ use proto::operator::v1::SuspendParticipantOnMainLineRequest;
 
 use super::firm::name;
 use super::state;
-use crate::commands::directory::participant::firm_args::{Delete, ParticipantChange, Suspend};
+use crate::commands::directory::participant::firm_args::{Delete, ParticipantFlags, Suspend};
 use crate::commands::{approved, confirmed};
 use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
 use crate::render::Output;
 
 /// Why, which the audit keeps.
-fn wanted(flags: &ParticipantChange) -> Result<String, Failure> {
+fn wanted(flags: &ParticipantFlags) -> Result<String, Failure> {
     let reason = flags.change.reason.clone();
     reason.ok_or_else(|| {
         Failure::usage("this command needs a reason for the audit trail; add --reason TEXT")
@@ -28,7 +28,7 @@ fn wanted(flags: &ParticipantChange) -> Result<String, Failure> {
 /// The participant, shown on stderr before anything is done to it.
 async fn before(
     node: &Operator,
-    flags: &ParticipantChange,
+    flags: &ParticipantFlags,
     output: Output,
 ) -> Result<Participant, Failure> {
     let message = GetParticipantRequest {
@@ -42,7 +42,7 @@ async fn before(
     Ok(found)
 }
 
-fn dry(flags: &ParticipantChange, act: &str, output: Output) -> Result<(), Failure> {
+fn dry(flags: &ParticipantFlags, act: &str, output: Output) -> Result<(), Failure> {
     output.note("dry run: nothing was changed");
     let name = name(&flags.participant);
     let document = serde_json::json!({ "dry_run": true, "act": act, "participant": name });
@@ -88,7 +88,7 @@ pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failu
 
 /// What an operator says: the act that is signed, of the participant as it was shown.
 fn act(
-    flags: &ParticipantChange,
+    flags: &ParticipantFlags,
     found: &Participant,
     wanted: ParticipantChange,
 ) -> Result<participant::Act, Failure> {
@@ -100,7 +100,7 @@ fn act(
     })
 }
 
-pub(super) async fn resume(flags: &ParticipantChange, output: Output) -> Result<(), Failure> {
+pub(super) async fn resume(flags: &ParticipantFlags, output: Output) -> Result<(), Failure> {
     let reason = wanted(flags)?;
     let node = Operator::connect(&flags.connection).await?;
     let found = before(&node, flags, output).await?;
@@ -136,7 +136,7 @@ pub(super) async fn delete(flags: &Delete, output: Output) -> Result<(), Failure
     let seen = node.seen().await?;
     let dry_run = of.change.dry_run;
     let approval = if dry_run {
-        crate::approval::show(&act, &seen, output);
+        crate::operator::approval::show(&act, &seen, output);
         None
     } else {
         confirmed(

@@ -18,8 +18,8 @@ use crate::commands::already;
 use crate::commands::directory::request::args::{Approve, Decide, List, Request, Show};
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, send, told};
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 /// Lists, shows or decides.
 ///

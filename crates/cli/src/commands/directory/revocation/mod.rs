@@ -13,8 +13,8 @@ use crate::commands::already;
 use crate::commands::directory::revocation::args::{Revocation, Set, Show};
 use crate::exit::{Exit, Failure, file_failure};
 use crate::operator::{Operator, told};
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 /// Shows the lists, or sets one.
 ///

@@ -16,8 +16,8 @@ use super::account::shown::find;
 use crate::commands::directory::token::args::{End, Introspect, List, Token, Watch};
 use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 /// Most bytes that are read of a token on stdin.
 const TYPED_BYTES_MAX: u64 = 1_024;
@@ -108,7 +108,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
 /// The digest of a token that is typed or piped in. The token itself goes no further than here.
 async fn typed_digest(output: Output) -> Result<String, Failure> {
     let text = Zeroizing::new(if std::io::stdin().is_terminal() {
-        crate::interrupt::ask_hidden(output, "The token:").await?
+        crate::commands::interrupt::ask_hidden(output, "The token:").await?
     } else {
         let mut text = String::new();
         let mut input = std::io::stdin().lock().take(TYPED_BYTES_MAX);

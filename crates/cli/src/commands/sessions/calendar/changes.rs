@@ -4,7 +4,7 @@ use proto::operator::v1::{Session, SessionChange};
 use serde::Serialize;
 
 use crate::render::Table;
-use crate::wire;
+use crate::render::wire;
 
 /// A changed weekly rule touches hundreds of sessions. The JSON output has them all.
 const SHOWN_OF_A_KIND: usize = 10;

@@ -14,8 +14,8 @@ use crate::args::{Change, Connection};
 use crate::commands::cluster::format::counted;
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, told};
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 pub mod args;
 mod changes;

@@ -14,8 +14,8 @@ use crate::exit::Failure;
 use crate::operator::{Operator, told};
 use crate::render::evidence::session_row;
 use crate::render::refusal::malformed;
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 mod answers;
 pub mod args;

@@ -9,8 +9,8 @@ use crate::commands::cluster::format::log_position;
 use crate::exit::{Exit, Failure, file_failure};
 use crate::operator::{Operator, told};
 use crate::render::evidence::{answered, change};
+use crate::render::wire;
 use crate::render::{Output, Table};
-use crate::wire;
 
 pub(super) async fn run(flags: &Report, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;

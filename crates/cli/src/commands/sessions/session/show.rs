@@ -10,7 +10,7 @@ use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::Output;
 use crate::render::evidence::session_row;
-use crate::wire;
+use crate::render::wire;
 
 pub(super) async fn run(flags: &Show, output: Output) -> Result<(), Failure> {
     let any = Operator::connect(&flags.connection).await?;

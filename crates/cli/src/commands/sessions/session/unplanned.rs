@@ -8,7 +8,7 @@ use crate::commands::cluster::format::log_position;
 use crate::exit::Failure;
 use crate::operator::{Operator, acted};
 use crate::render::Output;
-use crate::wire;
+use crate::render::wire;
 
 pub(super) async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
     let Some(reason) = flags.change.reason.clone() else {

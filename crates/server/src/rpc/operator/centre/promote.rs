@@ -14,7 +14,7 @@ use crate::failover::{Coordinator, Fencing};
 
 /// The failover coordinator of this node.
 #[must_use]
-pub fn coordinator(edge: &Edge) -> Coordinator<'_> {
+pub(crate) fn coordinator(edge: &Edge) -> Coordinator<'_> {
     Coordinator {
         node: edge.node(),
         entropy: edge.entropy(),

@@ -5,13 +5,13 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::drill::step::POLL_INTERVAL;
 use crate::exit::Failure;
 use crate::poll::Poller;
 use crate::profile::Profile;
 
 /// How long a mail may take to arrive.
 const MAIL_TIMEOUT: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Larger files are ignored.
 const MAIL_BYTES_MAX: u64 = 64 * 1024;
 

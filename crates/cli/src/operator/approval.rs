@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use crate::exit::Failure;
 use crate::profile::{Identity, Profile};
 use crate::render::Output;
-use crate::wire;
+use crate::render::wire;
 
 /// How long an approval is valid. Below the nodes' limit, to allow for clock skew.
 const LIFE_MS: u64 = 25 * 60_000;

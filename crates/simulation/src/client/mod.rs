@@ -2,6 +2,9 @@
 //! they asked and what they were told. A mark is a firm that is entered, or one that is suspended:
 //! the former is refused by a main line whose session is at the secondary, the latter is not.
 
+pub(crate) mod registers;
+pub(crate) mod requests;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +21,8 @@ use domain::{
 };
 use futures::future::join_all;
 
-use crate::registers::History;
-use crate::requests::{self, Sent};
+use crate::client::registers::History;
+use crate::client::requests::{self, Sent};
 use crate::world::Shared;
 
 /// Clients of the main line at each node.

@@ -1,6 +1,9 @@
 //! An operator's connection to the cluster. Every node forwards calls to the leader, so any node
 //! that responds will do.
 
+pub mod approval;
+pub mod mailbox;
+
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,13 +17,13 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use crate::approval::{self, LinePosition, Signer};
 use crate::args::{Change, Connection};
 use crate::exit::{Exit, Failure};
+use crate::operator::approval::{LinePosition, Signer};
 use crate::profile::{Identity, Profile};
 use crate::render::Output;
 use crate::render::refusal::{self, Asked};
-use crate::wire;
+use crate::render::wire;
 
 /// How long a node may take to respond to the first status request.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
