@@ -67,7 +67,11 @@ async fn seals_taken_back_after_the_fence_leave_the_loss_known_and_raise_no_alar
     let first = certificate(&cluster, &terms).await;
     let west = cluster.node(4).lines();
     for node in 1..=3 {
-        let shown = west.show_certificate(NodeId(node), &first).await.unwrap();
+        let shown = west
+            .failover_client()
+            .show_certificate(NodeId(node), &first)
+            .await
+            .unwrap();
         assert!(shown.fenced, "node {node}");
     }
     // Now the west would be shown it. Another operator is faster.
@@ -107,7 +111,11 @@ async fn who_decided_is_lost_after_the_fence_and_the_next_promotion_says_how_to_
     let first = certificate(&cluster, &terms).await;
     for node in 1..=3 {
         let west = cluster.node(4).lines();
-        let shown = west.show_certificate(NodeId(node), &first).await.unwrap();
+        let shown = west
+            .failover_client()
+            .show_certificate(NodeId(node), &first)
+            .await
+            .unwrap();
         assert!(shown.fenced, "node {node}");
     }
     cluster.stop(4).await;

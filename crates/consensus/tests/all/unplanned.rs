@@ -1,7 +1,7 @@
 //! Session 2 is opened with the primary switched off, and taken over when it is back (R41;
 //! replication.md, "Opening, unplanned").
 
-use consensus::cluster::session::unplanned::Wanted;
+use consensus::cluster::session::unplanned::OpenRequest;
 use domain::schedule::session::Phase;
 use domain::schedule::session::unplanned::{BoundaryOutcome, Order, Unplanned};
 use domain::topology::promotion::SealId;
@@ -13,7 +13,7 @@ use crate::harness::{marking, until};
 
 async fn order_by(name: &str, drill: &Drill, node: u64) -> Result<Order, String> {
     let asked = drill.cluster.node(node);
-    let wanted = Wanted {
+    let wanted = OpenRequest {
         session: id("S2"),
         by: Actor::Operator(OperatorId::parse(name).unwrap()),
         reason: "the primary is dark".to_owned(),

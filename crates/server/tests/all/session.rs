@@ -69,7 +69,7 @@ async fn a_session_whose_nodes_refused_its_branch_is_given_up_before_its_end() {
     let session = SessionId::parse(S2).unwrap();
     // As after a lost disk: the branch will not start there.
     let west = world.nodes[WEST].lines();
-    west.refuse_branch(&session).await.unwrap();
+    west.branches().refuse_branch(&session).await.unwrap();
     open(&world).await;
     let refused = abandon(&world, EAST).await.unwrap_err();
     assert_eq!(reason(&refused), "NOT_APPROVED");
@@ -315,7 +315,7 @@ async fn a_fenced_main_line_serves_neither_operators_nor_back_ends_nor_people_i2
     // The branch does not come up in time.
     let west = world.nodes[WEST].lines();
     let session = SessionId::parse(S2).unwrap();
-    west.refuse_branch(&session).await.unwrap();
+    west.branches().refuse_branch(&session).await.unwrap();
     open(&world).await;
     let closed = ["BRANCH_OPEN", "BRANCH_OPEN", "SESSION_CLOSED"];
     for node in [EAST, WEST] {

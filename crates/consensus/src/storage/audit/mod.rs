@@ -9,7 +9,7 @@ mod import;
 mod registry;
 mod segment;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

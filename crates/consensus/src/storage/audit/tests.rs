@@ -21,7 +21,7 @@ use crate::storage::raft::Proposed;
 use crate::storage::sample;
 
 /// The first rows of a line.
-pub(super) fn rows(count: usize) -> Vec<Row> {
+pub(crate) fn rows(count: usize) -> Vec<Row> {
     let mut state = State::unfounded();
     let mut rows = Vec::new();
     for entry in sample::history(count as u64 + 2) {

@@ -20,7 +20,7 @@ use openraft::type_config::TypeConfigExt;
 use openraft::{RaftLogReader, StorageError};
 use tempfile::TempDir;
 
-use super::line::Line;
+use super::line::LineStore;
 use super::pin::Kept;
 use super::rows::Rows;
 use super::writer::Leftover;
@@ -170,7 +170,7 @@ async fn a_purge_removes_whole_entries_a_few_at_a_time() {
     drop(log);
 
     let rows = Rows::open(&layout::store(folder.path())).unwrap();
-    let line = Line::open(&rows, folder.path(), &sample::main_line()).unwrap();
+    let line = LineStore::open(&rows, folder.path(), &sample::main_line()).unwrap();
     let line = Arc::new(line);
     let mut leftover = Leftover::of(Arc::clone(&line), sample::at(4), Kept::default());
     let mut steps = 0;
