@@ -137,6 +137,9 @@ fn display_argument(act: &Act, name: &str, value: String) -> String {
 pub(crate) fn show(act: &Act, seen: &LinePosition, output: Output) {
     let mut text = format!("signing       {}", act.name());
     for (name, value) in act.arguments() {
+        if value.is_empty() {
+            continue;
+        }
         text.push_str(&format!(
             "\n  {name:<11} {}",
             display_argument(act, name, value)

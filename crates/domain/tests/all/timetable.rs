@@ -116,7 +116,7 @@ fn a_session_at_a_lost_centre_is_an_error_until_it_is_moved() {
     assert!(lost.contains("S1, S3"), "{lost}");
     assert!(lost.contains("calendar move --from east --to west"));
     assert_eq!(turned, "ROLE_HAS_MOVED");
-    assert!(drill.contains("west, the primary now"), "{drill}");
+    assert!(drill.contains("west, now the primary"), "{drill}");
     assert!(drill.contains("S2") && !drill.contains("monday"), "{drill}");
 
     let calendar = world.state.calendar();

@@ -227,7 +227,7 @@ impl<'a> OldPrimary<'a> {
                     replies.degraded |= accepted.degraded;
                 }
                 Ok(Err(error)) => {
-                    tracing::warn!(%node, %error, "old primary rejected the promotion order");
+                    tracing::warn!(%node, %error, "old primary did not accept the promotion order");
                     if let Error::OtherCertificate { node, .. } = error {
                         replies.on_other_order.push(node);
                     }

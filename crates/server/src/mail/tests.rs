@@ -107,7 +107,7 @@ async fn each_code_is_sent_in_both_languages_with_whom_to_ask_and_a_reference_r1
         assert!(mail.lines().any(|line| line == code), "{mail}");
         let (english, chinese) = mail.split_once("\r\n\r\n你的").unwrap();
         assert!(
-            english.contains("the hotline of the clearing house at once.\r\nReference: 1-1-7"),
+            english.contains("the hotline of the clearing house immediately.\r\nReference: 1-1-7"),
             "{mail}"
         );
         assert!(

@@ -169,16 +169,22 @@ async fn a_proof_logs_in_once_for_its_own_login_and_card_within_a_minute_s35() {
     let (login, path) = it.begin("KAY01").await;
     let ticket = path.split_once('=').unwrap().1;
     assert!(!it.logs_in(&login, ticket).await, "a ticket is no proof");
+    // A card login allows one attempt, so each case needs its own.
+    let (login, path) = it.begin("KAY01").await;
     let colleague = it.proof(&it.holder(&it.world.card("K2")), &path).await;
     assert!(!it.logs_in(&login, &colleague).await, "another card");
 
     advance(&it.world, at(18, 30)).await;
-    let (login, path) = it.begin("KAY01").await;
-    let proof = it.proof(&it.holder(&card), &path).await;
-    advance(&it.world, it.world.nodes[EAST].lines().time().plus(62_000)).await;
-    assert!(!it.logs_in(&login, &proof).await, "after a minute");
-    let proof = it.proof(&it.holder(&card), &path).await;
-    assert!(it.logs_in(&login, &proof).await);
+    // The login itself lasts longer: a proof that is issued after the wait still works.
+    for is_fresh in [false, true] {
+        let (login, path) = it.begin("KAY01").await;
+        let mut proof = it.proof(&it.holder(&card), &path).await;
+        advance(&it.world, it.world.nodes[EAST].lines().time().plus(62_000)).await;
+        if is_fresh {
+            proof = it.proof(&it.holder(&card), &path).await;
+        }
+        assert_eq!(it.logs_in(&login, &proof).await, is_fresh);
+    }
     it.world.stop().await;
 }
 

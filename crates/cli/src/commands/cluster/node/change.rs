@@ -97,7 +97,7 @@ pub(in crate::commands) async fn submit(
         } else {
             format!(
                 "{have} of {need} operators have approved; nothing is changed yet\n\
-                     next: within 30 minutes, a second operator runs the same command with --as \
+                     next: within 25 minutes, a second operator runs the same command with --as \
                      NAME"
             )
         }

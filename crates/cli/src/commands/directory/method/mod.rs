@@ -135,7 +135,7 @@ fn said(
         } else {
             format!(
                 "{have} of {need} operators have approved; nothing is changed until another \
-                 operator runs the same command within 30 minutes (--as OPERATOR)"
+                 operator runs the same command within 25 minutes (--as OPERATOR)"
             )
         }
     })

@@ -159,7 +159,7 @@ fn s34_an_altered_missing_or_wrongly_signed_approval_is_found_whoever_signed_the
         Box::new(move |row| change(row.approval.as_mut().unwrap()))
     };
     let tampered: [(&str, Change<'_>); 13] = [
-        ("has none", Box::new(|row| row.approval = None)),
+        ("without a signature", Box::new(|row| row.approval = None)),
         ("signature is invalid", changed(|of| of.signature[9] ^= 1)),
         (
             "signature is invalid",

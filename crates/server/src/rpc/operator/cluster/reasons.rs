@@ -344,7 +344,7 @@ fn of_protection(state: &State, reasons: &mut Vec<Reason>) {
     let text = match state.policy().protection {
         Mode::Sync | Mode::Strict => format!(
             "degraded since {since}: replication is asynchronous, so new writes are lost if the \
-             primary fails; check the secondary's nodes"
+             primary fails; restore or reinstate the secondary's nodes"
         ),
         Mode::Async => {
             format!("the secondary has acknowledged no writes since {since}: check its nodes")

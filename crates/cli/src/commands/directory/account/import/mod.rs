@@ -233,7 +233,7 @@ impl Importer<'_> {
         let (have, need) = (approved.approval_count, approved.needed_count);
         self.output.note(&format!(
             "{have} of {need} operators have approved; nothing is imported until another \
-             operator imports the same files within 30 minutes (--as OPERATOR)"
+             operator imports the same files within 25 minutes (--as OPERATOR)"
         ));
         let document = serde_json::json!({
             "dry_run": false, "approvals": have, "needed": need, "done": false,
