@@ -26,6 +26,7 @@ mod large_revocation_list;
 mod leaders;
 mod links;
 mod lists;
+mod manual;
 mod messages;
 mod metrics;
 mod migration;

@@ -1,0 +1,134 @@
+//! Checks the manual's relative links, and the pages that code and scripts refer to.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::{prose, root};
+
+/// Folders with released or generated files.
+const SKIPPED: [&str; 4] = ["tests/compat", "node_modules", "target", "corpus"];
+
+/// Every text file under these paths of the repository, with its content.
+fn text_files(paths: &[&str]) -> Vec<(PathBuf, String)> {
+    let mut pending: Vec<PathBuf> = paths.iter().map(|path| root().join(path)).collect();
+    let mut files = Vec::new();
+    while let Some(path) = pending.pop() {
+        if SKIPPED.iter().any(|name| path.ends_with(name)) || path.is_symlink() {
+            continue;
+        }
+        if path.is_dir() {
+            let entries = fs::read_dir(path).unwrap();
+            pending.extend(entries.map(|entry| entry.unwrap().path()));
+        } else if let Ok(text) = String::from_utf8(fs::read(&path).unwrap()) {
+            files.push((path, text));
+        }
+    }
+    files.sort();
+    files
+}
+
+/// The anchors that GitHub gives to a page's headings.
+fn anchors(page: &str) -> BTreeSet<String> {
+    let mut anchors = BTreeSet::new();
+    for line in prose(page).filter(|line| line.starts_with('#')) {
+        let title = line.trim_start_matches('#').trim().to_lowercase();
+        let mut slug = title.replace(' ', "-");
+        slug.retain(|c| c.is_alphanumeric() || c == '-' || c == '_');
+        let (mut anchor, mut repeats) = (slug.clone(), 0);
+        while !anchors.insert(anchor) {
+            repeats += 1;
+            anchor = format!("{slug}-{repeats}");
+        }
+    }
+    anchors
+}
+
+/// The targets of a page's relative links and images, outside code.
+fn relative_links(page: &str) -> Vec<String> {
+    let mut targets = Vec::new();
+    for line in prose(page) {
+        let text: String = line.split('`').step_by(2).collect();
+        let links = text.split("](").skip(1);
+        let links = links.filter_map(|rest| rest.split([')', ' ']).next());
+        targets.extend(links.filter(|to| !to.contains(':')).map(str::to_owned));
+    }
+    targets
+}
+
+/// The paths such as `docs/mail.md#monitoring` in a text.
+fn page_references(text: &str) -> Vec<String> {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"/._-#".contains(c));
+    let words = words.map(|word| word.trim_start_matches(['.', '/']).trim_end_matches('.'));
+    let is_page = |word: &&str| word.starts_with("docs/") && word.contains(".md");
+    words.filter(is_page).map(str::to_owned).collect()
+}
+
+/// Whether the target's file exists and has its anchor. An empty path means `page` itself.
+fn resolves(folder: &Path, page: &str, target: &str) -> bool {
+    match target.split_once('#') {
+        None => folder.join(target).exists(),
+        Some(("", anchor)) => anchors(page).contains(anchor),
+        Some((path, anchor)) => {
+            fs::read_to_string(folder.join(path)).is_ok_and(|text| anchors(&text).contains(anchor))
+        }
+    }
+}
+
+fn unresolved(folder: &Path, page: &str, mut targets: Vec<String>) -> Vec<String> {
+    targets.retain(|target| !resolves(folder, page, target));
+    targets
+}
+
+fn describe(file: &Path, target: &str) -> String {
+    format!("{}: {target}", file.strip_prefix(root()).unwrap().display())
+}
+
+#[test]
+fn every_relative_link_resolves() {
+    let (mut count, mut broken) = (0, Vec::new());
+    for (path, page) in text_files(&["README.md", "docs", "deploy"]) {
+        if path.extension().is_some_and(|kind| kind == "md") {
+            let links = relative_links(&page);
+            count += links.len();
+            let targets = unresolved(path.parent().unwrap(), &page, links);
+            broken.extend(targets.iter().map(|target| describe(&path, target)));
+        }
+    }
+    assert!(count > 100, "found only {count} links");
+    assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
+}
+
+#[test]
+fn every_page_named_in_code_exists() {
+    let (mut count, mut broken) = (0, Vec::new());
+    for (path, text) in text_files(&["crates", "proto", "scripts", "tests", "deploy"]) {
+        let references = page_references(&text);
+        count += references.len();
+        let targets = unresolved(&root(), "", references);
+        broken.extend(targets.iter().map(|target| describe(&path, target)));
+    }
+    assert!(count > 10, "found only {count} references");
+    assert!(broken.is_empty(), "missing pages:\n{}", broken.join("\n"));
+}
+
+#[test]
+fn broken_links_and_anchors_are_reported() {
+    let page = "# A node's `disk`
+[ok](mail.md#monitoring), [ok](#a-nodes-disk), [ok](../deploy), [web](https://a.example/b)
+[file](absent.md), [`anchor`](mail.md#absent), [own](#comment), `[code](span.md)`
+```
+# comment
+[code](block.md)
+```";
+    let broken = unresolved(&root().join("docs"), page, relative_links(page));
+    assert_eq!(broken, ["absent.md", "mail.md#absent", "#comment"]);
+}
+
+#[test]
+fn a_missing_page_named_in_code_is_reported() {
+    // Built from parts, because this file is checked too.
+    let absent = ["docs", "absent.md"].join("/");
+    let text = format!("// See docs/mail.md, and `{absent}`.\n# Or docs/mail.md#monitoring.");
+    assert_eq!(unresolved(&root(), "", page_references(&text)), [absent]);
+}
