@@ -21,7 +21,7 @@ const TABLES: [(&str, &str); 8] = [
 /// A source file under `crates/`, without its comments and unit tests.
 fn code(path: &str) -> String {
     let text = read(&format!("crates/{path}"));
-    let lines = text.lines().take_while(|line| *line != "#[cfg(test)]");
+    let lines = text.lines().take_while(|line| *line != "mod tests {");
     let lines: Vec<&str> = lines
         .filter(|line| !line.trim_start().starts_with("//"))
         .collect();
@@ -74,12 +74,10 @@ fn serde_names(code: &str) -> BTreeSet<String> {
         let prefix = table.map_or("", |(_, prefix)| prefix);
         let mut attributes = String::new();
         for line in rest.lines().take_while(|line| *line != "}") {
-            let member = line.split([':', ',', '(']).next().unwrap();
-            let member = member.trim_start().trim_start_matches("pub ");
-            let member = line
-                .split_once("pub(")
-                .and_then(|(_, rest)| rest.split([' ', ':']).nth(1))
-                .unwrap_or(member);
+            let mut words = line.split_whitespace();
+            let first = words.find(|word| *word != "pub" && !word.starts_with("pub("));
+            let member = first.unwrap_or("").split([':', ',', '(']).next().unwrap();
+            // Members are indented once. A deeper line continues an attribute.
             if line.starts_with("     ") || !is_identifier(member) {
                 attributes.push_str(line);
                 continue;
