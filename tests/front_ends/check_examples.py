@@ -1,0 +1,197 @@
+"""Runs the programs of docs/examples against a real cluster, and against scripted failures.
+
+usage: check_examples.py BUILT_EXAMPLES_FOLDER
+"""
+
+import re
+import socket
+import subprocess
+import sys
+import time
+import uuid
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+import grpc
+from cluster import PASSWORD, WAIT_SECONDS, Cluster, Person, running_cluster
+from google.rpc import error_details_pb2, status_pb2
+from tidemark.account.v1 import account_pb2 as account
+
+
+@dataclass
+class Outcome:
+    status: int
+    stdout: str
+    stderr: str
+
+    def attempts(self) -> list[tuple[str, str, str]]:
+        """Returns the method, the centre and the result of each logged attempt."""
+        return re.findall(r"(?m)^(\w+)Request \S+ at (\w+): (\w+)$", self.stderr)
+
+    def request_ids(self) -> list[str]:
+        return re.findall(r"(?m)^\w+Request (\S+) at ", self.stderr)
+
+
+@dataclass
+class Example:
+    command: list[str]
+    cluster: Cluster
+    person: Person
+
+    def run(self, nodes: dict[str, str], code: Callable[[], str]) -> Outcome:
+        """Logs in. `code` runs when the example has sent the password and prompts for the code."""
+        cluster = self.cluster
+        command = [*self.command, self.person.user_id]
+        command += [f"--ca={cluster.ca}", f"--cert={cluster.cert}", f"--key={cluster.key}"]
+        command += [f"--node={centre}={address}" for centre, address in nodes.items()]
+        pipe = subprocess.PIPE
+        with subprocess.Popen(
+            ["timeout", str(WAIT_SECONDS), *command], stdin=pipe, stdout=pipe, stderr=pipe, text=True
+        ) as process:
+            assert process.stdin and process.stdout and process.stderr
+            stderr = ""
+            for line in process.stderr:
+                stderr += line
+                if line in ("Password:\n", "One-time password:\n"):
+                    print(PASSWORD if line == "Password:\n" else code(), file=process.stdin, flush=True)
+            stdout = process.stdout.read()
+        outcome = Outcome(process.returncode, stdout, stderr)
+        assert PASSWORD not in stdout + stderr, "the password was printed"
+        assert "Traceback" not in stderr, outcome
+        return outcome
+
+
+class ScriptedNode(grpc.GenericRpcHandler):
+    """Fails calls with the given errors, in order. `None`, or the end of the list, is a success."""
+
+    def __init__(self, errors: list[tuple[grpc.StatusCode, str] | None]):
+        self.errors = errors
+        self.requests: list[bytes] = []
+        self.times: list[float] = []
+
+    def service(self, handler_call_details: grpc.HandlerCallDetails) -> "grpc.RpcMethodHandler[bytes, bytes]":
+        return grpc.unary_unary_rpc_method_handler(self.respond)
+
+    def respond(self, request: bytes, context: grpc.ServicerContext) -> bytes:
+        self.requests.append(request)
+        self.times.append(time.monotonic())
+        error = self.errors.pop(0) if self.errors else None
+        if error is None:
+            return b""
+        code, reason = error
+        status = status_pb2.Status()
+        if reason:
+            status.details.add().Pack(error_details_pb2.ErrorInfo(reason=reason))
+            status.details.add().Pack(error_details_pb2.RetryInfo(retry_delay={"nanos": 300_000_000}))
+        context.set_trailing_metadata((("grpc-status-details-bin", status.SerializeToString()),))
+        context.abort(code, "scripted failure")
+
+    def serve(self, example: Example, before: dict[str, str] | None = None) -> Outcome:
+        """Runs the example against this node, which is listed after the nodes `before`."""
+        node = example.cluster.folder / "cluster/nodes/1"
+        identity = ((node / "node.key").read_bytes(), (node / "node.pem").read_bytes())
+        server = grpc.server(ThreadPoolExecutor(1), [self])
+        port = server.add_secure_port("127.0.0.1:0", grpc.ssl_server_credentials([identity]))
+        server.start()
+        try:
+            return example.run({**(before or {}), "east": f"127.0.0.1:{port}"}, lambda: "123456")
+        finally:
+            server.stop(None)
+
+
+def follows_a_switchover_between_password_and_code(example: Example, old: str, new: str) -> None:
+    cluster = example.cluster
+
+    def switch_and_read_code() -> str:
+        code = cluster.mailed_code(example.person)
+        cluster.run("centre", "switchover", "--to", new, "--confirm", new, "--reason=test")
+        return code
+
+    outcome = example.run(cluster.addresses, switch_and_read_code)
+    assert outcome.status == 0, outcome
+    logged_in = f"logged in as participants/C1/users/{example.person.user_id}\n"
+    assert outcome.stdout.startswith(logged_in) and outcome.stdout.endswith("logged out\n"), outcome
+    attempts = outcome.attempts()
+    succeeded = [(method, centre) for method, centre, result in attempts if result == "OK"]
+    assert succeeded == [("BeginLogin", old), ("VerifyFactor", new), ("Logout", new)], outcome
+    verify = [attempt[1:] for attempt in attempts if attempt[0] == "VerifyFactor"]
+    assert verify[0][0] == old and verify[0][1] != "OK", outcome
+    # One id per call, however many attempts it took.
+    ids = outcome.request_ids()
+    assert len(set(ids)) == len({(attempt[0], id) for attempt, id in zip(attempts, ids, strict=True)}) == 3
+    assert all(uuid.UUID(id).version == 7 for id in ids), outcome
+
+
+def shows_the_reference_for_a_wrong_code(example: Example) -> None:
+    def wrong_code() -> str:
+        code = example.cluster.mailed_code(example.person)
+        return code[:-1] + str((int(code[-1]) + 1) % 10)
+
+    outcome = example.run(example.cluster.addresses, wrong_code)
+    assert (outcome.status, outcome.stdout) == (1, ""), outcome
+    results = [result for method, _, result in outcome.attempts() if method == "VerifyFactor"]
+    assert results == ["CREDENTIALS_REJECTED"], outcome
+    assert re.search(r"(?m)^reference: \S+\nsupport: \S", outcome.stderr), outcome
+
+
+def skips_a_dead_node(example: Example) -> None:
+    with socket.socket() as dead:
+        # Bound but not listening: the port refuses connections, and nobody else can take it.
+        dead.bind(("127.0.0.1", 0))
+        outcome = ScriptedNode([]).serve(example, before={"west": f"127.0.0.1:{dead.getsockname()[1]}"})
+    assert outcome.status == 0, outcome
+    assert [attempt[1] for attempt in outcome.attempts()] == ["west", "east", "east", "east"], outcome
+
+
+def retries_with_the_same_message(example: Example) -> None:
+    lost = (grpc.StatusCode.DEADLINE_EXCEEDED, "OUTCOME_UNKNOWN")
+    node = ScriptedNode([lost, None, (grpc.StatusCode.UNAVAILABLE, "NO_LEADER")])
+    outcome = node.serve(example)
+    assert outcome.status == 0, outcome
+    begin, begin_again, verify, verify_again, _logout = node.requests
+    assert begin == begin_again and verify == verify_again, outcome
+    assert node.times[1] - node.times[0] >= 0.29, "RetryInfo was ignored"
+
+
+def does_not_repeat_a_code_that_may_be_spent(example: Example) -> None:
+    for lost in (grpc.StatusCode.DEADLINE_EXCEEDED, "OUTCOME_UNKNOWN"), (grpc.StatusCode.UNAVAILABLE, ""):
+        node = ScriptedNode([None, lost])
+        outcome = node.serve(example)
+        assert (outcome.status, len(node.requests)) == (1, 2), outcome
+        assert "may have been applied" in outcome.stderr, outcome
+
+
+def stops_when_the_line_has_changed(example: Example) -> None:
+    node = ScriptedNode([(grpc.StatusCode.ABORTED, "LINE_CHANGED")])
+    outcome = node.serve(example)
+    assert (outcome.status, len(node.requests)) == (1, 1), outcome
+    assert "may have been applied" not in outcome.stderr, outcome
+
+
+def main() -> None:
+    built = Path(sys.argv[1])
+    with running_cluster(seconds_needed=120) as cluster:
+        people = cluster.add_people(2, account.CHANNEL_EMAIL)
+        runs = [
+            ([sys.executable, str(built / "python/login.py")], "east", "west"),
+            (["node", str(built / "typescript/dist/src/login.js")], "west", "east"),
+        ]
+        for (command, old, new), person in zip(runs, people, strict=True):
+            example, name = Example(command, cluster, person), Path(command[1]).name
+            follows_a_switchover_between_password_and_code(example, old, new)
+            print(f"ok: {name} follows a switchover from {old} to {new}")
+            for check in (
+                shows_the_reference_for_a_wrong_code,
+                skips_a_dead_node,
+                retries_with_the_same_message,
+                does_not_repeat_a_code_that_may_be_spent,
+                stops_when_the_line_has_changed,
+            ):
+                check(example)
+                print(f"ok: {name} {check.__name__.replace('_', ' ')}")
+
+
+if __name__ == "__main__":
+    main()

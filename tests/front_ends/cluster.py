@@ -1,0 +1,229 @@
+"""A temporary cluster with one node per centre, for the examples' tests and the portal benchmark."""
+
+import asyncio
+import base64
+import hashlib
+import hmac
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+import grpc
+from pool import Node, Pool, new_request_id
+from tidemark.account.v1 import account_pb2 as account
+from tidemark.auth.v1 import auth_service_pb2 as auth
+
+OPTION = "ccms-otp-online"
+PASSWORD = "lanterns on the breakwater"
+CARD_PASSWORD = "buoys along the fairway"
+SET_UP_CONCURRENCY = 16
+TOTP_STEP_SECONDS = 30
+WAIT_SECONDS = 60
+
+T = TypeVar("T")
+
+
+def wait_for(what: str, poll: Callable[[], T | None]) -> T:
+    deadline = time.monotonic() + WAIT_SECONDS
+    while not (found := poll()):
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"no {what} after {WAIT_SECONDS} s")
+        time.sleep(0.05)
+    return found
+
+
+@dataclass
+class Person:
+    user_id: str
+    address: str
+    seed: bytes = b""
+
+    @property
+    def email(self) -> str:
+        return f"{self.user_id.lower()}@harbour.example"
+
+    def app_code(self) -> str:
+        step = int(time.time()) // TOTP_STEP_SECONDS
+        digest = hmac.digest(self.seed, step.to_bytes(8, "big"), "sha1")
+        number = int.from_bytes(digest[digest[-1] & 15 :][:4], "big") & 0x7FFFFFFF
+        return f"{number % 1_000_000:06}"
+
+
+class Cluster:
+    """Runs TIDEMARK_BIN. The nodes' ports start at TIDEMARK_PORT."""
+
+    def __init__(self, folder: Path):
+        self.folder = folder
+        self.ca = folder / "cluster/ca/peer.pem"
+        self.cert = folder / "cluster/front-ends/web-1.pem"
+        self.key = folder / "cluster/front-ends/web-1.key"
+        self.profile = folder / "cluster/profile.toml"
+        self.addresses: dict[str, str] = {}
+        binary = os.environ["TIDEMARK_BIN"]
+        self._binary = os.path.abspath(shutil.which(binary) or binary)
+        self._processes: list[subprocess.Popen[bytes]] = []
+        self._mail_lock = threading.Lock()
+        self._codes: dict[str, str] = {}
+
+    def start(self) -> None:
+        # A loopback address per process lets several checkouts run at once.
+        host = f"127.79.{os.getpid() // 250 % 250}.{os.getpid() % 250 + 1}"
+        port = os.environ.get("TIDEMARK_PORT", "7510")
+        self.run("init", "--dir=cluster", "--nodes=1", "--always-open", "--host", host, "--port", port)
+        for node, centre in enumerate(("east", "west"), start=1):
+            config = f"cluster/nodes/{node}/node.toml"
+            self.addresses[centre] = self.spawn(centre, r"front ([\d.:]+)", "serve", "--config", config)
+        for node in (1, 2):
+            wait_for(f"healthy status at node {node}", partial(self.is_healthy, node))
+
+    def is_healthy(self, node: int) -> bool:
+        try:
+            self.run("status", f"--node={node}", "--timeout=2s")
+        except RuntimeError:
+            return False
+        return True
+
+    def stop(self) -> None:
+        for process in self._processes:
+            process.kill()
+            process.wait()
+
+    def run(self, *args: str) -> str:
+        """Runs a command as an operator, and returns its stdout."""
+        done = subprocess.run(
+            [self._binary, *args],
+            cwd=self.folder,
+            env={**os.environ, "TIDEMARK_PROFILE": str(self.profile)},
+            capture_output=True,
+            text=True,
+            timeout=WAIT_SECONDS,
+            check=False,
+        )
+        if done.returncode != 0:
+            raise RuntimeError(f"tidemark {' '.join(args)} failed:\n{done.stdout}{done.stderr}")
+        return done.stdout
+
+    def spawn(self, name: str, ready: str, *args: str) -> str:
+        """Starts a server, and returns the address that the pattern `ready` finds in its log."""
+        log = self.folder / f"{name}.log"
+        with log.open("wb") as output:
+            command = [self._binary, *args]
+            process = subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=output)
+        self._processes.append(process)
+
+        def address() -> re.Match[str] | None:
+            if process.poll() is not None:
+                raise RuntimeError(f"{name} did not start:\n{log.read_text()}")
+            return re.search(f"{ready}.*\n", log.read_text())
+
+        return wait_for(f"address in {log}", address)[1]
+
+    def east_channel(self) -> grpc.aio.Channel:
+        tls = grpc.ssl_channel_credentials(
+            self.ca.read_bytes(), self.key.read_bytes(), self.cert.read_bytes()
+        )
+        options = [("grpc.ssl_target_name_override", "www.ccass.com")]
+        return grpc.aio.secure_channel(self.addresses["east"], tls, options)
+
+    def mailed_code(self, person: Person) -> str:
+        """Waits for the next code that is mailed to the person."""
+
+        def code() -> str | None:
+            with self._mail_lock:
+                for path in self.folder.glob("cluster/nodes/*/data/outbox/*.eml"):
+                    if mail := re.search(r"(?ms)^To: <?([^>\s]+).*^Code: (\S+)", path.read_text("utf-8")):
+                        self._codes[mail[1]] = mail[2]
+                    path.unlink()
+                return self._codes.pop(person.email, None)
+
+        return wait_for(f"mail to {person.email}", code)
+
+    def add_people(self, count: int, channel: account.Channel.ValueType) -> list[Person]:
+        """Imports users and sets up 2FA for them. Call it once."""
+        # Each has an address of their own (RFC 2544), so that no rate limit applies.
+        people = [Person(f"C1U{n:06}", f"198.18.{n // 250}.{n % 250 + 1}") for n in range(count)]
+        digest = hashlib.pbkdf2_hmac("sha256", CARD_PASSWORD.encode(), b"saltsaltsaltsalt", 1000)
+        card_hash = f"pbkdf2_sha256$1000$saltsaltsaltsalt${base64.b64encode(digest).decode()}"
+        rows = [f"C1,{p.user_id},user,Somebody,{p.email},K{p.user_id},{card_hash}\n" for p in people]
+        header = "participant,id,class,name,email,card,card_password_phc\n"
+        (self.folder / "accounts.csv").write_text(header + "".join(rows))
+        (self.folder / "firms.csv").write_text("participant,name\nC1,Harbour Securities\n")
+        for operator in ("alice", "bob"):
+            self.run("account", "import", "accounts.csv", "--participants=firms.csv", "--as", operator)
+
+        asyncio.run(self._set_up_all(people, channel))
+        return people
+
+    async def _set_up_all(self, people: list[Person], channel: account.Channel.ValueType) -> None:
+        waiting = iter(people)
+
+        async def client(pool: Pool) -> None:
+            for person in waiting:
+                await self._set_up(pool, person, channel)
+
+        async with self.east_channel() as east:
+            pool = Pool([Node("east", east)])
+            await asyncio.gather(*(client(pool) for _ in range(SET_UP_CONCURRENCY)))
+
+    async def _set_up(self, pool: Pool, person: Person, channel: account.Channel.ValueType) -> None:
+        activate = auth.RequestActivationRequest(
+            request_id=new_request_id(),
+            user_id=person.user_id,
+            portal=account.PORTAL_CCMS,
+            client_address=person.address,
+        )
+        await pool.call(lambda stub: stub.RequestActivation, activate)
+        begin = auth.BeginInitiationRequest(
+            request_id=new_request_id(),
+            user_id=person.user_id,
+            portal=account.PORTAL_CCMS,
+            activation_code=await asyncio.to_thread(self.mailed_code, person),
+            card_password=CARD_PASSWORD,
+            channel=channel,
+            client_address=person.address,
+        )
+        begun = await pool.call(lambda stub: stub.BeginInitiation, begin, at_most_once=True)
+        secret = begun.authenticator.secret_base32
+        person.seed = base64.b32decode(secret + "=" * (-len(secret) % 8))
+        confirm = auth.ConfirmInitiationRequest(
+            request_id=new_request_id(),
+            initiation_id=begun.initiation_id,
+            code=person.app_code() if secret else await asyncio.to_thread(self.mailed_code, person),
+            new_password=PASSWORD,
+            client_address=person.address,
+        )
+        await pool.call(lambda stub: stub.ConfirmInitiation, confirm, at_most_once=True)
+
+
+@contextmanager
+def running_cluster(seconds_needed: int) -> Iterator[Cluster]:
+    """Starts a cluster. Its folder is kept if the block raises."""
+    # `init --always-open` closes for the minute before midnight in Hong Kong.
+    to_midnight = -(time.time() + 8 * 3600) % 86400
+    if to_midnight < seconds_needed + 60:
+        print(f"waiting {to_midnight:.0f} s for the next day's session", file=sys.stderr)
+        time.sleep(to_midnight)
+    cluster = Cluster(Path(tempfile.mkdtemp(prefix="tidemark-")))
+    try:
+        # Without a handler, SIGTERM would leave the servers running.
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+        cluster.start()
+        yield cluster
+    except BaseException:
+        print(f"the logs are in {cluster.folder}", file=sys.stderr)
+        raise
+    finally:
+        cluster.stop()
+    shutil.rmtree(cluster.folder)
