@@ -178,19 +178,24 @@ def main() -> None:
             ([sys.executable, str(built / "python/login.py")], "east", "west"),
             (["node", str(built / "typescript/dist/src/login.js")], "west", "east"),
         ]
+        examples = []
         for (command, old, new), person in zip(runs, people, strict=True):
-            example, name = Example(command, cluster, person), Path(command[1]).name
+            example = Example(command, cluster, person)
             follows_a_switchover_between_password_and_code(example, old, new)
-            print(f"ok: {name} follows a switchover from {old} to {new}")
-            for check in (
-                shows_the_reference_for_a_wrong_code,
-                skips_a_dead_node,
-                retries_with_the_same_message,
-                does_not_repeat_a_code_that_may_be_spent,
-                stops_when_the_line_has_changed,
-            ):
-                check(example)
-                print(f"ok: {name} {check.__name__.replace('_', ' ')}")
+            print(f"ok: {Path(command[1]).name} follows a switchover from {old} to {new}")
+            examples.append(example)
+        checks = (
+            shows_the_reference_for_a_wrong_code,
+            skips_a_dead_node,
+            retries_with_the_same_message,
+            does_not_repeat_a_code_that_may_be_spent,
+            stops_when_the_line_has_changed,
+        )
+        with ThreadPoolExecutor(4) as threads:
+            started = [(each, check, threads.submit(check, each)) for check in checks for each in examples]
+            for example, check, result in started:
+                result.result()
+                print(f"ok: {Path(example.command[1]).name} {check.__name__.replace('_', ' ')}")
 
 
 if __name__ == "__main__":

@@ -44,6 +44,7 @@ async def log_in_and_out(pool: Pool, user_id: str, option: str, client_address: 
 
 
 def read_secret(prompt: str) -> str:
+    """Blocks the event loop, which has nothing else to do in this program."""
     if sys.stdin.isatty():
         return getpass.getpass(f"{prompt} ")
     print(prompt, file=sys.stderr)
