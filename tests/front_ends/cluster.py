@@ -28,7 +28,7 @@ from tidemark.auth.v1 import auth_service_pb2 as auth
 OPTION = "ccms-otp-online"
 PASSWORD = "lanterns on the breakwater"
 CARD_PASSWORD = "buoys along the fairway"
-SET_UP_CONCURRENCY = 16
+SET_UP_CONCURRENCY = 2 * (os.cpu_count() or 1)
 TOTP_STEP_SECONDS = 30
 WAIT_SECONDS = 60
 
