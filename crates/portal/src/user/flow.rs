@@ -42,6 +42,8 @@ pub(super) enum Step {
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct PendingLogin {
     pub(super) login_id: String,
+    /// When the cluster ends the login, in milliseconds since 1970.
+    pub(super) expires_ms: u64,
     pub(super) user_id: String,
     /// Set for a smartcard login.
     pub(super) card_url: Option<String>,

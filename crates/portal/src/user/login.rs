@@ -69,6 +69,8 @@ pub(super) async fn begin(v: Visit) -> Reply {
         .card_challenge
         .as_ref()
         .map(|challenge| challenge.user_id.clone());
+    let challenge = begun.card_challenge.as_ref();
+    let expires_ms = challenge.map_or(u64::MAX, |challenge| challenge.expire_unix_ms);
     let by_card = option.method() == Method::Smartcard;
     let card_url = by_card.then(|| required_card_url(&v, begun.card_challenge));
     let next = v.config().allowed_destination(v.query("next"));
@@ -83,6 +85,7 @@ pub(super) async fn begin(v: Visit) -> Reply {
     );
     let pending = PendingLogin {
         login_id: begun.login_id,
+        expires_ms,
         user_id: normalised.unwrap_or(user_id).chars().take(64).collect(),
         card_url: card_url.transpose()?,
         next,
@@ -125,10 +128,15 @@ pub(super) async fn verify(
         factor: Some(factor),
         ..Default::default()
     };
+    let has_expired = || v.config().cluster.request_ids().now_ms() >= pending.expires_ms;
     let verified = match v.call(request).await {
         Ok(verified) => verified,
         // The factor was right, but the account may not log in here. Another code would not help.
         Err(failure) if is_final(&failure) => return Ok(flow.abort(v, &failure, None)),
+        // The cluster rejects an expired login like a wrong code, but another code would not help.
+        Err(failure) if failure.is("CREDENTIALS_REJECTED") && has_expired() => {
+            return Ok(flow.abort(v, &failure, Some(v.common().start_again)));
+        }
         Err(failure) => return Err(failure),
     };
     flow.finish(v);
