@@ -1,4 +1,5 @@
-//! The web portal: login pages, the administrators' console and forward authentication.
+//! The web portal: login pages, the administrators' console, forward authentication and the
+//! operators' status page.
 //!
 //! The portal is an ordinary front end that uses only the public gRPC API. All state is in the
 //! cluster or in encrypted cookies.
@@ -13,8 +14,7 @@
 //! ```
 //!
 //! To add pages, pass a router to [`Portal::merge`]. Its handlers take a [`Visit`], declare their
-//! texts with [`texts!`] and wrap their HTML with [`Visit::page`]. A page on another listener uses
-//! [`Layout`] and [`Assets`] directly.
+//! texts with [`texts!`] and wrap their HTML with [`Visit::page`].
 
 mod cluster;
 pub mod config;
@@ -22,7 +22,9 @@ mod console;
 mod forward_auth;
 mod i18n;
 mod keys;
+mod listener;
 mod server;
+mod status;
 mod user;
 mod web;
 
@@ -31,4 +33,5 @@ pub use config::{Config, ConfigError};
 pub use i18n::{CommonTexts, Language, Translated};
 pub use keys::CookieKeys;
 pub use server::Portal;
+pub use status::StatusPage;
 pub use web::{Assets, Failure, Layout, Notice, Reply, Tone, Visit, Width, secure_headers};

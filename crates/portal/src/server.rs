@@ -1,39 +1,19 @@
-//! The portal's routes and its HTTP listener.
+//! The portal's routes for users and delegated administrators.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::http::HeaderValue;
 use axum::http::header::STRICT_TRANSPORT_SECURITY;
 use axum::response::Response;
 use axum::routing::get;
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
-use tower::Service as _;
+use tokio::net::TcpListener;
 
 use crate::config::{Config, ConfigError};
-use crate::web::{Failure, PeerAddress, Site, handle_page, secure_headers};
+use crate::listener::{self, Transport};
+use crate::web::{Failure, Site, handle_page, secure_headers};
 use crate::{console, forward_auth, user};
-
-const CONNECTIONS_MAX: usize = 4096;
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Also closes a connection that is idle between requests.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-const HEADER_BYTES_MAX: usize = 64 * 1024;
-/// Bounds a connection whose peer never reads its responses.
-const CONNECTION_LIFETIME: Duration = Duration::from_secs(600);
-/// How long a request in progress may take to finish when its connection is being closed.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A configured portal, ready to serve.
 #[derive(Debug)]
@@ -64,33 +44,11 @@ impl Portal {
 
     /// Serves until `shutdown` completes, then lets requests in progress finish.
     pub async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()>) {
-        let (site, router) = (Arc::clone(&self.site), self.into_router());
-        let (stop, stopping) = watch::channel(());
-        let mut connections = JoinSet::new();
-        tokio::pin!(shutdown);
-        loop {
-            let accepted = tokio::select! {
-                () = &mut shutdown => break,
-                Some(_) = connections.join_next() => continue,
-                accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
-            };
-            match accepted {
-                Ok((stream, peer)) => {
-                    let connection = Connection {
-                        peer: peer.ip().to_canonical(),
-                        router: router.clone(),
-                        stopping: stopping.clone(),
-                    };
-                    connections.spawn(connection.accept(stream, Arc::clone(&site)));
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    sleep(ACCEPT_PAUSE).await;
-                }
-            }
-        }
-        drop((listener, stop));
-        while connections.join_next().await.is_some() {}
+        let transport = match &self.site.config.tls {
+            Some(tls) => Transport::Tls(Arc::clone(tls)),
+            None => Transport::Plain(Arc::new(self.site.config.trusted_proxies.clone())),
+        };
+        listener::serve(listener, transport, self.into_router(), shutdown).await;
     }
 
     fn into_router(self) -> Router {
@@ -122,59 +80,15 @@ impl Portal {
     }
 }
 
-struct Connection {
-    peer: IpAddr,
-    router: Router,
-    /// Its sender is dropped at shutdown.
-    stopping: watch::Receiver<()>,
-}
-
-impl Connection {
-    async fn accept(self, stream: TcpStream, site: Arc<Site>) {
-        // Without it responses are only slower.
-        let _ = stream.set_nodelay(true);
-        if let Some(tls) = site.config.tls.clone() {
-            let handshake = timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(stream));
-            if let Ok(Ok(stream)) = handshake.await {
-                Box::pin(self.serve(stream)).await;
-            }
-        } else if self.peer.is_loopback() || site.config.trusted_proxies.contains(self.peer) {
-            Box::pin(self.serve(stream)).await;
-        } else {
-            tracing::info!(peer = %self.peer, "refused plain HTTP: the peer is not in trusted_proxies");
-        }
-    }
-
-    async fn serve(mut self, stream: impl AsyncRead + AsyncWrite + Unpin) {
-        let (peer, router) = (self.peer, self.router);
-        let service = hyper::service::service_fn(move |mut request: hyper::Request<_>| {
-            request.extensions_mut().insert(PeerAddress(peer));
-            router.clone().call(request)
-        });
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_TIMEOUT)
-            .max_buf_size(HEADER_BYTES_MAX)
-            .serve_connection(TokioIo::new(stream), service);
-        tokio::pin!(connection);
-        tokio::select! {
-            _ = &mut connection => return,
-            _ = self.stopping.changed() => {}
-            () = sleep(CONNECTION_LIFETIME) => {}
-        }
-        connection.as_mut().graceful_shutdown();
-        // The connection is dropped either way.
-        let _ = timeout(DRAIN_TIMEOUT, connection).await;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use axum::body::{Body, to_bytes};
     use axum::http::Request;
     use client::Pool;
+    use tower::Service as _;
 
     use super::*;
+    use crate::web::PeerAddress;
     use crate::{Cluster, CookieKeys};
 
     #[tokio::test]

@@ -4,6 +4,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use client::Endpoint;
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde::Deserialize;
@@ -12,6 +16,7 @@ use super::application::{AbsoluteUrl, Application};
 use super::brand::{Brand, Colour, Logo};
 use super::input::{self, ConfigError};
 use super::network::Network;
+use super::profile::connect_as_script;
 use crate::i18n::Translated;
 
 #[derive(Deserialize)]
@@ -30,6 +35,7 @@ pub(super) struct ConfigFile {
     pub(super) brand: BrandSection,
     #[serde(default)]
     pub(super) application: Vec<Application>,
+    pub(super) status: Option<StatusSection>,
 }
 
 #[derive(Deserialize)]
@@ -40,26 +46,91 @@ pub(super) struct TlsSection {
 }
 
 impl TlsSection {
-    pub(super) fn load(self, folder: &Path) -> Result<Arc<rustls::ServerConfig>, ConfigError> {
-        let (cert_path, key_path) = (folder.join(self.cert), folder.join(self.key));
-        let chain = CertificateDer::pem_slice_iter(&input::read("tls.cert", &cert_path)?)
-            .collect::<Result<Vec<_>, _>>()
-            .ok()
-            .filter(|chain| !chain.is_empty())
-            .ok_or_else(|| ConfigError::in_file("tls.cert", &cert_path, "no PEM certificate"))?;
-        let key = PrivateKeyDer::from_pem_slice(input::read_text("tls.key", &key_path)?.as_bytes())
-            .map_err(|_| ConfigError::in_file("tls.key", &key_path, "no PEM private key"))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let mut config = rustls::ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
-            .map_err(|_| {
-                let why = "the key does not match the certificate, or its type is not supported";
-                ConfigError::in_file("tls.key", &key_path, why)
-            })?;
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Ok(Arc::new(config))
+    pub(super) fn load(self, folder: &Path) -> Result<Arc<ServerConfig>, ConfigError> {
+        server_config(
+            ("tls.cert", &folder.join(self.cert)),
+            ("tls.key", &folder.join(self.key)),
+            WebPkiClientVerifier::no_client_auth(),
+        )
     }
+}
+
+/// The settings of the operators' status page.
+#[derive(Debug)]
+pub struct StatusConfig {
+    /// The address to listen on.
+    pub listen: SocketAddr,
+    /// Requires a client certificate from the operators' authority.
+    pub(crate) tls: Arc<ServerConfig>,
+    /// The operator listener of every node, called as a script.
+    pub(crate) nodes: Vec<Endpoint>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct StatusSection {
+    listen: SocketAddr,
+    cert: PathBuf,
+    key: PathBuf,
+    operator_ca: PathBuf,
+    profile: PathBuf,
+    script: Option<String>,
+}
+
+impl StatusSection {
+    pub(super) fn load(self, folder: &Path) -> Result<StatusConfig, ConfigError> {
+        let (setting, path) = ("status.operator_ca", folder.join(self.operator_ca));
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates(setting, &path)?);
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let operators = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
+            .build()
+            .map_err(|_| ConfigError::in_file(setting, &path, "no usable CA certificate"))?;
+        Ok(StatusConfig {
+            listen: self.listen,
+            tls: server_config(
+                ("status.cert", &folder.join(self.cert)),
+                ("status.key", &folder.join(self.key)),
+                operators,
+            )?,
+            nodes: connect_as_script(&folder.join(self.profile), self.script.as_deref())?,
+        })
+    }
+}
+
+fn certificates(
+    setting: &'static str,
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, ConfigError> {
+    CertificateDer::pem_slice_iter(&input::read(setting, path)?)
+        .collect::<Result<Vec<_>, _>>()
+        .ok()
+        .filter(|chain| !chain.is_empty())
+        .ok_or_else(|| ConfigError::in_file(setting, path, "no PEM certificate"))
+}
+
+fn server_config(
+    (cert_setting, cert_path): (&'static str, &Path),
+    (key_setting, key_path): (&'static str, &Path),
+    clients: Arc<dyn ClientCertVerifier>,
+) -> Result<Arc<ServerConfig>, ConfigError> {
+    let chain = certificates(cert_setting, cert_path)?;
+    let key = PrivateKeyDer::from_pem_slice(input::read_text(key_setting, key_path)?.as_bytes())
+        .map_err(|_| ConfigError::in_file(key_setting, key_path, "no PEM private key"))?;
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let mut config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .and_then(|builder| {
+            builder
+                .with_client_cert_verifier(clients)
+                .with_single_cert(chain, key)
+        })
+        .map_err(|_| {
+            let why = "the key does not match the certificate, or its type is not supported";
+            ConfigError::in_file(key_setting, key_path, why)
+        })?;
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    Ok(Arc::new(config))
 }
 
 #[derive(Default, Deserialize)]

@@ -17,6 +17,7 @@ use url::{Host, Url};
 
 pub use application::{Application, Scope};
 pub use brand::{Brand, Colour, Logo};
+pub use file::StatusConfig;
 pub use input::ConfigError;
 pub use network::{Network, TrustedProxies};
 pub use profile::connect;
@@ -43,6 +44,8 @@ pub struct Config {
     pub brand: Brand,
     /// The applications that forward authentication protects.
     pub applications: Vec<Application>,
+    /// The operators' status page. Pass it to [`crate::StatusPage::new`].
+    pub status: Option<StatusConfig>,
 }
 
 impl Config {
@@ -63,6 +66,7 @@ impl Config {
             trusted_proxies: TrustedProxies::default(),
             brand: Brand::default(),
             applications: Vec::new(),
+            status: None,
         }
     }
 
@@ -86,6 +90,7 @@ impl Config {
             trusted_proxies: TrustedProxies(file.trusted_proxies),
             brand: file.brand.load(folder)?,
             applications: file.application,
+            status: file.status.map(|status| status.load(folder)).transpose()?,
         };
         config.validate()?;
         Ok(config)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use client::{Pool, Tls};
+use client::{Endpoint, Pool, Tls};
 use serde::Deserialize;
 
 use super::input::{self, ConfigError};
@@ -18,6 +18,8 @@ struct Profile {
     front_ends: BTreeMap<String, Identity>,
     #[serde(default)]
     back_ends: BTreeMap<String, Identity>,
+    #[serde(default)]
+    scripts: BTreeMap<String, Identity>,
     #[serde(default)]
     node: Vec<Node>,
 }
@@ -34,6 +36,8 @@ struct Node {
     centre: String,
     front: String,
     back: String,
+    #[serde(default)]
+    operator: String,
 }
 
 /// Prepares connections to every node in a profile. An identity's name may be left out if the
@@ -46,28 +50,51 @@ pub fn connect(
     front_end: Option<&str>,
     back_end: Option<&str>,
 ) -> Result<Cluster, ConfigError> {
-    let profile: Profile = input::read_toml("profile", path)?;
-    if profile.node.is_empty() {
-        return Err(ConfigError::in_file("profile", path, "no [[node]] entry"));
-    }
-    let folder = path.parent().unwrap_or(Path::new(""));
-    let ca = input::read_text("profile", &folder.join(&profile.ca))?;
-    let pool = |setting, identity: &Identity, address: fn(&Node) -> &str| {
-        let cert = input::read_text(setting, &folder.join(&identity.cert))?;
-        let key = input::read_text(setting, &folder.join(&identity.key))?;
-        let tls = Tls::from_pem(&ca, &cert, &key, &profile.server_name);
-        let nodes = profile.node.iter();
-        let endpoints = nodes.map(|node| tls.endpoint(node.id, &node.centre, address(node)));
-        let endpoints = endpoints.collect::<Result<Vec<_>, _>>();
-        let endpoints = endpoints.map_err(|error| ConfigError::in_file(setting, path, error))?;
-        Ok::<_, ConfigError>(Pool::new(endpoints))
-    };
+    let profile = Profile::read("profile", path)?;
     let front = select("front_end", &profile.front_ends, front_end)?;
     let back = select("back_end", &profile.back_ends, back_end)?;
     Ok(Cluster::new(
-        &pool("front_end", front, |node| &node.front)?,
-        &pool("back_end", back, |node| &node.back)?,
+        &Pool::new(profile.endpoints(path, "front_end", front, |node| &node.front)?),
+        &Pool::new(profile.endpoints(path, "back_end", back, |node| &node.back)?),
     ))
+}
+
+/// Prepares connections to every node's operator listener. A script without a grant can only read.
+pub(super) fn connect_as_script(
+    path: &Path,
+    script: Option<&str>,
+) -> Result<Vec<Endpoint>, ConfigError> {
+    let profile = Profile::read("status.profile", path)?;
+    let script = select("status.script", &profile.scripts, script)?;
+    profile.endpoints(path, "status.script", script, |node| &node.operator)
+}
+
+impl Profile {
+    fn read(setting: &'static str, path: &Path) -> Result<Self, ConfigError> {
+        let profile: Self = input::read_toml(setting, path)?;
+        if profile.node.is_empty() {
+            return Err(ConfigError::in_file(setting, path, "no [[node]] entry"));
+        }
+        Ok(profile)
+    }
+
+    fn endpoints(
+        &self,
+        path: &Path,
+        setting: &'static str,
+        identity: &Identity,
+        address: fn(&Node) -> &str,
+    ) -> Result<Vec<Endpoint>, ConfigError> {
+        let folder = path.parent().unwrap_or(Path::new(""));
+        let ca = input::read_text("profile", &folder.join(&self.ca))?;
+        let cert = input::read_text(setting, &folder.join(&identity.cert))?;
+        let key = input::read_text(setting, &folder.join(&identity.key))?;
+        let tls = Tls::from_pem(&ca, &cert, &key, &self.server_name);
+        let nodes = self.node.iter();
+        let endpoints = nodes.map(|node| tls.endpoint(node.id, &node.centre, address(node)));
+        let endpoints = endpoints.collect::<Result<Vec<_>, _>>();
+        endpoints.map_err(|error| ConfigError::in_file(setting, path, error))
+    }
 }
 
 fn select<'a>(
@@ -82,7 +109,8 @@ fn select<'a>(
     found.ok_or_else(|| {
         let names: Vec<&str> = identities.keys().map(String::as_str).collect();
         let problem = if names.is_empty() {
-            format!("the profile has none. Add [{setting}s.NAME] with cert and key to it")
+            let table = setting.trim_start_matches("status.");
+            format!("the profile has none. Add [{table}s.NAME] with cert and key to it")
         } else {
             format!("must be one of the profile's: {}", names.join(", "))
         };

@@ -46,10 +46,12 @@ macro_rules! texts {
 
 mod common;
 mod console;
+mod status;
 mod user;
 
 pub use common::CommonTexts;
 pub(crate) use console::ConsoleTexts;
+pub(crate) use status::StatusTexts;
 pub(crate) use user::UserTexts;
 
 /// A language that pages are shown in.

@@ -91,6 +91,8 @@ pub struct Layout<'a> {
     pub on_branch: bool,
     /// The support contact in the footer.
     pub support: &'a str,
+    /// Loads the script that enhances forms.
+    pub with_script: bool,
     pub(super) narrow: bool,
     pub(super) notice: Option<&'a Notice>,
     pub(super) user: Option<HeaderUser<'a>>,
@@ -113,6 +115,7 @@ impl<'a> Layout<'a> {
             other_language_url: format!("?lang={}", language.other().tag()),
             on_branch: false,
             support: "",
+            with_script: true,
             narrow: false,
             notice: None,
             user: None,

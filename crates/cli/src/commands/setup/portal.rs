@@ -3,11 +3,12 @@
 use std::convert::Infallible;
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
+use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ::portal::{Config, ConfigError, CookieKeys};
+use ::portal::{Config, ConfigError, CookieKeys, StatusPage};
 use clap::Args;
 use client::{Pool, RequestIds, Tls};
 use proto::operator::v1::GetClockRequest;
@@ -49,7 +50,7 @@ pub async fn run(flags: &Portal, output: Output) -> Result<(), Failure> {
         return init(&flags.config, profile, output);
     }
     let invalid = |error| config_failure(&flags.config, &error);
-    let config = Config::load(&flags.config).map_err(invalid)?;
+    let mut config = Config::load(&flags.config).map_err(invalid)?;
     if flags.check {
         output.note(&format!("{} is valid", flags.config.display()));
         return Ok(());
@@ -59,12 +60,16 @@ pub async fn run(flags: &Portal, output: Output) -> Result<(), Failure> {
         .as_deref()
         .map(operator_pool)
         .transpose()?;
-    let listener = TcpListener::bind(config.listen).await.map_err(|error| {
-        Failure::pre_check(format!("cannot listen on {}: {error}", config.listen))
-            .next(format!("change listen in {}", flags.config.display()))
-    })?;
+    let listener = bind(config.listen, "listen", &flags.config).await?;
     let address = listener.local_addr().unwrap_or(config.listen);
-    let ready = format!("portal listening on {address}; open {}", config.public_url);
+    let mut ready = format!("portal listening on {address}; open {}", config.public_url);
+    let mut status = None;
+    if let Some(settings) = config.status.take() {
+        let listener = bind(settings.listen, "status.listen", &flags.config).await?;
+        let address = listener.local_addr().unwrap_or(settings.listen);
+        ready.push_str(&format!("\nstatus page listening on {address}"));
+        status = Some((StatusPage::new(settings, config.brand.clone()), listener));
+    }
     let ids = config.cluster.request_ids().clone();
     let portal = ::portal::Portal::new(config).map_err(invalid)?;
     logging::enter_daemon_mode();
@@ -73,9 +78,25 @@ pub async fn run(flags: &Portal, output: Output) -> Result<(), Failure> {
     let mut signal = Ok(());
     tokio::select! {
         () = portal.serve(listener, async { signal = stopped().await }) => {}
+        () = serve_status(status) => {}
         never = follow_clock(clock, ids) => match never {},
     }
     signal
+}
+
+async fn bind(address: SocketAddr, setting: &str, config: &Path) -> Result<TcpListener, Failure> {
+    TcpListener::bind(address).await.map_err(|error| {
+        Failure::pre_check(format!("cannot listen on {address}: {error}"))
+            .next(format!("change {setting} in {}", config.display()))
+    })
+}
+
+/// Never returns. The page only reads, so it need not drain when the portal stops.
+async fn serve_status(status: Option<(StatusPage, TcpListener)>) {
+    match status {
+        Some((page, listener)) => page.serve(listener, std::future::pending()).await,
+        None => std::future::pending().await,
+    }
 }
 
 fn config_failure(path: &Path, error: &ConfigError) -> Failure {

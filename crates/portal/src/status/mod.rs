@@ -1,0 +1,154 @@
+//! The operators' read-only status page, on its own listener with client certificates.
+//!
+//! TLS checks that the operators' authority issued the certificate. Every request then checks that
+//! its key belongs to an operator who is not retired.
+
+mod snapshot;
+mod view;
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{RawQuery, State};
+use axum::http::header::{ACCEPT_LANGUAGE, REFRESH};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::{Html, IntoResponse, Response};
+use axum::routing::get;
+use axum::{Extension, Router};
+use client::Endpoint;
+use tokio::net::TcpListener;
+
+use self::snapshot::Snapshot;
+use self::view::Overview;
+use crate::config::{Brand, StatusConfig};
+use crate::i18n::{Language, StatusTexts};
+use crate::listener::{self, ClientKey, Transport};
+use crate::web::{Assets, Layout, format, secure_headers};
+
+const REFRESH_SECONDS: u16 = 10;
+
+/// A configured status page, ready to serve.
+#[derive(Debug)]
+pub struct StatusPage {
+    tls: Arc<rustls::ServerConfig>,
+    nodes: Vec<Endpoint>,
+    assets: Assets,
+}
+
+impl StatusPage {
+    /// Prepares the page. The cluster need not be reachable yet.
+    #[must_use]
+    pub fn new(config: StatusConfig, brand: Brand) -> Self {
+        Self {
+            tls: config.tls,
+            nodes: config.nodes,
+            assets: Assets::new(brand),
+        }
+    }
+
+    /// Serves until `shutdown` completes, then lets requests in progress finish.
+    pub async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()>) {
+        let (transport, assets) = (Transport::Tls(Arc::clone(&self.tls)), self.assets.routes());
+        let add_headers = |mut response: Response| {
+            secure_headers(response.headers_mut(), "");
+            std::future::ready(response)
+        };
+        let router = Router::new()
+            .route("/", get(show))
+            .with_state(Arc::new(self))
+            .merge(assets)
+            .layer(axum::middleware::map_response(add_headers));
+        listener::serve(listener, transport, router, shutdown).await;
+    }
+}
+
+/// The visitor's choices. They live in the URL, because this listener sets no cookies.
+#[derive(Clone, Copy)]
+struct Options {
+    language: Language,
+    refresh: bool,
+}
+
+impl Options {
+    fn from_request(query: &str, headers: &HeaderMap) -> Self {
+        let parameter = |name: &str| {
+            let mut pairs = url::form_urlencoded::parse(query.as_bytes());
+            pairs.find(|(key, _)| key == name).map(|(_, value)| value)
+        };
+        let accepted = headers
+            .get(ACCEPT_LANGUAGE)
+            .and_then(|value| value.to_str().ok());
+        let chosen = parameter("lang").and_then(|tag| Language::from_tag(&tag));
+        Self {
+            language: chosen.unwrap_or_else(|| Language::negotiate(accepted.unwrap_or_default())),
+            refresh: parameter("refresh").is_some(),
+        }
+    }
+
+    fn url(self) -> String {
+        let refresh = if self.refresh { "on" } else { "" };
+        format::url("/", &[("lang", self.language.tag()), ("refresh", refresh)])
+    }
+}
+
+#[derive(Template)]
+#[template(
+    ext = "html",
+    source = r#"<div class="card"><h1>{{ title }}</h1><p>{{ text }}</p></div>"#
+)]
+struct Refusal<'a> {
+    title: &'a str,
+    text: &'a str,
+}
+
+async fn show(
+    State(page): State<Arc<StatusPage>>,
+    Extension(key): Extension<ClientKey>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Response {
+    let options = Options::from_request(&query.unwrap_or_default(), &headers);
+    let t = StatusTexts::get(options.language);
+    let refusal = |status, title, text| (status, Refusal { title, text }.render());
+    let (status, body) = match Box::pin(Snapshot::fetch(&page.nodes, &key.0)).await {
+        Ok(Some(snapshot)) => {
+            let toggled = Options {
+                refresh: !options.refresh,
+                ..options
+            };
+            let overview = Overview::new(t, &snapshot, options.refresh, toggled.url());
+            (StatusCode::OK, overview.render())
+        }
+        Ok(None) => refusal(StatusCode::FORBIDDEN, t.denied_title, t.denied),
+        Err(error) => {
+            tracing::warn!(%error, "the status page cannot read the cluster");
+            refusal(
+                StatusCode::SERVICE_UNAVAILABLE,
+                t.unreadable_title,
+                t.unreadable,
+            )
+        }
+    };
+    let html = body.and_then(|body| {
+        let mut layout = Layout::new(&page.assets, options.language, t.title, &body);
+        layout.subtitle = t.area;
+        layout.with_script = false;
+        let language = options.language.other();
+        layout.other_language_url = Options {
+            language,
+            ..options
+        }
+        .url();
+        layout.render()
+    });
+    let Ok(html) = html else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
+    let mut response = (status, Html(html)).into_response();
+    if options.refresh {
+        response
+            .headers_mut()
+            .insert(REFRESH, HeaderValue::from(REFRESH_SECONDS));
+    }
+    response
+}

@@ -1,0 +1,300 @@
+//! Turns a snapshot into the rows and tags of the status page.
+
+use askama::Template;
+use proto::operator::v1::{
+    CentreRole, CentreStatus, GetStatusResponse, LineRole, LineStatus, NodeStatus, PlanStage,
+    PromotionOutlook, ProtectionMode, ProtectionStatus, Session, Verdict,
+};
+
+use super::snapshot::Snapshot;
+use crate::i18n::StatusTexts;
+use crate::web::{Tone, format};
+
+/// The timetable shows this many finished sessions, and this many in all.
+const PAST_SESSIONS: usize = 2;
+const SESSIONS: usize = 8;
+
+#[derive(Template)]
+#[template(path = "status.html")]
+pub(super) struct Overview<'a> {
+    t: &'a StatusTexts,
+    status: &'a GetStatusResponse,
+    operator: &'a str,
+    refreshing: bool,
+    toggle_url: String,
+    clock: String,
+    verdict: Tag,
+    /// The primary comes first.
+    centres: Vec<CentreView<'a>>,
+    replication: Option<Tag>,
+    session: Option<SessionView<'a>>,
+    branch: Option<BranchView<'a>>,
+    promotion: Option<PromotionView<'a>>,
+    timetable: Vec<SessionView<'a>>,
+}
+
+struct Tag {
+    class: &'static str,
+    text: &'static str,
+}
+
+impl Tag {
+    fn new(tone: Tone, text: &'static str) -> Self {
+        Self {
+            class: tone.class(),
+            text,
+        }
+    }
+}
+
+struct CentreView<'a> {
+    name: &'a str,
+    role: &'static str,
+    state: Tag,
+    nodes: Vec<NodeView>,
+}
+
+struct NodeView {
+    id: u64,
+    state: Tag,
+    /// Its Raft role on the branch; empty if it runs none.
+    on_branch: &'static str,
+    /// Entries behind the most advanced node on the main line.
+    behind: String,
+    lag: String,
+}
+
+struct SessionView<'a> {
+    id: &'a str,
+    centre: &'a str,
+    opens: String,
+    closes: String,
+    stage: Tag,
+}
+
+struct BranchView<'a> {
+    session: &'a str,
+    boundary: String,
+    changes: String,
+    must_repeat: String,
+    due: String,
+}
+
+struct PromotionView<'a> {
+    outlook: &'a PromotionOutlook,
+    ready: Tag,
+    loss: &'static str,
+}
+
+impl<'a> Overview<'a> {
+    pub(super) fn new(
+        t: &'a StatusTexts,
+        snapshot: &'a Snapshot,
+        refreshing: bool,
+        toggle_url: String,
+    ) -> Self {
+        let status = &snapshot.status;
+        let mut centres: Vec<_> = status.centres.iter().collect();
+        centres.sort_by_key(|centre| centre.role() != CentreRole::Primary);
+        let seconds = |at: Option<prost_types::Timestamp>| at.map(|at| at.seconds);
+        let is_past = |session: &Session| seconds(session.close_time) <= seconds(status.clock_time);
+        let past = snapshot
+            .sessions
+            .iter()
+            .take_while(|session| is_past(session))
+            .count();
+        let shown = snapshot
+            .sessions
+            .iter()
+            .skip(past.saturating_sub(PAST_SESSIONS));
+        let session = |session: &'a Session| SessionView::new(t, session, is_past(session));
+        Self {
+            t,
+            status,
+            operator: &snapshot.operator,
+            refreshing,
+            toggle_url,
+            clock: format::time_as("%Y-%m-%d %H:%M:%S", status.clock_time),
+            verdict: match status.verdict() {
+                Verdict::Ok => Tag::new(Tone::Good, t.healthy),
+                Verdict::Warning => Tag::new(Tone::Warning, t.warning),
+                Verdict::Error | Verdict::Unspecified => Tag::new(Tone::Bad, t.error),
+            },
+            centres: centres
+                .into_iter()
+                .map(|centre| CentreView::new(t, status, centre))
+                .collect(),
+            replication: status
+                .protection
+                .as_ref()
+                .map(|protection| replication(t, status, protection)),
+            session: status.session.as_ref().map(session),
+            branch: BranchView::new(snapshot),
+            promotion: status
+                .promotion
+                .as_ref()
+                .map(|outlook| PromotionView::new(t, outlook)),
+            timetable: shown.take(SESSIONS).map(session).collect(),
+        }
+    }
+}
+
+impl<'a> CentreView<'a> {
+    fn new(t: &StatusTexts, status: &GetStatusResponse, centre: &'a CentreStatus) -> Self {
+        let nodes = status
+            .nodes
+            .iter()
+            .filter(|node| node.centre == centre.centre);
+        Self {
+            name: &centre.centre,
+            role: if centre.role() == CentreRole::Primary {
+                t.primary
+            } else {
+                t.secondary
+            },
+            state: if !has_quorum(status, centre) {
+                Tag::new(Tone::Bad, t.no_quorum)
+            } else if centre.serving {
+                Tag::new(Tone::Good, t.serving)
+            } else {
+                Tag::new(Tone::Neutral, t.not_serving)
+            },
+            nodes: nodes.map(|node| NodeView::new(t, status, node)).collect(),
+        }
+    }
+}
+
+impl NodeView {
+    fn new(t: &StatusTexts, status: &GetStatusResponse, node: &NodeStatus) -> Self {
+        let applied = |node: &NodeStatus| Some(line(node, false)?.applied_log_id?.index);
+        let furthest = status.nodes.iter().filter_map(applied).max().unwrap_or(0);
+        let role = |line: &LineStatus| match line.role() {
+            LineRole::Leader => t.leader,
+            LineRole::Follower => t.follower,
+            LineRole::Learner => t.learner,
+            LineRole::Unspecified => t.stopped,
+        };
+        let main = line(node, false).filter(|main| main.role() != LineRole::Unspecified);
+        Self {
+            id: node.node_id,
+            state: match main {
+                _ if !node.reachable => Tag::new(Tone::Bad, t.unreachable),
+                _ if node.frozen => Tag::new(Tone::Warning, t.frozen),
+                _ if !node.stalls.is_empty() => Tag::new(Tone::Warning, t.stalled),
+                Some(main) => Tag::new(Tone::Good, role(main)),
+                None => Tag::new(Tone::Bad, t.stopped),
+            },
+            on_branch: line(node, true).filter(|_| node.reachable).map_or("", role),
+            behind: number(
+                applied(node)
+                    .filter(|_| node.reachable)
+                    .map(|own| furthest.saturating_sub(own)),
+            ),
+            lag: match node.canary_age_ms.filter(|_| node.reachable) {
+                Some(ms @ ..10_000) => format!("{ms} ms"),
+                Some(ms) => format!("{} s", ms / 1000),
+                None => format::NONE.to_owned(),
+            },
+        }
+    }
+}
+
+impl<'a> SessionView<'a> {
+    fn new(t: &StatusTexts, session: &'a Session, is_past: bool) -> Self {
+        Self {
+            id: &session.session,
+            centre: &session.centre,
+            opens: format::time(session.open_time),
+            closes: format::time(session.close_time),
+            stage: match session.stage() {
+                PlanStage::Unspecified if is_past => Tag::new(Tone::Neutral, t.not_held),
+                PlanStage::Unspecified => Tag::new(Tone::Neutral, t.planned),
+                PlanStage::Opening => Tag::new(Tone::Warning, t.opening),
+                PlanStage::Open => Tag::new(Tone::Good, t.open),
+                PlanStage::Closed => Tag::new(Tone::Neutral, t.closed),
+                PlanStage::RolledOver => Tag::new(Tone::Neutral, t.rolled_over),
+                PlanStage::Abandoned => Tag::new(Tone::Warning, t.abandoned),
+            },
+        }
+    }
+}
+
+impl<'a> BranchView<'a> {
+    /// A session that was opened without the primary has a branch before it has a pending rollover.
+    fn new(snapshot: &'a Snapshot) -> Option<Self> {
+        let status = &snapshot.status;
+        let session = status
+            .session
+            .iter()
+            .chain(&snapshot.sessions)
+            .find(|session| {
+                session.boundary.is_some()
+                    && !matches!(
+                        session.stage(),
+                        PlanStage::RolledOver | PlanStage::Abandoned
+                    )
+            })?;
+        let rollover = status.rollover.as_ref();
+        Some(Self {
+            session: &session.session,
+            boundary: number(session.boundary.as_ref()?.log_id.map(|entry| entry.index)),
+            changes: number(rollover.and_then(|rollover| rollover.forgotten_count)),
+            must_repeat: number(rollover.and_then(|rollover| rollover.must_repeat_count)),
+            due: format::time(rollover.and_then(|rollover| rollover.due_time)),
+        })
+    }
+}
+
+impl<'a> PromotionView<'a> {
+    fn new(t: &StatusTexts, outlook: &'a PromotionOutlook) -> Self {
+        Self {
+            outlook,
+            ready: if outlook.ready {
+                Tag::new(Tone::Good, t.possible)
+            } else {
+                Tag::new(Tone::Bad, t.not_ready)
+            },
+            loss: match (outlook.loses_nothing, outlook.loses_nothing_if_fenced) {
+                (true, _) => t.loss_none,
+                (false, true) => t.loss_none_if_fenced,
+                (false, false) => t.loss_unknown,
+            },
+        }
+    }
+}
+
+fn replication(t: &StatusTexts, status: &GetStatusResponse, protection: &ProtectionStatus) -> Tag {
+    let is_linked = status
+        .centres
+        .iter()
+        .all(|centre| has_quorum(status, centre));
+    match protection.mode() {
+        _ if protection.degraded_time.is_some() => Tag::new(Tone::Bad, t.degraded),
+        _ if !is_linked => Tag::new(Tone::Bad, t.interrupted),
+        ProtectionMode::Strict => Tag::new(Tone::Good, t.strict),
+        ProtectionMode::Sync => Tag::new(Tone::Good, t.synchronous),
+        ProtectionMode::Async | ProtectionMode::Unspecified => {
+            Tag::new(Tone::Warning, t.asynchronous)
+        }
+    }
+}
+
+fn has_quorum(status: &GetStatusResponse, centre: &CentreStatus) -> bool {
+    let nodes = status
+        .nodes
+        .iter()
+        .filter(|node| node.centre == centre.centre);
+    nodes.clone().filter(|node| node.reachable).count() > nodes.count() / 2
+}
+
+/// The node's branch, or its main line.
+fn line(node: &NodeStatus, branch: bool) -> Option<&LineStatus> {
+    node.lines.iter().find(|status| {
+        let name = status.line.as_ref();
+        name.is_some_and(|name| name.line.starts_with("branch/") == branch)
+    })
+}
+
+fn number(value: Option<u64>) -> String {
+    value.map_or_else(|| format::NONE.to_owned(), |value| value.to_string())
+}
