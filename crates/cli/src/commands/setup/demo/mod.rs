@@ -1,23 +1,26 @@
-//! `demo`: runs a drill against six nodes in this process, on real sockets and disks.
+//! `demo`: runs six nodes in this process, and plays a drill or serves the portal.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+mod browser;
+mod cluster;
+mod mailbox;
+mod page;
+mod stages;
+
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use domain::schedule::calendar::{Calendar, Timetable};
-use domain::{CentreName, NodeId};
 use server::node::Node;
 
-use super::{init, serve};
-use crate::bootstrap::{self, Plan, PlannedNode};
+use self::cluster::{plan, start_all};
+use super::serve;
+use crate::bootstrap::{self, Plan};
 use crate::commands::sessions::drill as verb;
 use crate::drill::{self, BuiltinDrill, Drill, Report};
 use crate::exit::{Failure, file_failure};
 use crate::profile::Profile;
 use crate::render::Output;
 
-/// Nodes in each centre.
-const NODES: usize = 3;
+const DEFAULT_PORT: u16 = 8400;
 
 /// Flags of `demo`.
 #[derive(Debug, Clone, Args)]
@@ -34,6 +37,12 @@ pub struct Demo {
     /// Keep the cluster running afterwards, and print how to connect to it.
     #[arg(long)]
     pub keep: bool,
+    /// Serve the portal with sample people, instead of running the drill.
+    #[arg(long, conflicts_with_all = ["report", "drill", "keep"])]
+    pub serve: bool,
+    /// The portal's port on localhost; 0 selects a free one. Default: 8400.
+    #[arg(long, value_name = "PORT", requires = "serve")]
+    pub port: Option<u16>,
 }
 
 /// Starts six nodes, runs the drill, and writes the report.
@@ -58,6 +67,10 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
             builtin.path()
         }
     };
+    if flags.serve {
+        let port = flags.port.unwrap_or(DEFAULT_PORT);
+        return Box::pin(browser::run(&file, &folder, port, output)).await;
+    }
     let drill = Drill::read(&file)?;
     let plan = plan(&drill, &file)?;
     bootstrap::found(&plan, &folder)?;
@@ -80,79 +93,10 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
     verb::finish(&played?, flags.report.as_deref(), output)
 }
 
-/// Starts the first node, which the others join, then the secondary, then the rest of the primary.
-/// A primary that has a quorum while the secondary is still starting degrades to asynchronous
-/// replication, and warns.
-async fn start_all(plan: &Plan, folder: &Path, nodes: &mut Vec<Node>) -> Result<(), Failure> {
-    let mut order: Vec<&PlannedNode> = plan.nodes.iter().collect();
-    if let Some((_first, rest)) = order.split_first_mut() {
-        rest.sort_by_key(|node| node.centre == plan.primary);
-    }
-    for node in order {
-        let config = folder.join(format!("nodes/{}/node.toml", node.id));
-        nodes.push(serve::start(&config).await?);
-    }
-    Ok(())
-}
-
 async fn play(file: &Path, folder: &Path, output: Output) -> Result<Report, Failure> {
     let profile = Profile::read(&folder.join("profile.toml"))?;
     let setting = verb::setting(profile, file)?;
     drill::play(file, setting, output).await
-}
-
-fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
-    let name =
-        |text: &str| CentreName::parse(text).map_err(|error| Failure::internal(error.to_string()));
-    let beside = file.parent().unwrap_or_else(|| Path::new(""));
-    let (primary, secondary) = (name("east")?, name("west")?);
-    let mut nodes = Vec::new();
-    // All are held until all are known: no two nodes get one address.
-    let mut held = Vec::new();
-    for index in 0..2 * NODES {
-        let mut free = || -> Result<SocketAddr, Failure> {
-            let failed = |error: std::io::Error| {
-                file_failure("listen on", &PathBuf::from("127.0.0.1"), &error)
-            };
-            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
-            let address = listener.local_addr().map_err(failed)?;
-            held.push(listener);
-            Ok(address)
-        };
-        nodes.push(PlannedNode {
-            id: NodeId(u64::try_from(index + 1).unwrap_or(u64::MAX)),
-            centre: if index < NODES {
-                primary.clone()
-            } else {
-                secondary.clone()
-            },
-            listen: [free()?, free()?, free()?, free()?],
-            health: None,
-            metrics: None,
-        });
-    }
-    drop(held);
-    let parsed = |error: domain::primitives::id::Malformed| Failure::internal(error.to_string());
-    Ok(Plan {
-        title: "demo".to_owned(),
-        primary,
-        secondary: Some(secondary),
-        nodes,
-        server_name: init::DEFAULT_SERVER_NAME.to_owned(),
-        operators: vec![
-            "alice".parse().map_err(parsed)?,
-            "bob".parse().map_err(parsed)?,
-        ],
-        front_ends: vec!["web-1".parse().map_err(parsed)?],
-        back_ends: vec!["ccms-1".parse().map_err(parsed)?],
-        // The drill sets the timetable itself.
-        calendar: Calendar::new(
-            Timetable::default(),
-            init::holidays(Some(&beside.join(&drill.data.holidays)))?,
-        ),
-        now: init::now()?,
-        simulated: Some(drill.begins.0),
-    })
 }
 
 /// Addresses, certificates, logins, and the commands to go on with.

@@ -1,0 +1,91 @@
+//! Plans and starts the demo's six nodes.
+
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+
+use domain::schedule::calendar::{Calendar, Timetable};
+use domain::{CentreName, NodeId};
+use server::node::Node;
+
+use crate::bootstrap::{Plan, PlannedNode};
+use crate::commands::setup::{init, serve};
+use crate::drill::Drill;
+use crate::exit::{Failure, file_failure};
+
+pub(super) const PRIMARY: &str = "east";
+pub(super) const SECONDARY: &str = "west";
+/// Nodes in each centre.
+const NODES: usize = 3;
+
+/// Starts the first node, which the others join, then the secondary, then the rest of the primary.
+/// A primary that has a quorum while the secondary is still starting degrades to asynchronous
+/// replication, and warns.
+pub(super) async fn start_all(
+    plan: &Plan,
+    folder: &Path,
+    nodes: &mut Vec<Node>,
+) -> Result<(), Failure> {
+    let mut order: Vec<&PlannedNode> = plan.nodes.iter().collect();
+    if let Some((_first, rest)) = order.split_first_mut() {
+        rest.sort_by_key(|node| node.centre == plan.primary);
+    }
+    for node in order {
+        let config = folder.join(format!("nodes/{}/node.toml", node.id));
+        nodes.push(serve::start(&config).await?);
+    }
+    Ok(())
+}
+
+pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
+    let name =
+        |text: &str| CentreName::parse(text).map_err(|error| Failure::internal(error.to_string()));
+    let beside = file.parent().unwrap_or_else(|| Path::new(""));
+    let (primary, secondary) = (name(PRIMARY)?, name(SECONDARY)?);
+    let mut nodes = Vec::new();
+    // All are held until all are known: no two nodes get one address.
+    let mut held = Vec::new();
+    for index in 0..2 * NODES {
+        let mut free = || -> Result<SocketAddr, Failure> {
+            let failed = |error: std::io::Error| {
+                file_failure("listen on", &PathBuf::from("127.0.0.1"), &error)
+            };
+            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
+            let address = listener.local_addr().map_err(failed)?;
+            held.push(listener);
+            Ok(address)
+        };
+        nodes.push(PlannedNode {
+            id: NodeId(u64::try_from(index + 1).unwrap_or(u64::MAX)),
+            centre: if index < NODES {
+                primary.clone()
+            } else {
+                secondary.clone()
+            },
+            listen: [free()?, free()?, free()?, free()?],
+            health: None,
+            metrics: None,
+        });
+    }
+    drop(held);
+    let parsed = |error: domain::primitives::id::Malformed| Failure::internal(error.to_string());
+    Ok(Plan {
+        title: "demo".to_owned(),
+        primary,
+        secondary: Some(secondary),
+        nodes,
+        server_name: init::DEFAULT_SERVER_NAME.to_owned(),
+        operators: vec![
+            "alice".parse().map_err(parsed)?,
+            "bob".parse().map_err(parsed)?,
+        ],
+        front_ends: vec!["web-1".parse().map_err(parsed)?],
+        back_ends: vec!["ccms-1".parse().map_err(parsed)?],
+        // The drill sets the timetable itself.
+        calendar: Calendar::new(
+            Timetable::default(),
+            init::holidays(Some(&beside.join(&drill.data.holidays)))?,
+        ),
+        now: init::now()?,
+        simulated: Some(drill.begins.0),
+    })
+}

@@ -1,0 +1,56 @@
+//! Reads the newest mail from the nodes' outbox folders.
+
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+const SHOWN_MAX: usize = 8;
+const MAIL_BYTES_MAX: u64 = 64 * 1024;
+
+/// One mail, as the demo page shows it.
+pub(super) struct Mail {
+    pub(super) to: String,
+    pub(super) kind: String,
+    /// Empty for a notice.
+    pub(super) code: String,
+    pub(super) body: String,
+}
+
+/// Returns the latest mail, newest first.
+pub(super) fn newest(folders: &[PathBuf]) -> Vec<Mail> {
+    let entries = folders
+        .iter()
+        .filter_map(|folder| fs::read_dir(folder).ok());
+    let mut paths: Vec<PathBuf> = entries
+        .flatten()
+        .filter_map(|entry| Some(entry.ok()?.path()))
+        .filter(|path| path.extension().is_some_and(|extension| extension == "eml"))
+        .collect();
+    // File names are UUIDv7, so they sort by time across folders.
+    paths.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
+    paths
+        .iter()
+        .filter_map(|path| read(path))
+        .take(SHOWN_MAX)
+        .collect()
+}
+
+fn read(path: &Path) -> Option<Mail> {
+    let mut text = String::new();
+    File::open(path)
+        .ok()?
+        .take(MAIL_BYTES_MAX)
+        .read_to_string(&mut text)
+        .ok()?;
+    let (headers, body) = text.split_once("\r\n\r\n")?;
+    let field = |text: &str, name: &str| {
+        let value = text.lines().find_map(|line| line.strip_prefix(name));
+        value.unwrap_or_default().trim().to_owned()
+    };
+    Some(Mail {
+        to: field(headers, "To:"),
+        kind: field(headers, "X-Tidemark-Kind:"),
+        code: field(body, "Code:"),
+        body: body.trim().to_owned(),
+    })
+}

@@ -1,0 +1,352 @@
+//! Moves the demo cluster through its sessions, with the calls that operators would make.
+//!
+//! Authenticator apps use the real time, so the clock cannot jump. Each step instead closes the open
+//! session, and sets a timetable in which the next one starts now.
+
+use std::time::Duration;
+
+use client::{Pool, rpc};
+use domain::UnixMs;
+use domain::access::approval::Act;
+use domain::access::policy::Policy;
+use domain::schedule::session;
+use jiff::tz::{Offset, TimeZone};
+use proto::operator::v1::calendar_service_client::CalendarServiceClient;
+use proto::operator::v1::session_service_client::SessionServiceClient;
+use proto::operator::v1::{
+    Answer, ApprovePlanRequest, CloseSessionRequest, ListSessionsRequest, MustRepeatAnswer,
+    OpenSessionRequest, PlanAct, PlanStage, PreviewRolloverRequest, RollOverRequest, Session,
+    SessionEntry, SetTimetableRequest,
+};
+
+use super::cluster::{PRIMARY, SECONDARY};
+use crate::commands::setup::init;
+use crate::drill::{self, Clock, Connections, SETTLING_REASONS};
+use crate::exit::Failure;
+use crate::import::Rows;
+use crate::poll::Poller;
+use crate::profile::Profile;
+use crate::render::refusal::{self, Asked};
+
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const TOTP_STEP_MS: u64 = 30_000;
+
+/// Where the demo is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    Primary,
+    Secondary,
+    NextDay,
+}
+
+/// The sessions that have been opened so far, oldest first.
+pub(super) struct Progress(Vec<Session>);
+
+impl Progress {
+    pub(super) fn stage(&self) -> Stage {
+        if self.branch().is_some() {
+            Stage::Secondary
+        } else if self.rounds() > 0 {
+            Stage::NextDay
+        } else {
+            Stage::Primary
+        }
+    }
+
+    /// Identifies this position, so that a button in a stale tab does not skip a step.
+    pub(super) fn position(&self) -> String {
+        format!("{:?}-{}", self.stage(), self.rounds())
+    }
+
+    fn rounds(&self) -> usize {
+        self.0
+            .iter()
+            .filter(|session| session.centre == SECONDARY)
+            .count()
+    }
+
+    fn branch(&self) -> Option<&Session> {
+        self.0.iter().find(|session| {
+            session.centre == SECONDARY
+                && !matches!(
+                    session.stage(),
+                    PlanStage::RolledOver | PlanStage::Abandoned
+                )
+        })
+    }
+}
+
+/// Acts as both operators of the demo cluster.
+pub(super) struct DemoOperators {
+    connections: Connections,
+    nodes: Pool,
+    clock: Clock,
+}
+
+impl DemoOperators {
+    pub(super) fn connect(profile: &Profile) -> Result<Self, Failure> {
+        let connections = Connections::from_profile(profile)?;
+        let endpoints = connections.operator(None)?.to_vec();
+        Ok(Self {
+            nodes: drill::pool(&endpoints),
+            clock: Clock::new(endpoints),
+            connections,
+        })
+    }
+
+    /// Imports the sample people, and opens the first session.
+    pub(super) async fn begin(&self, people: Rows) -> Result<(), Failure> {
+        self.schedule("primary-1", PRIMARY, "connectivity-test")
+            .await?;
+        Box::pin(drill::import_rows(
+            &self.connections,
+            &self.clock,
+            None,
+            people,
+        ))
+        .await?;
+        self.wait_until_serving("primary-1", PRIMARY).await
+    }
+
+    pub(super) async fn progress(&self) -> Result<Progress, Failure> {
+        let entries = self.sessions(PRIMARY).await?.into_iter();
+        let sessions = entries.filter_map(|entry| entry.session);
+        Ok(Progress(
+            sessions
+                .filter(|session| session.stage() != PlanStage::Unspecified)
+                .collect(),
+        ))
+    }
+
+    /// Takes the next step. Returns the time from which an app shows a code that is accepted.
+    pub(super) async fn advance(&self, progress: &Progress) -> Result<UnixMs, Failure> {
+        for session in &progress.0 {
+            if matches!(session.stage(), PlanStage::Open | PlanStage::Opening) {
+                self.close(session).await?;
+            }
+        }
+        let (id, centre, line_changed);
+        if let Some(branch) = progress.branch() {
+            (id, centre) = (format!("business-{}", progress.rounds()), PRIMARY);
+            self.roll_over(&branch.session).await?;
+            line_changed = init::now()?;
+            self.schedule(&id, centre, "business").await?;
+        } else {
+            (id, centre) = (format!("secondary-{}", progress.rounds() + 1), SECONDARY);
+            self.schedule(&id, centre, "connectivity-test").await?;
+            self.open_branch(&id).await?;
+            line_changed = init::now()?;
+        }
+        self.wait_until_serving(&id, centre).await?;
+        // A change of line raises the TOTP floor to the latest step that could have been used.
+        let floor = Policy::for_new_cluster().latest_totp_step(line_changed);
+        Ok(UnixMs((floor + 1) * TOTP_STEP_MS))
+    }
+
+    async fn schedule(&self, id: &str, centre: &str, purpose: &str) -> Result<(), Failure> {
+        let hong_kong = TimeZone::fixed(Offset::constant(8));
+        let local = || {
+            jiff::Timestamp::now()
+                .to_zoned(hong_kong.clone())
+                .datetime()
+        };
+        // No session can include a day's last minute, and opening one takes a moment.
+        let mut poller = Poller::new(Duration::from_secs(90), POLL_INTERVAL);
+        while poller.tick().await && local().time() >= jiff::civil::time(23, 58, 45, 0) {}
+        let message = SetTimetableRequest {
+            request_id: self.clock.request_id(),
+            timetable_toml: timetable(local(), id, centre, purpose),
+            ..SetTimetableRequest::default()
+        };
+        let nodes = self.nodes.in_centre(PRIMARY);
+        settled(|| nodes.send(message.clone(), rpc!(CalendarServiceClient::set_timetable))).await?;
+        Ok(())
+    }
+
+    async fn open_branch(&self, id: &str) -> Result<(), Failure> {
+        let entry = self.entry(id, PRIMARY).await?.unwrap_or_default();
+        let (Ok(session), Ok(digest)) = (id.parse(), entry.plan_digest.parse()) else {
+            return Err(Failure::internal(format!(
+                "the cluster has no plan for {id}"
+            )));
+        };
+        let act = Act::Session(session::Act::Open(session), digest);
+        let approved = entry.approvers.len();
+        for number in approved + 1..=2 {
+            let endpoints = self.connections.operator_number(number)?;
+            let position = drill::seen(endpoints).await;
+            let position = position.map_err(|status| refusal::failure(&status, Asked::Read))?;
+            let message = ApprovePlanRequest {
+                approval: Some(self.connections.pen(number)?.sign(&act, &position)?),
+                request_id: self.clock.request_id(),
+                session: id.to_owned(),
+                act: PlanAct::Open.into(),
+                plan_digest: entry.plan_digest.clone(),
+                validate_only: false,
+            };
+            let nodes = drill::pool(endpoints);
+            settled(|| nodes.send(message.clone(), rpc!(SessionServiceClient::approve_plan)))
+                .await?;
+        }
+        let nodes = self.nodes.in_centre(PRIMARY);
+        settled(|| {
+            let message = OpenSessionRequest {
+                request_id: self.clock.request_id(),
+                session: id.to_owned(),
+                validate_only: false,
+            };
+            nodes.send(message, rpc!(SessionServiceClient::open_session))
+        })
+        .await?;
+        Ok(())
+    }
+
+    async fn close(&self, session: &Session) -> Result<(), Failure> {
+        let message = CloseSessionRequest {
+            request_id: self.clock.request_id(),
+            session: session.session.clone(),
+            validate_only: false,
+        };
+        let nodes = self.nodes.in_centre(&session.centre);
+        match Box::pin(nodes.send(message, rpc!(SessionServiceClient::close_session))).await {
+            Err(error)
+                if !error
+                    .reason()
+                    .is_some_and(|reason| reason.starts_with("ALREADY_")) =>
+            {
+                Err(refusal::failure(error.status(), Asked::Read))
+            }
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Repeats every must-repeat item, which is the safe answer.
+    async fn roll_over(&self, id: &str) -> Result<(), Failure> {
+        let nodes = self.nodes.in_centre(PRIMARY);
+        let mut poller = Poller::new(SETTLE_TIMEOUT, POLL_INTERVAL);
+        while poller.tick().await {
+            let session = self
+                .entry(id, PRIMARY)
+                .await?
+                .and_then(|entry| entry.session);
+            if session.is_some_and(|session| session.stage() == PlanStage::Closed) {
+                break;
+            }
+        }
+        let message = PreviewRolloverRequest {
+            session: id.to_owned(),
+            ..PreviewRolloverRequest::default()
+        };
+        let preview = settled(|| {
+            nodes.send(
+                message.clone(),
+                rpc!(SessionServiceClient::preview_rollover),
+            )
+        })
+        .await?;
+        let answers = preview
+            .must_repeat
+            .into_iter()
+            .map(|item| MustRepeatAnswer {
+                item: item.item,
+                answer: Answer::Repeat.into(),
+                reason: String::new(),
+            });
+        let answers: Vec<_> = answers.collect();
+        settled(|| {
+            let message = RollOverRequest {
+                request_id: self.clock.request_id(),
+                session: id.to_owned(),
+                answers: answers.clone(),
+                ..RollOverRequest::default()
+            };
+            nodes.send(message, rpc!(SessionServiceClient::roll_over))
+        })
+        .await?;
+        Ok(())
+    }
+
+    async fn wait_until_serving(&self, id: &str, centre: &str) -> Result<(), Failure> {
+        let mut poller = Poller::new(SETTLE_TIMEOUT, POLL_INTERVAL);
+        while poller.tick().await {
+            let session = self
+                .entry(id, centre)
+                .await?
+                .and_then(|entry| entry.session);
+            if session.is_some_and(|session| session.serving) {
+                return Ok(());
+            }
+        }
+        let seconds = SETTLE_TIMEOUT.as_secs();
+        Err(Failure::internal(format!(
+            "session {id} did not open within {seconds} s"
+        )))
+    }
+
+    async fn entry(&self, id: &str, centre: &str) -> Result<Option<SessionEntry>, Failure> {
+        let mut entries = self.sessions(centre).await?.into_iter();
+        Ok(entries.find(|entry| {
+            entry
+                .session
+                .as_ref()
+                .is_some_and(|session| session.session == id)
+        }))
+    }
+
+    /// One page is enough: the cluster keeps at most 400 finished sessions.
+    async fn sessions(&self, centre: &str) -> Result<Vec<SessionEntry>, Failure> {
+        let message = ListSessionsRequest {
+            page_size: 500,
+            page_token: String::new(),
+        };
+        let nodes = self.nodes.in_centre(centre);
+        let page =
+            settled(|| nodes.send(message.clone(), rpc!(SessionServiceClient::list_sessions)));
+        Ok(page.await?.sessions)
+    }
+}
+
+/// Repeats a call while it is rejected only because a node has not caught up yet.
+async fn settled<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
+where
+    F: Future<Output = Result<T, client::Error>>,
+{
+    let mut poller = Poller::new(SETTLE_TIMEOUT, POLL_INTERVAL);
+    loop {
+        let error = match Box::pin(call()).await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        if !SETTLING_REASONS.iter().any(|reason| error.is(reason)) || !poller.tick().await {
+            return Err(refusal::failure(error.status(), Asked::Read));
+        }
+    }
+}
+
+/// One session for the rest of today. The weekly rule keeps a demo usable after midnight.
+fn timetable(now: jiff::civil::DateTime, id: &str, centre: &str, purpose: &str) -> String {
+    format!(
+        r#"[[weekly]]
+id = "day"
+weekdays = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"]
+opens = "00:00"
+closes = "23:59"
+
+[[day]]
+date = {date}
+title = "Demo"
+business = false
+
+[[day.session]]
+id = "{id}"
+centre = "{centre}"
+opens = "{opens}"
+closes = "23:59"
+purpose = "{purpose}"
+business_functions_open = true
+"#,
+        date = now.date(),
+        opens = now.strftime("%H:%M"),
+    )
+}

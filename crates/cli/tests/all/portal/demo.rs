@@ -1,0 +1,137 @@
+//! `demo --serve`, walked as its page instructs.
+
+use super::http::{Browser, Server, between};
+use crate::cluster::until_said;
+
+const USER: &str = "C00001U1";
+const OLD_PASSWORD: &str = "harbour lights at dusk";
+const NEW_PASSWORD: &str = "seventeen paper boats";
+
+struct Visitor {
+    portal: Browser,
+    demo: Browser,
+}
+
+impl Visitor {
+    fn newest_code(&mut self, kind: &str) -> Option<String> {
+        let marker = format!("data-kind=\"{kind}\">");
+        between(self.demo.open("/demo"), &marker, "<").map(str::to_owned)
+    }
+
+    /// Submits a form, and returns the code that then arrives in the mailbox.
+    fn submit_for_code(&mut self, fields: &[(&str, &str)], kind: &str) -> String {
+        let before = self.newest_code(kind);
+        self.portal.submit(fields);
+        let mut code = None;
+        until_said(kind, || {
+            code = self
+                .newest_code(kind)
+                .filter(|code| Some(code) != before.as_ref());
+            code.as_ref()
+                .map(drop)
+                .ok_or_else(|| self.portal.page.clone())
+        });
+        code.unwrap()
+    }
+
+    fn open_login_form(&mut self) {
+        let mut links = self
+            .portal
+            .open("/")
+            .split("href=\"")
+            .filter_map(|rest| rest.split('"').next());
+        let link = links.find(|link| link.starts_with("/login?") && link.contains("otp"));
+        let link = link
+            .expect("the landing page offers an OTP login")
+            .to_owned();
+        self.portal.open(&link);
+    }
+
+    fn log_in(&mut self, password: &str) {
+        self.open_login_form();
+        let code = self.submit_for_code(&[("user_id", USER), ("password", password)], "login-code");
+        self.portal.submit(&[("step", "login"), ("code", &code)]);
+        assert_eq!(self.portal.path, "/account", "{}", self.portal.page);
+    }
+
+    fn advance(&mut self, to_step: u8) {
+        let page = self.demo.open("/demo");
+        let position = between(page, "name=\"position\" value=\"", "\"")
+            .unwrap()
+            .to_owned();
+        // The second submission is that of a stale tab, and must not skip a step.
+        for _ in 0..2 {
+            self.demo.submit(&[("position", &position)]);
+            let page = &self.demo.page;
+            assert!(page.contains(&format!("id=\"step-{to_step}\"")), "{page}");
+            assert!(!page.contains("id=\"notice\""), "{page}");
+        }
+    }
+}
+
+#[test]
+fn a_password_changed_at_the_secondary_is_gone_on_the_next_business_day() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Server::start(folder.path(), &["demo", "--serve", "--port", "0"]);
+    let port = server.port("Open http://localhost:", "/demo");
+    until_said("the sample people", || {
+        server
+            .output()
+            .contains("Ctrl-C")
+            .then_some(())
+            .ok_or_else(|| server.output())
+    });
+    let output = server.output();
+    let card_password = between(&output, &format!("{USER}  user"), "\n")
+        .unwrap()
+        .trim();
+    let mut visitor = Visitor {
+        portal: Browser::new(port),
+        demo: Browser::new(port),
+    };
+
+    visitor.portal.open("/setup");
+    let code = visitor.submit_for_code(&[("user_id", USER), ("goal", "both")], "activation-code");
+    let activation = [
+        ("step", "activation"),
+        ("activation_code", &code),
+        ("proof", "card_password"),
+        ("card_password", card_password),
+        ("channel", "email"),
+    ];
+    let code = visitor.submit_for_code(&activation, "channel-code");
+    visitor.portal.submit(&[
+        ("step", "enrol"),
+        ("new_password", OLD_PASSWORD),
+        ("repeat_password", OLD_PASSWORD),
+        ("code", &code),
+    ]);
+
+    visitor.advance(2);
+    visitor.log_in(OLD_PASSWORD);
+    assert!(visitor.portal.page.contains("secondary-banner"));
+    visitor.portal.open("/account/password");
+    visitor.portal.submit(&[
+        ("current_password", OLD_PASSWORD),
+        ("new_password", NEW_PASSWORD),
+        ("repeat_password", NEW_PASSWORD),
+        ("why", "routine"),
+    ]);
+    visitor.log_in(NEW_PASSWORD);
+
+    visitor.advance(3);
+    visitor.open_login_form();
+    visitor
+        .portal
+        .submit(&[("user_id", USER), ("password", NEW_PASSWORD)]);
+    // The portal asks for a code whether or not the password is right. Only the right one mails it.
+    let code = visitor.newest_code("login-code").unwrap();
+    visitor.portal.submit(&[("step", "login"), ("code", &code)]);
+    assert!(
+        visitor.portal.page.contains("notice bad"),
+        "{}",
+        visitor.portal.page
+    );
+    visitor.log_in(OLD_PASSWORD);
+    assert!(!visitor.portal.page.contains("secondary-banner"));
+}

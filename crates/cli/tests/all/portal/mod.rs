@@ -1,0 +1,5 @@
+//! The status page and the browser demo, through the built binary.
+
+mod demo;
+mod http;
+mod status;
