@@ -54,6 +54,16 @@ impl Visitor {
         assert_eq!(self.portal.path, "/account", "{}", self.portal.page);
     }
 
+    fn change_password(&mut self, current: &str, new: &str) {
+        self.portal.open("/account/password");
+        self.portal.submit(&[
+            ("current_password", current),
+            ("new_password", new),
+            ("repeat_password", new),
+            ("why", "routine"),
+        ]);
+    }
+
     fn advance(&mut self, to_step: u8) {
         let page = self.demo.open("/demo");
         let position = between(page, "name=\"position\" value=\"", "\"")
@@ -110,28 +120,23 @@ fn a_password_changed_at_the_secondary_is_gone_on_the_next_business_day() {
     visitor.advance(2);
     visitor.log_in(OLD_PASSWORD);
     assert!(visitor.portal.page.contains("secondary-banner"));
-    visitor.portal.open("/account/password");
-    visitor.portal.submit(&[
-        ("current_password", OLD_PASSWORD),
-        ("new_password", NEW_PASSWORD),
-        ("repeat_password", NEW_PASSWORD),
-        ("why", "routine"),
-    ]);
+    visitor.change_password(OLD_PASSWORD, NEW_PASSWORD);
     visitor.log_in(NEW_PASSWORD);
 
     visitor.advance(3);
-    visitor.open_login_form();
-    visitor
-        .portal
-        .submit(&[("user_id", USER), ("password", NEW_PASSWORD)]);
-    // The portal asks for a code whether or not the password is right. Only the right one mails it.
-    let code = visitor.newest_code("login-code").unwrap();
-    visitor.portal.submit(&[("step", "login"), ("code", &code)]);
+    visitor.log_in(OLD_PASSWORD);
+    assert!(!visitor.portal.page.contains("secondary-banner"));
+    // A login does not reveal which factor was wrong, but this form does.
+    visitor.change_password(NEW_PASSWORD, "kites above the reservoir");
     assert!(
         visitor.portal.page.contains("notice bad"),
         "{}",
         visitor.portal.page
     );
-    visitor.log_in(OLD_PASSWORD);
-    assert!(!visitor.portal.page.contains("secondary-banner"));
+    visitor.change_password(OLD_PASSWORD, "kites above the reservoir");
+    assert!(
+        visitor.portal.page.contains("notice good"),
+        "{}",
+        visitor.portal.page
+    );
 }
