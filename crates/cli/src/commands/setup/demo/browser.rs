@@ -6,7 +6,6 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use credential::pki::authority::{Authority, Validity};
-use domain::directory::account::Class;
 use portal::{Config, CookieKeys, Portal};
 use server::node::Node;
 use tokio::net::TcpListener;
@@ -18,6 +17,7 @@ use crate::bootstrap::{self, Plan};
 use crate::commands::setup::certificate::not_made;
 use crate::commands::setup::{init, serve};
 use crate::drill::Drill;
+use crate::drill::file::Class;
 use crate::exit::{Failure, file_failure};
 use crate::profile::Profile;
 use crate::render::Output;
