@@ -1,0 +1,129 @@
+// The administrators' console: the three resets with a maker and a checker, and its other pages.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { cheung, lau, ng, sit, wong } from "./support/people.js";
+import { MONDAY, suite } from "./support/suite.js";
+
+suite("the console", MONDAY, ({ visit }) => {
+  let maker, checker, user;
+
+  /** Lets the checker approve the request that the maker has just made. */
+  async function approve() {
+    await maker.tab.shows("#notice", "waiting for another administrator");
+    assert.equal(await maker.tab.has('button[value="approve"]'), false);
+    await checker.tab.goto("/dms/requests");
+    await checker.tab.click(`a[href="${maker.tab.path}"]`);
+    await checker.stepUp("smartcard", 'button[value="approve"]');
+    await checker.tab.shows("#notice", "approved and carried out");
+  }
+
+  async function reset(action, fields) {
+    await maker.openAction(wong, action);
+    await maker.tab.submit({ ...fields, reason: "asked by telephone" });
+    await user.tab.goto("/account");
+    await user.isLoggedIn();
+    await approve();
+    await user.isLoggedOut();
+  }
+
+  test("one administrator logs in by OTP and another by card", async () => {
+    [maker, checker, user] = [await visit(cheung), await visit(sit, { card: sit.card }), await visit(wong)];
+    await maker.setUp({ channel: "email" });
+    await maker.logInWithOtp();
+    await checker.logInWithCard();
+    await user.setUp({ channel: "app" });
+    await user.logInWithOtp();
+  });
+
+  test("a password reset keeps the app", async () => {
+    await reset("reset-password", { why: "routine" });
+    const forgotten = wong.password;
+    wong.password = "the password after one reset";
+    await user.setUp({ goal: "password" });
+    await user.otpIsRejected({ password: forgotten });
+    await user.logInWithOtp();
+  });
+
+  test("a reset of the OTP method keeps the password", async () => {
+    await reset("reset-channel", { why: "lost" });
+    const lost = wong.app;
+    await user.setUp({ goal: "channel", channel: "app", proof: { current_password: wong.password } });
+    await user.otpIsRejected({ app: lost });
+    await user.logInWithOtp();
+  });
+
+  test("a reset of both keeps neither", async () => {
+    await reset("reset-both");
+    await user.otpIsRejected();
+    wong.password = "a fresh start on both counts";
+    await user.setUp({ channel: "email" });
+    await user.logInWithOtp();
+  });
+
+  test("a new user's name stays text, and search finds it", async () => {
+    const title = '<img src=x onerror="alert(1)"> 陳大文 & Sons';
+    await maker.tab.goto("/dms/users/new");
+    await maker.tab.submit({ user_id: "C00001U7", title, email: "a.rather.long.address@subsidiary.harbour.example", reason: "joined" });
+    await approve();
+    await maker.tab.goto("/dms/users");
+    await maker.tab.submit({ q: "陳大文" });
+    assert.equal(await maker.tab.text("tbody bdi"), title);
+    await maker.tab.click("tbody a");
+    await maker.tab.shows("h1", title);
+    assert.equal(await maker.tab.has("main img"), false);
+  });
+
+  test("a suspension is reviewed, and its reversal is approved with a one-time password", async () => {
+    await checker.openAction(ng, "suspend");
+    await checker.tab.submit({ reason: "on leave" });
+    await maker.tab.goto("/dms/reviews");
+    await maker.tab.click(`tr:has-text("${ng.id}") button`);
+    await maker.tab.shows("#notice", "Your review has been recorded");
+
+    await checker.openAction(ng, "resume");
+    await checker.tab.submit({ reason: "back from leave" });
+    await maker.tab.goto(checker.tab.path);
+    await maker.stepUp("otp", 'button[value="approve"]');
+    await maker.tab.goto(`/dms/users/${ng.id}`);
+    await maker.tab.shows(".heading .tag", "Active");
+  });
+
+  test("a rejected request changes nothing", async () => {
+    await maker.openAction(ng, "delete");
+    await maker.tab.submit({ reason: "a mistake" });
+    await checker.tab.goto(maker.tab.path);
+    await checker.tab.submit({ reason: "still works here" }, 'button[value="reject"]');
+    await checker.tab.shows(".heading .tag", "Rejected");
+    await maker.tab.goto(`/dms/users/${ng.id}`);
+    await maker.tab.shows(".heading .tag", "Active");
+  });
+
+  test("every action in a user's menu has a form", async () => {
+    await maker.tab.goto(`/dms/users/${wong.id}`);
+    const links = await maker.tab.page.locator("main .links a").evaluateAll((all) => all.map((link) => link.href));
+    assert.ok(links.length >= 10, `only ${links.length} actions`);
+    for (const link of links) {
+      await maker.tab.goto(link);
+      await maker.tab.shows(".eyebrow", wong.id);
+      assert.ok(await maker.tab.has("main form button"), link);
+    }
+  });
+
+  test("readiness, its download and the audit show this firm and no other", async () => {
+    const { tab } = maker;
+    await tab.goto("/dms/readiness");
+    const [download] = await Promise.all([tab.page.waitForEvent("download"), tab.page.click('a[href$=".csv"]')]);
+    await tab.goto("/dms/audit");
+    for (const text of [readFileSync(await download.path(), "utf8"), await tab.text("main table")]) {
+      assert.ok(text.includes(wong.id) && !text.includes("C00002"), text);
+    }
+    assert.equal((await tab.goto(`/dms/users/${lau.id}`)).status(), 404);
+  });
+
+  test("a user's login does not open the console", async () => {
+    await user.tab.goto("/dms/users");
+    assert.equal(user.tab.path, "/dms");
+  });
+});

@@ -1,0 +1,79 @@
+// Reads and advances a cluster's simulated clock. No CLI command does, so this calls `ClockService`.
+
+import { randomUUID } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { connect } from "node:http2";
+import { DEADLINE_MS } from "./process.js";
+
+const varint = (n) => (n < 128 ? [n] : [(n % 128) + 128, ...varint(Math.floor(n / 128))]);
+const bytesField = (number, bytes) => [number * 8 + 2, ...varint(bytes.length), ...bytes];
+
+/** Both responses start with a `Timestamp`, which starts with its seconds. */
+function readSeconds(message) {
+  const rest = [...message.subarray(3)];
+  const digits = rest.slice(0, rest.findIndex((byte) => byte < 128) + 1);
+  return digits.reduceRight((sum, byte) => sum * 128 + (byte % 128), 0);
+}
+
+function requestId(seconds) {
+  const time = (seconds * 1000).toString(16).padStart(12, "0");
+  return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
+}
+
+export class SimulatedClock {
+  constructor(clusterFolder, operatorAddress) {
+    const read = (path) => readFileSync(`${clusterFolder}/${path}`);
+    this.url = `https://${operatorAddress}`;
+    this.tls = {
+      servername: "www.ccass.com",
+      ca: read("ca/peer.pem"),
+      cert: read("operators/alice.pem"),
+      key: read("operators/alice.key"),
+    };
+  }
+
+  /** Returns the seconds since 1970. */
+  async now() {
+    return readSeconds(await this.#call("GetClock", []));
+  }
+
+  /** `time` is a Hong Kong time, such as 2023-06-12T10:00. */
+  advanceTo(time) {
+    return this.#advance(() => Date.parse(`${time}+08:00`) / 1000);
+  }
+
+  advanceBy(seconds) {
+    return this.#advance((now) => now + seconds);
+  }
+
+  async #advance(target) {
+    const now = await this.now();
+    const [id, seconds] = [Buffer.from(requestId(now)), target(now)];
+    await this.#call("AdvanceClock", [...bytesField(1, id), ...bytesField(2, [8, ...varint(seconds)])]);
+  }
+
+  #call(method, message) {
+    const session = connect(this.url, this.tls);
+    return new Promise((resolve, reject) => {
+      const headers = {
+        ":method": "POST",
+        ":path": `/tidemark.operator.v1.ClockService/${method}`,
+        "content-type": "application/grpc",
+        te: "trailers",
+      };
+      const stream = session.request(headers, { signal: AbortSignal.timeout(DEADLINE_MS) });
+      const chunks = [];
+      const metadata = {};
+      session.on("error", reject);
+      stream.on("error", reject);
+      stream.on("response", (received) => Object.assign(metadata, received));
+      stream.on("trailers", (received) => Object.assign(metadata, received));
+      stream.on("data", (chunk) => chunks.push(chunk));
+      stream.on("close", () => {
+        if (metadata["grpc-status"] === "0") resolve(Buffer.concat(chunks).subarray(5));
+        else reject(new Error(`${method} failed: ${decodeURIComponent(metadata["grpc-message"])}`));
+      });
+      stream.end(Buffer.from([0, 0, 0, 0, message.length, ...message]));
+    }).finally(() => session.destroy());
+  }
+}

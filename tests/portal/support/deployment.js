@@ -1,0 +1,155 @@
+// Starts everything that a browser talks to: a node in each centre, the portal, and nginx with
+// deploy/portal's configuration in front of a small application.
+
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { appendFileSync, existsSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { setTimeout as pause } from "node:timers/promises";
+import { issueWebCertificate } from "./certificates.js";
+import { SimulatedClock } from "./clock.js";
+import { Mailbox } from "./codes.js";
+import { accountsCsv } from "./people.js";
+import { run, Server, until } from "./process.js";
+
+const { TIDEMARK_BIN, PORTAL_REPOSITORY, PORTAL_FOLDER } = process.env;
+
+/** A loopback address for this process alone, so that the ports below are free. */
+export const HOST = `127.79.${Math.floor(process.pid / 250) % 250}.${(process.pid % 250) + 1}`;
+const PORTS = { portal: 12600, login: 12601, application: 12602, east: 12610, west: 12620 };
+const OPERATOR_PORT_OFFSET = 2;
+const CARD_PORT_OFFSET = 8;
+const NODES = { east: 1, west: 2 };
+
+/** The card listeners are on another site than the portal, which is the harder case for cookies. */
+export const HOST_NAMES = ["login.example.com", "card.example.net"];
+export const PORTAL = `https://${HOST_NAMES[0]}:${PORTS.login}`;
+export const APPLICATION = `https://${HOST_NAMES[0]}:${PORTS.application}`;
+const cardListener = (centre) => `https://${HOST_NAMES[1]}:${PORTS[centre] + CARD_PORT_OFFSET}`;
+export const CARD_LISTENERS = { east: cardListener("east"), west: cardListener("west") };
+
+/** The portal caches the service hours for a second, and reads the clock four times a second. */
+const PORTAL_LAG_MS = 1500;
+
+/** Returns a file of deploy/portal with this deployment's addresses and paths. */
+function adapt(name, replacements) {
+  let text = readFileSync(`${PORTAL_REPOSITORY}/deploy/portal/${name}`, "utf8");
+  for (const [from, to] of replacements) {
+    if (!text.includes(from)) throw new Error(`deploy/portal/${name} no longer contains ${from}`);
+    text = text.replaceAll(from, to);
+  }
+  return text;
+}
+
+export class Deployment {
+  folder = mkdtempSync(`${PORTAL_FOLDER}/deployment-`);
+  cluster = `${this.folder}/cluster`;
+  mailbox = new Mailbox(Object.values(NODES).map((node) => `${this.cluster}/nodes/${node}/data/outbox`));
+  servers = {};
+
+  /** `time` is the simulated Hong Kong time, such as 2023-06-12T10:00. */
+  async start(time) {
+    const demo = `${PORTAL_REPOSITORY}/deploy/demo`;
+    await issueWebCertificate(this.folder, HOST_NAMES);
+    await run(TIDEMARK_BIN, [
+      ...["init", "--dir", this.cluster, "--nodes", "1", "--host", HOST, "--port", `${PORTS.east}`],
+      ...["--simulated-clock", time, "--timetable", `${demo}/timetable.toml`, "--holidays", `${demo}/holidays.txt`],
+    ]);
+    await Promise.all(Object.keys(NODES).map((centre) => this.#startNode(centre)));
+    await this.retry(["status"]);
+    // The secondary's node also moves the clock of an open branch.
+    this.clock = new SimulatedClock(this.cluster, `${HOST}:${PORTS.west + OPERATOR_PORT_OFFSET}`);
+
+    writeFileSync(`${this.folder}/accounts.csv`, accountsCsv(`${demo}/accounts.csv`));
+    const files = [`${this.folder}/accounts.csv`, "--participants", `${demo}/participants.csv`];
+    await this.bothOperators(["account", "import", ...files]);
+
+    writeFileSync(`${this.folder}/portal.key`, `${randomBytes(32).toString("hex")}\n`, { mode: 0o600 });
+    await Promise.all([this.startPortal(), this.#startProxy()]);
+  }
+
+  async stop() {
+    this.application?.close();
+    await Promise.all(Object.values(this.servers).map((server) => server.kill()));
+  }
+
+  /** Runs an operator's command. */
+  tidemark(args, codes = [0]) {
+    return run(TIDEMARK_BIN, [...args, "--profile", `${this.cluster}/profile.toml`], { codes });
+  }
+
+  async bothOperators(args, codes) {
+    await this.tidemark([...args, "--as", "alice"], codes);
+    await this.tidemark([...args, "--as", "bob"], codes);
+  }
+
+  /** Repeats a command that changes nothing until it exits with one of `codes`. */
+  async retry(args, codes) {
+    let failure;
+    const attempt = () => this.tidemark(args, codes).catch((error) => void (failure = error));
+    return until(`tidemark ${args.join(" ")}`, attempt).catch((timeout) => Promise.reject(failure ?? timeout));
+  }
+
+  /** Jumps to a Hong Kong time, and lets the portal notice. */
+  async jumpTo(time) {
+    await this.clock.advanceTo(time);
+    await pause(PORTAL_LAG_MS);
+  }
+
+  async startPortal() {
+    const config = `${this.folder}/portal.toml`;
+    const text = adapt("portal.toml", [
+      ["127.0.0.1:8400", `${HOST}:${PORTS.portal}`],
+      ['"https://login.example.com"', `"${PORTAL}"`],
+      ["https://login.example.com:8443", APPLICATION],
+      ['"profile.toml"', '"cluster/profile.toml"'],
+    ]);
+    writeFileSync(config, text);
+    const args = ["portal", "--config", config, "--follow-clock", `${this.cluster}/profile.toml`];
+    const isReady = (output) => output.includes("listening on");
+    this.servers.portal = await Server.start(TIDEMARK_BIN, args, `${this.folder}/portal.log`, isReady);
+  }
+
+  async #startNode(centre) {
+    const config = `${this.cluster}/nodes/${NODES[centre]}/node.toml`;
+    appendFileSync(
+      config,
+      `
+[card_login]
+listen = "${HOST}:${PORTS[centre] + CARD_PORT_OFFSET}"
+url = "${CARD_LISTENERS[centre]}"
+certificate = "${this.folder}/login.pem"
+private_key = "${this.folder}/login.key"
+return_urls = { web-1 = "${PORTAL}/card/return" }
+`,
+    );
+    const isReady = (output) => output.includes(`${HOST}:${PORTS[centre]}`);
+    const log = `${this.folder}/${centre}.log`;
+    this.servers[centre] = await Server.start(TIDEMARK_BIN, ["serve", "--config", config], log, isReady);
+  }
+
+  async #startProxy() {
+    // The application shows what nginx passed on.
+    this.application = createServer(({ url, headers }, response) => {
+      response.writeHead(200, { "content-type": "text/plain", "cache-control": "no-store", "set-cookie": "theme=dark; Path=/" });
+      response.end(JSON.stringify({ url, headers }));
+    });
+    await once(this.application.listen(0, HOST), "listening");
+
+    const site = adapt("nginx.conf", [
+      ["127.0.0.1:8400", `${HOST}:${PORTS.portal}`],
+      ["127.0.0.1:3000", `${HOST}:${this.application.address().port}`],
+      ["listen 443", `listen ${HOST}:${PORTS.login}`],
+      ["listen 8443", `listen ${HOST}:${PORTS.application}`],
+      ["/etc/tidemark", this.folder],
+      ["/var/log/nginx/portal.log", `${this.folder}/access.log`],
+    ]);
+    const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((use) => `${use}_temp_path ${this.folder}/${use};`);
+    const [config, pid] = [`${this.folder}/nginx.conf`, `${this.folder}/nginx.pid`];
+    const main = `daemon off; master_process off; pid ${pid}; events {}`;
+    writeFileSync(config, `${main}\nhttp {\naccess_log off;\n${paths.join("\n")}\n${site}}\n`);
+    // nginx writes its pid file after it has bound its ports.
+    const isReady = () => existsSync(pid);
+    this.servers.nginx = await Server.start("nginx", ["-e", "stderr", "-c", config], `${this.folder}/nginx.log`, isReady);
+  }
+}

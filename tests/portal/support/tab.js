@@ -1,0 +1,90 @@
+// A browser tab with the actions of a person. Every page that it lands on is checked for accessibility.
+
+import assert from "node:assert/strict";
+import { PORTAL } from "./deployment.js";
+import { DEADLINE_MS } from "./process.js";
+
+export class Tab {
+  /** Page scripts are off unless `scripts` is true. */
+  static async open(context, audit, scripts) {
+    const tab = Object.assign(new Tab(), { context, audit, scripts, page: await context.newPage() });
+    tab.page.setDefaultTimeout(DEADLINE_MS / 2);
+    tab.page.on("pageerror", (error) => audit.problems.push(`${tab.page.url()}: ${error}`));
+    tab.page.on("console", (message) => {
+      if (message.text().includes("Content Security Policy")) audit.problems.push(`${tab.page.url()}: ${message.text()}`);
+    });
+    tab.devtools = await context.newCDPSession(tab.page);
+    await tab.#allowScripts(scripts);
+    return tab;
+  }
+
+  newTab() {
+    return Tab.open(this.context, this.audit, this.scripts);
+  }
+
+  /** axe-core needs timers. The page's own script stays off, because the page has already loaded. */
+  async withScripts(action) {
+    await this.#allowScripts(true);
+    await action();
+    await this.#allowScripts(this.scripts);
+  }
+
+  #allowScripts(allowed) {
+    return this.devtools.send("Emulation.setScriptExecutionDisabled", { value: !allowed });
+  }
+
+  /** Runs an action that loads a page, and returns the response. */
+  async navigate(action) {
+    const [response] = await Promise.all([this.page.waitForNavigation(), action()]);
+    return this.#arrived(response);
+  }
+
+  async goto(url) {
+    return this.#arrived(await this.page.goto(new URL(url, PORTAL).href));
+  }
+
+  async #arrived(response) {
+    if (response.headers()["content-type"]?.startsWith("text/html")) await this.audit.check(this);
+    return response;
+  }
+
+  click(selector) {
+    return this.navigate(() => this.page.locator(selector).first().click());
+  }
+
+  /** Fills fields by name. A radio button is chosen by its value. */
+  async fill(fields) {
+    for (const [name, value] of Object.entries(fields)) {
+      const inputs = this.page.locator(`main input[name="${name}"]`);
+      if ((await inputs.count()) === 0) assert.fail(`no field ${name} on ${await this.describe()}`);
+      if ((await inputs.first().getAttribute("type")) === "radio") await inputs.and(this.page.locator(`[value="${value}"]`)).check();
+      else await inputs.fill(value);
+    }
+  }
+
+  async submit(fields = {}, button = "main form button") {
+    await this.fill(fields);
+    return this.click(button);
+  }
+
+  get path() {
+    return new URL(this.page.url()).pathname;
+  }
+
+  async has(selector) {
+    return (await this.page.locator(selector).count()) > 0;
+  }
+
+  async text(selector) {
+    return (await this.page.locator(selector).allInnerTexts()).join("\n");
+  }
+
+  async describe() {
+    return `${this.page.url()}:\n${await this.text("body")}`;
+  }
+
+  /** Asserts that the element contains the text. */
+  async shows(selector, expected) {
+    if (!(await this.text(selector)).includes(expected)) assert.fail(`no "${expected}" in ${selector} of ${await this.describe()}`);
+  }
+}
