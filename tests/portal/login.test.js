@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PORTAL } from "./support/deployment.js";
 import { chan, lau, wong } from "./support/people.js";
+import { until } from "./support/process.js";
 import { MONDAY, suite } from "./support/suite.js";
 import { Visitor } from "./support/visitor.js";
 
@@ -98,7 +99,8 @@ suite("logging in", MONDAY, ({ deployment, visit }) => {
       const click = () => page.mouse.click(box.x + 10, box.y + 10);
       await Promise.all([page.waitForRequest((request) => request.method() === "POST"), click()]);
       await click();
-      await page.waitForURL(`${PORTAL}/account`);
+      // The second click aborts the first navigation, which `waitForURL` would treat as a failure.
+      await until("the account page", () => page.url() === `${PORTAL}/account`);
       await devtools.send("Network.emulateNetworkConditions", { ...network, latency: 0 });
       assert.equal(posts, scripts ? 1 : 2);
       await user.tab.goto("/account");
@@ -176,7 +178,7 @@ suite("logging in", MONDAY, ({ deployment, visit }) => {
       await user.tab.submit({ user_id: id, password: "not the password" });
       await user.tab.submit({ code: "000000" });
       await user.tab.shows("#notice", "is not correct");
-      texts.push((await user.tab.text("body")).replace(id, "ID"));
+      texts.push((await user.tab.text("body")).replace(id, "ID").replace(/Reference: [\da-f-]{36}/, "Reference"));
     }
     assert.deepEqual(texts, [texts[0], texts[0], texts[0]]);
   });

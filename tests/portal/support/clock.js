@@ -15,8 +15,9 @@ function readSeconds(message) {
   return digits.reduceRight((sum, byte) => sum * 128 + (byte % 128), 0);
 }
 
+/** Rounds the time up, because a line refuses ids from before its last change of session. */
 function requestId(seconds) {
-  const time = (seconds * 1000).toString(16).padStart(12, "0");
+  const time = ((seconds + 1) * 1000).toString(16).padStart(12, "0");
   return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
 }
 

@@ -20,6 +20,8 @@ const launchOptions = (home) => ({
     `--host-resolver-rules=${HOST_NAMES.map((name) => `MAP ${name} ${HOST}`).join()},MAP * ~NOTFOUND`,
     "--no-proxy-server",
     "--disable-quic",
+    "--disable-gpu",
+    "--disable-software-rasterizer",
   ],
 });
 
