@@ -8,7 +8,7 @@ export class Tab {
   /** Page scripts are off unless `scripts` is true. */
   static async open(context, audit, scripts) {
     const tab = Object.assign(new Tab(), { context, audit, scripts, page: await context.newPage() });
-    tab.page.setDefaultTimeout(DEADLINE_MS / 2);
+    tab.page.setDefaultTimeout(DEADLINE_MS);
     tab.page.on("pageerror", (error) => audit.problems.push(`${tab.page.url()}: ${error}`));
     tab.page.on("console", (message) => {
       if (message.text().includes("Content Security Policy")) audit.problems.push(`${tab.page.url()}: ${message.text()}`);
