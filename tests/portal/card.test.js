@@ -59,14 +59,14 @@ suite("smartcards", MONDAY, ({ deployment, visit }) => {
     await sender.isLoggedOut();
   });
 
-  test("a browser without a card gets an explanation and a way back", async () => {
+  test("a browser without a card gets an explanation, and a link back to try again", async () => {
     const visitor = await visit(chan);
     const { tab } = visitor;
     await visitor.tryCard();
     await tab.shows("main", "did not present a smartcard");
     await tab.click("main a");
     assert.equal(new URL(tab.page.url()).origin, PORTAL);
-    await tab.shows("h1", "Log in");
+    await tab.shows("h1", "Present your smartcard");
   });
 
   test("a card is the second proof for 2FA set-up", async () => {
