@@ -259,7 +259,10 @@ async fn whom_to_ask_is_told_in_both_languages_wherever_people_are_told_somethin
     cluster.suspend_main(&NG).await.unwrap();
     let mail = cluster.notice(&NG, SUSPENDED).await.text;
     let (english, chinese) = mail.split_once("\n帳戶 ").unwrap();
-    assert!(english.contains("contact the hotline 2211 6688 immediately"), "{mail}");
+    assert!(
+        english.contains("contact the hotline 2211 6688 immediately"),
+        "{mail}"
+    );
     assert!(chinese.contains("請立即聯絡：熱線 2211 6688。"), "{mail}");
 
     // One that has no words in Chinese still gives its number.

@@ -32,6 +32,7 @@ mod nodes;
 mod outside;
 mod participant;
 mod people;
+mod portal;
 mod processes;
 mod promotion;
 mod protection;

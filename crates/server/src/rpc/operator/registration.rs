@@ -325,7 +325,7 @@ async fn list(
     let size = paging::read_size(ask.body.page_size)?;
     let after: Option<Holder> = paging::read_token(&ask.body.page_token)?;
     let wanted = RegistrationFilter::read(&ask.body)?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let state = edge.router().view_main(&ask).await.state;
     let matching = state
         .registrations()
         .filter(|known| after.as_ref().is_none_or(|after| known.holder > *after))
