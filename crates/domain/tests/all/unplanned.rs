@@ -17,7 +17,7 @@ fn order(state: &State, at: UnixMs) -> Result<Order, Rejection> {
 
 pub(crate) fn order_by(by: Actor, state: &State, at: UnixMs) -> Result<Order, Rejection> {
     let (session, approved_by) =
-        domain::schedule::session::may_open_unplanned(&state, at, &by, &session("S2"))?;
+        domain::schedule::session::may_open_unplanned(state, at, &by, &session("S2"))?;
     let header = state.header();
     Ok(Order {
         session,

@@ -4,7 +4,7 @@ use askama::Template;
 use proto::auth::v1::BeginReplaceChannelRequest;
 
 use super::account::change_reason;
-use super::flow::{EnrolmentKind, Flow, Operation, PendingEnrolment, Step};
+use super::flow::{EnrolmentKind, Flow, FlowStage, Operation, PendingEnrolment};
 use super::setup::chosen_channel;
 use super::step_up;
 use crate::i18n::UserTexts;
@@ -59,5 +59,5 @@ pub(super) async fn choose(v: &Visit, flow: &Flow, step_up_id: &str) -> Reply {
         user_id: login.user_id().to_owned(),
         authenticator: begun.authenticator.map(Into::into),
     };
-    flow.advance(v, Step::Enrol(pending))
+    flow.advance(v, FlowStage::Enrol(pending))
 }

@@ -4,7 +4,7 @@ use axum::extract::Path;
 use axum::response::Response;
 use proto::auth::v1::{verify_factor_request, verify_step_up_request};
 
-use super::flow::{Flow, Step};
+use super::flow::{Flow, FlowStage};
 use super::{channel, enrol, login, setup, step_up};
 use crate::i18n::UserTexts;
 use crate::web::{Failure, Notice, Reply, Tone, Visit, format};
@@ -18,11 +18,11 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         return accept_card(&v, &flow, v.query("proof").to_owned()).await;
     }
     match &flow.step {
-        Step::Login(pending) => login::show_factor(&v, &flow, pending).await,
-        Step::Activation(pending) => setup::show_activation(&v, &flow, pending).await,
-        Step::Enrol(pending) => enrol::show(&v, &flow, pending).await,
-        Step::StepUp(pending) => step_up::show(&v, &flow, pending).await,
-        Step::ChooseChannel { .. } => channel::show_choice(&v).await,
+        FlowStage::Login(pending) => login::show_factor(&v, &flow, pending).await,
+        FlowStage::Activation(pending) => setup::show_activation(&v, &flow, pending).await,
+        FlowStage::Enrol(pending) => enrol::show(&v, &flow, pending).await,
+        FlowStage::StepUp(pending) => step_up::show(&v, &flow, pending).await,
+        FlowStage::ChooseChannel { .. } => channel::show_choice(&v).await,
     }
 }
 
@@ -31,18 +31,18 @@ pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
         return Ok(flow_is_gone(&v));
     };
     let reply = match (&flow.step, v.field("step")) {
-        (Step::Login(pending), "login") => {
+        (FlowStage::Login(pending), "login") => {
             let code = verify_factor_request::Factor::Code(v.required("code")?);
             login::verify(&v, &flow, pending, code).await
         }
-        (Step::Login(pending), "resend") => login::resend(&v, &flow, pending).await,
-        (Step::Activation(pending), "activation") => setup::submit(&v, &flow, pending).await,
-        (Step::Enrol(pending), "enrol") => enrol::confirm(&v, &flow, pending).await,
-        (Step::StepUp(pending), "step-up") => {
+        (FlowStage::Login(pending), "resend") => login::resend(&v, &flow, pending).await,
+        (FlowStage::Activation(pending), "activation") => setup::submit(&v, &flow, pending).await,
+        (FlowStage::Enrol(pending), "enrol") => enrol::confirm(&v, &flow, pending).await,
+        (FlowStage::StepUp(pending), "step-up") => {
             let code = verify_step_up_request::Factor::Code(v.required("code")?);
             step_up::verify(&v, &flow, pending, code).await
         }
-        (Step::ChooseChannel { step_up_id }, "channel") => {
+        (FlowStage::ChooseChannel { step_up_id }, "channel") => {
             channel::choose(&v, &flow, step_up_id).await
         }
         // Another tab has moved the flow on since this form was shown.
@@ -50,7 +50,7 @@ pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
     };
     match reply {
         Err(failure) if failure.ends_flow() => Ok(flow.abort(&v, &failure, None)),
-        Err(failure) if matches!(flow.step, Step::Login(_)) => {
+        Err(failure) if matches!(flow.step, FlowStage::Login(_)) => {
             let text = UserTexts::get(v.language()).login_rejected;
             Ok(v.failed(&flow.url(), &failure, Some(text)))
         }
@@ -70,18 +70,19 @@ pub(super) async fn card_return(v: Visit) -> Response {
 /// Always redirects, so that the proof does not stay in the address bar.
 async fn accept_card(v: &Visit, flow: &Flow, proof: String) -> Reply {
     let reply = match &flow.step {
-        Step::Login(pending) if pending.card_url.is_some() => {
+        FlowStage::Login(pending) if pending.card_url.is_some() => {
             let factor = verify_factor_request::Factor::BrowserCardProof(proof);
             login::verify(v, flow, pending, factor).await
         }
-        Step::StepUp(pending) if pending.card_url.is_some() => {
+        FlowStage::StepUp(pending) if pending.card_url.is_some() => {
             let factor = verify_step_up_request::Factor::BrowserCardProof(proof);
             step_up::verify(v, flow, pending, factor).await
         }
-        Step::Activation(pending) => return setup::accept_card(v, flow, pending, proof).await,
-        Step::Login(_) | Step::StepUp(_) | Step::Enrol(_) | Step::ChooseChannel { .. } => {
-            Ok(v.redirect(&flow.url()))
-        }
+        FlowStage::Activation(pending) => return setup::accept_card(v, flow, pending, proof).await,
+        FlowStage::Login(_)
+        | FlowStage::StepUp(_)
+        | FlowStage::Enrol(_)
+        | FlowStage::ChooseChannel { .. } => Ok(v.redirect(&flow.url())),
     };
     // A card's challenge counts once, so the flow cannot be retried.
     let text = UserTexts::get(v.language()).card_rejected;

@@ -25,12 +25,12 @@ pub(super) struct Flow {
     pub(super) area: Area,
     /// Where the person starts again.
     pub(super) restart: String,
-    pub(super) step: Step,
+    pub(super) step: FlowStage,
     saved: i64,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) enum Step {
+pub(super) enum FlowStage {
     Login(PendingLogin),
     Activation(PendingActivation),
     Enrol(PendingEnrolment),
@@ -125,7 +125,7 @@ struct CardPage<'a> {
 
 impl Flow {
     /// Starts a flow and redirects to it. The oldest flows make room.
-    pub(super) fn start(v: &Visit, restart: String, step: Step) -> Reply {
+    pub(super) fn start(v: &Visit, restart: String, step: FlowStage) -> Reply {
         let mut others: Vec<_> = cookie_names(v)
             .map(|name| (v.load::<Self>(name).map(|flow| flow.saved), name))
             .collect();
@@ -153,7 +153,7 @@ impl Flow {
     }
 
     /// Moves to another step and redirects to it.
-    pub(super) fn advance(&self, v: &Visit, step: Step) -> Reply {
+    pub(super) fn advance(&self, v: &Visit, step: FlowStage) -> Reply {
         let flow = Self {
             id: self.id.clone(),
             area: self.area,

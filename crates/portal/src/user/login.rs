@@ -11,7 +11,7 @@ use proto::auth::v1::{
     VerifyFactorRequest,
 };
 
-use super::flow::{Flow, PendingLogin, Step, required_card_url};
+use super::flow::{Flow, FlowStage, PendingLogin, required_card_url};
 use super::landing::method_title;
 use crate::i18n::UserTexts;
 use crate::web::{Failure, LoginCookie, Notice, Reply, Tone, Visit, Width, format};
@@ -90,7 +90,7 @@ pub(super) async fn begin(v: Visit) -> Reply {
         card_url: card_url.transpose()?,
         next,
     };
-    Flow::start(&v, restart, Step::Login(pending))
+    Flow::start(&v, restart, FlowStage::Login(pending))
 }
 
 pub(super) async fn show_factor(v: &Visit, flow: &Flow, pending: &PendingLogin) -> Reply {

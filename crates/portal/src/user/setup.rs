@@ -6,7 +6,7 @@ use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::{BeginInitiationRequest, RequestActivationRequest, SetUp};
 
 use super::flow::{
-    EnrolmentKind, Flow, PendingActivation, PendingEnrolment, SetupGoal, Step, card_url,
+    EnrolmentKind, Flow, FlowStage, PendingActivation, PendingEnrolment, SetupGoal, card_url,
 };
 use crate::i18n::UserTexts;
 use crate::web::{Failure, Reply, Visit, Width, format};
@@ -62,7 +62,11 @@ pub(super) async fn request_code(v: Visit) -> Reply {
         card_url: card_url(challenge),
         awaiting_card: None,
     };
-    Flow::start(&v, format!("{}/setup", v.base()), Step::Activation(pending))
+    Flow::start(
+        &v,
+        format!("{}/setup", v.base()),
+        FlowStage::Activation(pending),
+    )
 }
 
 pub(super) async fn show_activation(v: &Visit, flow: &Flow, pending: &PendingActivation) -> Reply {
@@ -96,7 +100,7 @@ pub(super) async fn submit(v: &Visit, flow: &Flow, pending: &PendingActivation) 
                 awaiting_card: Some((code.chars().take(CODE_CHARS_MAX).collect(), channel)),
                 ..pending.clone()
             };
-            flow.advance(v, Step::Activation(pending))?;
+            flow.advance(v, FlowStage::Activation(pending))?;
             return Ok(v.redirect(&format!("{}?with=card", flow.url())));
         }
         _ => return Err(Failure::Invalid(v.common().incomplete)),
@@ -146,7 +150,7 @@ async fn begin(
         user_id: pending.user_id.clone(),
         authenticator: begun.authenticator.map(Into::into),
     };
-    flow.advance(v, Step::Enrol(pending))
+    flow.advance(v, FlowStage::Enrol(pending))
 }
 
 pub(super) fn chosen_channel(v: &Visit) -> Channel {

@@ -5,7 +5,7 @@ use proto::admin::v1::{ApproveChangeRequestRequest, IssueActivationCodeRequest};
 use proto::auth::v1::verify_step_up_request::Factor;
 use proto::auth::v1::{BeginStepUpRequest, StepUpAct, VerifyStepUpRequest};
 
-use super::flow::{Flow, Operation, PendingStepUp, Step, required_card_url};
+use super::flow::{Flow, FlowStage, Operation, PendingStepUp, required_card_url};
 use crate::i18n::UserTexts;
 use crate::web::{Failure, Login, Notice, Reply, Tone, Visit, Width, format};
 
@@ -39,7 +39,7 @@ pub(crate) async fn begin(v: &Visit, login: &Login, operation: Operation, origin
         card_url: card_url.transpose()?,
         operation,
     };
-    Flow::start(v, origin, Step::StepUp(pending))
+    Flow::start(v, origin, FlowStage::StepUp(pending))
 }
 
 pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingStepUp) -> Reply {
@@ -78,7 +78,9 @@ pub(super) async fn verify(
     };
     v.call_as(&login.token, request).await?;
     let outcome = match &pending.operation {
-        Operation::ReplaceChannel => return flow.advance(v, Step::ChooseChannel { step_up_id }),
+        Operation::ReplaceChannel => {
+            return flow.advance(v, FlowStage::ChooseChannel { step_up_id });
+        }
         Operation::Approve { request, .. } => approve(v, &login, request).await,
         Operation::IssueCode { account } => issue_code(v, &login, account).await,
     };

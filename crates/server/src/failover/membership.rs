@@ -46,7 +46,7 @@ pub fn check_quorum(node: &Node, state: &State, change: &Change) -> Result<(), R
     if node.membership().goes_on_through(change) {
         return Ok(());
     }
-    let invalid = domain::topology::centre::may_change_nodes(&state, change).err();
+    let invalid = domain::topology::centre::may_change_nodes(state, change).err();
     Err(rejected(node, state, invalid.unwrap_or(Rejection::TooMany)))
 }
 

@@ -324,7 +324,7 @@ impl Coordinator<'_> {
             ));
         }
         let (operator, approval) = verify(state, &Act::Promotion(Box::new(terms.clone())))?;
-        let valid = domain::topology::promotion::may_promote(&state, &terms);
+        let valid = domain::topology::promotion::may_promote(state, &terms);
         valid.map_err(|rejection| rejected(self.node, state, rejection))?;
         let now = self.node.time().max(state.header().clock);
         let pending = self.pending.read().filter(|(other, _)| *other == terms);

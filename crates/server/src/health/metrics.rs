@@ -42,7 +42,6 @@ struct ModeLabel {
 }
 
 /// The page with a node's figures.
-#[must_use]
 pub fn page(edge: &Edge, answers: &RpcMetrics) -> axum::Router {
     let (edge, answers) = (edge.clone(), answers.clone());
     plain_http::router(&["/metrics"], KIND, move |_| {

@@ -59,7 +59,6 @@ pub enum NotServingReason {
 }
 
 /// The routes of the health listener.
-#[must_use]
 pub fn page(edge: &Edge) -> axum::Router {
     let edge = edge.clone();
     plain_http::router(&["/serving", "/readyz", "/livez"], TEXT, move |path| {

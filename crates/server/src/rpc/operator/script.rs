@@ -140,7 +140,7 @@ fn shown(of: &Grant, state: &State, now: UnixMs) -> operator::Grant {
         approvers: names(&of.approvals),
         used_count: of.used,
         withdrawn_by: withdrawn_by.unwrap_or_default(),
-        plan_differs: !domain::access::script::is_planned_as(&state, &of.terms),
+        plan_differs: !domain::access::script::is_planned_as(state, &of.terms),
     }
 }
 

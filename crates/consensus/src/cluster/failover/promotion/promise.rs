@@ -325,7 +325,7 @@ impl Failover {
     }
 
     pub(super) fn holds(&self, state: &State, certificate: &Certificate) -> Result<(), Error> {
-        let certified = domain::topology::promotion::is_certified(&state, certificate);
+        let certified = domain::topology::promotion::is_certified(state, certificate);
         certified.map_err(does_not_hold)?;
         (self.judge)(state, certificate).map_err(Error::Promotion)
     }
@@ -340,7 +340,7 @@ impl Failover {
         let is_later = certificate.terms.epoch > state.header().epoch.saturating_add(1);
         if is_later && self.is_fenced_by(&certificate.terms, standing) {
             // Which nodes those epochs had it cannot know; to stop is all that it is asked.
-            let overtaken = domain::topology::promotion::is_overtaken(&state, certificate);
+            let overtaken = domain::topology::promotion::is_overtaken(state, certificate);
             overtaken.map_err(does_not_hold)?;
             return (self.judge)(state, certificate).map_err(Error::Promotion);
         }
@@ -349,7 +349,7 @@ impl Failover {
         if self.is_fenced_by(&certificate.terms, standing) && !is_apart && !has_begun {
             // The old primary knows who protected what it answered. It may have changed the other
             // centre's nodes since, and stops for a line that has begun without that.
-            let whole = domain::topology::promotion::may_promote(&state, &certificate.terms);
+            let whole = domain::topology::promotion::may_promote(state, &certificate.terms);
             whole.map_err(does_not_hold)?;
         }
         // Who comes late is shown it long after: others have accepted it in time then.

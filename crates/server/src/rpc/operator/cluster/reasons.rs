@@ -81,7 +81,7 @@ pub(super) fn all(
     // They wait while all is as planned: `doctor` says when it is for too long.
     let reviews = waiting::reviews(state, now);
     reasons.extend(reviews.map(|text| (Verdict::Ok, text)));
-    for finding in domain::schedule::calendar::lint_for_cluster(&state, state.calendar(), now) {
+    for finding in domain::schedule::calendar::lint_for_cluster(state, state.calendar(), now) {
         let verdict = match finding.severity {
             domain::schedule::calendar::Severity::Warning => Verdict::Warning,
             domain::schedule::calendar::Severity::Error => Verdict::Error,

@@ -70,7 +70,7 @@ pub(in crate::rpc) async fn of_nodes(edge: &Edge, centre: &CentreName) -> Check 
 }
 
 fn plan(state: &State, to: &CentreName) -> Check {
-    let text = match domain::topology::centre::may_switch(&state, to) {
+    let text = match domain::topology::centre::may_switch(state, to) {
         Ok(()) => return check("PLAN", Verdict::Ok, format!("{to} can become the primary")),
         Err(Rejection::AlreadySo) => {
             format!("{to} is already the primary, or is becoming the primary")
