@@ -14,6 +14,7 @@ suite("the portal in short", SESSION_ONE, ({ deployment, visit }) => {
   test("an administrator logs in with a card and sees the firm's users", async () => {
     const admin = await visit(cheung, { card: cheung.card });
     await admin.logInWithCard();
+    await admin.tab.goto("/dms/users");
     await admin.tab.shows("main table", wong.id);
   });
 

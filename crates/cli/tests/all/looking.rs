@@ -159,7 +159,7 @@ fn a_watch_goes_on_when_nodes_go_and_the_doctor_says_what_is_wrong() {
     until("the secondary is missed, and given up", || {
         let told = doctor(&cluster, &[]).1;
         let unheard = found(&told, "peers").unwrap_or_default();
-        found(&told, "protection").is_some() && unheard.contains("4 from 2")
+        found(&told, "protection").is_some() && unheard.contains("4 from node 2")
     });
     let (code, told) = doctor(&cluster, &[]);
     assert_eq!(code, PRE_CHECK, "{told}");

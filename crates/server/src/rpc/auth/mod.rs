@@ -125,7 +125,7 @@ async fn landing_options(
             length_max: u32::try_from(max).unwrap_or_default(),
             text: Some(text(
                 &format!(
-                    "{min} to {max} characters of any kind; not a common password, and nothing of your ids or e-mail address."
+                    "{min} to {max} characters of any kind; it must not be a common password, or contain your ids or e-mail address."
                 ),
                 &format!(
                     "{min} 至 {max} 個任何字元；不可使用常見密碼，亦不可包含你的識別碼或電郵地址。"

@@ -14,7 +14,8 @@ use crate::failover::{Coordinator, Fencing};
 
 /// The failover coordinator of this node.
 #[must_use]
-pub(crate) fn coordinator(edge: &Edge) -> Coordinator<'_> {
+#[allow(unreachable_pub, reason = "`simulated` re-exports it")]
+pub fn coordinator(edge: &Edge) -> Coordinator<'_> {
     Coordinator {
         node: edge.node(),
         entropy: edge.entropy(),
