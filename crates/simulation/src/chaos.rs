@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use consensus::Node;
 use consensus::simulated::dice;
 use consensus::simulated::files::Fault;
 use domain::schedule::session::Phase;

@@ -22,7 +22,7 @@ use domain::{
 use futures::future::join_all;
 
 use crate::client::registers::History;
-use crate::client::requests::{self, Sent};
+use crate::client::requests::Sent;
 use crate::world::Shared;
 
 /// Clients of the main line at each node.

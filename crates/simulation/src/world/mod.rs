@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-use consensus::Node;
 use consensus::cluster::node::FIRST_EPOCH;
 use consensus::simulated::{dice, files};
 use consensus::storage::base;
