@@ -178,7 +178,7 @@ fn an_old_primary_comes_back_by_one_command_and_a_lost_disk_is_replaced() {
     assert!(entries.lines().any(told), "{entries}");
     let list = ["node", "list", "--node", "4"];
     cluster.expect(&list, 0, &["1001", "1002", "1003", "gone"]);
-    cluster.expect(&reinstate, PRE_CHECK, &["east has nodes"]);
+    cluster.expect(&reinstate, PRE_CHECK, &["east has no retired nodes"]);
     settled(&cluster);
 
     // The new line's trail begins with the end of the old one's, at each node.

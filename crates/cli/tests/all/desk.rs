@@ -200,7 +200,7 @@ fn an_account_goes_through_its_life_at_the_desk_s26_s34_r10() {
     let end = ["account", "end-tokens", DA, "--reason", "a forgotten desk"];
     let dry = json(&cluster, &with(&end, &["--dry-run"]));
     assert_eq!(dry["dry_run"], true, "{dry}");
-    cluster.expect(&end, 0, &["ended the tokens of", "1 were ended"]);
+    cluster.expect(&end, 0, &["ended the tokens of", "1 tokens were ended"]);
     let revoke = ["account", "revoke-card", DA, "--reason", "lost"];
     cluster.expect(
         &with(&revoke, &["--dry-run"]),
