@@ -11,11 +11,19 @@ use crate::topology::cluster;
 pub const V1: u32 = 1;
 /// Adds timetable changes for open sessions, weekend rules, early TOTP codes and the clock repair.
 pub const V2: u32 = 2;
+/// Adds canary accounts, drill records, and the settings that adapt a cluster to an institution.
+pub const V3: u32 = 3;
+
+/// Each feature's test for a command that needs [`V3`].
+const NEEDS_V3: &[fn(&Command) -> bool] = &[];
 
 impl Command {
     /// The lowest rules version under which this command may enter a log.
     #[must_use]
     pub fn rules_needed(&self) -> u32 {
+        if NEEDS_V3.iter().any(|needs| needs(self)) {
+            return V3;
+        }
         let needs_v2 = match self {
             Self::Signed(signed) => return signed.command.rules_needed(),
             Self::Cluster(command) => matches!(command, cluster::Command::RepairClock(_)),

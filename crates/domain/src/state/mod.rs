@@ -49,7 +49,7 @@ use crate::topology::promotion::Certificate;
 use crate::topology::protection::Protection;
 
 /// The newest rules that this binary knows. The leader raises a line to them once all nodes do.
-pub const RULES_VERSION: u32 = rules::V2;
+pub const RULES_VERSION: u32 = rules::V3;
 
 /// The small facts of a line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
