@@ -1,21 +1,22 @@
 //! Grants, with which two operators let a script run a session's operations.
 //!
 //! A grant names the script, the plan digest, the operations, a time window and a number of runs.
-//! It can never cover promotion, policy, keys, accounts or approvals.
+//! It can never cover promotion, policy, keys, real accounts or approvals.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::approval;
 use crate::access::registration::{Holder, reason_fits};
+use crate::access::{approval, canary};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
+use crate::auth::factor::Sealed;
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
-use crate::primitives::id::{OperatorId, ScriptId, SessionId};
+use crate::primitives::id::{AccountId, OperatorId, ScriptId, SessionId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar;
@@ -45,6 +46,8 @@ pub enum Deed {
     OpenUnplanned,
     /// Moving the primary's role to the other centre, either way.
     SwitchOver,
+    /// Acting as a canary account. It uses no runs.
+    Canary,
 }
 
 impl Deed {
@@ -57,6 +60,7 @@ impl Deed {
             Self::RollOver => "rollover",
             Self::OpenUnplanned => "open-unplanned",
             Self::SwitchOver => "switchover",
+            Self::Canary => "canary",
         }
     }
 }
@@ -172,6 +176,15 @@ pub enum Command {
         /// The act.
         deed: Deed,
     },
+    /// Creates or resets a canary account, ready for an initiation.
+    ResetCanary {
+        /// The canary.
+        account: AccountId,
+        /// The encrypted half of the activation code that a person would get by mail.
+        mailed: Sealed,
+        /// The encrypted half that an administrator would issue.
+        issued: Sealed,
+    },
 }
 
 impl Command {
@@ -180,6 +193,7 @@ impl Command {
             Self::Grant { .. } => Kind::ScriptGrantApproved,
             Self::Withdraw { .. } => Kind::ScriptGrantWithdrawn,
             Self::Run { .. } => Kind::ScriptRun,
+            Self::ResetCanary { .. } => Kind::OtpRevoked,
         }
     }
 
@@ -188,6 +202,7 @@ impl Command {
             Self::Grant { .. } => "GrantScript",
             Self::Withdraw { .. } => "WithdrawScriptGrant",
             Self::Run { .. } => "ScriptRun",
+            Self::ResetCanary { .. } => "ResetCanary",
         }
     }
 
@@ -195,7 +210,7 @@ impl Command {
     pub(crate) fn is_run(&self) -> bool {
         match self {
             Self::Run { .. } => true,
-            Self::Grant { .. } | Self::Withdraw { .. } => false,
+            Self::Grant { .. } | Self::Withdraw { .. } | Self::ResetCanary { .. } => false,
         }
     }
 }
@@ -205,6 +220,11 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::Grant { terms, reason } => grant(state, context, terms, reason),
         Command::Withdraw { grant, reason } => withdraw(state, context, grant, reason),
         Command::Run { session, deed } => run(state, context, session, *deed),
+        Command::ResetCanary {
+            account,
+            mailed,
+            issued,
+        } => canary::reset(state, context, account, (mailed, issued)),
     }
 }
 
@@ -270,7 +290,7 @@ fn judge(state: &State, now: UnixMs, terms: &Terms) -> Result<(), Rejection> {
 }
 
 /// The session as it was opened, or as the calendar has it.
-fn planned(state: &State, session: &SessionId) -> Result<calendar::Session, Rejection> {
+pub(crate) fn planned(state: &State, session: &SessionId) -> Result<calendar::Session, Rejection> {
     match state.plan(session) {
         Some(plan) => Ok(plan.session.clone()),
         None => session::planned(state, session),
@@ -333,7 +353,7 @@ pub(crate) fn granted<'a>(
             && grant.withdrawn.is_none()
     });
     for grant in own {
-        match holds(state, now, grant) {
+        match holds(state, now, grant, deed) {
             Ok(()) if found.is_none_or(|other| grant.terms.until < other.terms.until) => {
                 found = Some(grant);
             }
@@ -344,7 +364,7 @@ pub(crate) fn granted<'a>(
     found.ok_or(refused)
 }
 
-fn holds(state: &State, now: UnixMs, grant: &Grant) -> Result<(), Rejection> {
+fn holds(state: &State, now: UnixMs, grant: &Grant, deed: Deed) -> Result<(), Rejection> {
     let terms = &grant.terms;
     if now < terms.from || terms.until <= now {
         return Err(Rejection::OutsideWindow {
@@ -355,7 +375,8 @@ fn holds(state: &State, now: UnixMs, grant: &Grant) -> Result<(), Rejection> {
     if Plan::digest_of(&planned(state, &terms.session)?) != terms.plan {
         return Err(Rejection::PlanDiffers);
     }
-    if grant.used >= terms.runs {
+    // The canary's last checks come after the rollover, which is the last run.
+    if grant.used >= terms.runs && deed != Deed::Canary {
         return Err(Rejection::RunsUsed { runs: terms.runs });
     }
     Ok(())

@@ -3,11 +3,13 @@
 //! Suspension is O(1): logins and tokens are checked against the participant's record, and accounts
 //! are not modified. After a deletion the accounts stop working at once, and each main line entry
 //! erases a few of them.
+//!
+//! Enabling and disabling canaries is resuming and suspending their reserved participant.
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::approval;
 use crate::access::registration::reason_fits;
+use crate::access::{approval, canary};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind, Repeat};
@@ -116,6 +118,7 @@ pub struct Act {
 impl Act {
     pub(crate) fn name(&self) -> &'static str {
         match self.wanted {
+            ParticipantChange::Resume if self.participant.is_canary() => "canary.enable",
             ParticipantChange::Resume => "participant.resume",
             ParticipantChange::Delete => "participant.delete",
         }
@@ -221,6 +224,9 @@ fn suspend(
 ) -> Effect {
     let judged = session::operator(context).and_then(|operator| {
         reason_fits(reason)?;
+        if id.is_canary() && state.participant(id).is_none() {
+            return Err(Rejection::AlreadySo);
+        }
         let firm = found(state, id)?;
         match firm.active() {
             true => Ok((operator.clone(), firm.clone())),
@@ -241,11 +247,19 @@ fn suspend(
     let carry = state.header.line.carry();
     let repeat = (carry == Carry::DiscardedAtRollover).then_some(Repeat::ParticipantSuspension);
     let effect = Effect::done(Answer::Changed { carry }, event.repeat(repeat));
+    if id.is_canary() {
+        // No person lost access, so there is nothing to review.
+        return effect;
+    }
     review::note(state, context, &by, effect)
 }
 
 /// Whether the act can be carried out as things stand.
 fn judge(state: &State, act: &Act) -> Result<Participant, Rejection> {
+    if *act == canary::enabling() && state.participant(&act.participant).is_none() {
+        let title = "Canary accounts".to_owned();
+        return Ok(Participant::new(act.participant.clone(), title));
+    }
     let firm = found(state, &act.participant)?;
     if act.seen.is_some_and(|seen| seen != firm.etag()) {
         return Err(Rejection::ChangedSince);

@@ -1,6 +1,8 @@
 //! Applies self-service changes.
 
 use super::{Act, Command, Kind, PROCEDURES_MAX, Procedure, Reason, StepUpProof, TRIES_MAX};
+use crate::access::canary;
+use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Repeat};
@@ -131,8 +133,12 @@ fn email_held(account: &Account, now: UnixMs) -> Option<UnixMs> {
 }
 
 fn person(state: &State, context: &Context<'_>, command: &Command) -> Result<Person, Rejection> {
-    state.open_session(context.now)?;
-    let token = token::shown(state, context, command.token())?;
+    canary::admitting_session(state, context)?;
+    let token = if matches!(context.actor, Actor::Script(_)) {
+        canary::token(state, command.token(), context.now).ok_or(Rejection::TokenEnded)?
+    } else {
+        token::shown(state, context, command.token())?
+    };
     let account = state.account(&token.account).ok_or(Rejection::TokenEnded)?;
     Ok(Person {
         event: Event::of(command.kind(), account)

@@ -11,6 +11,7 @@ mod confirm;
 
 use confirm::confirm;
 
+use crate::access::canary;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
@@ -264,7 +265,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
 
 fn may_initiate<'a>(state: &State, context: &Context<'a>) -> Result<&'a FrontEndId, Rejection> {
     let front_end = login::front_end(context)?;
-    match state.open_session(context.now)?.session.initiation {
+    match canary::admitting_session(state, context)?.initiation {
         calendar::Initiation::Allow => Ok(front_end),
         calendar::Initiation::Deny => Err(Rejection::InitiationDenied),
     }

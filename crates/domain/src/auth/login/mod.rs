@@ -11,6 +11,7 @@ use rehash::rehash;
 pub(crate) use verify::{code_proved, use_step};
 use verify::{own_login, verify};
 
+use crate::access::canary;
 use crate::access::registration::Holder;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
@@ -19,7 +20,6 @@ use crate::audit::{Event, Kind};
 use crate::auth::attempts::{Attempts, FORGOTTEN_AFTER_MS};
 use crate::auth::card::CardRejection;
 use crate::auth::factor::{CardProof, Channel, CodeProof, Method, Sealed, Verdict};
-use crate::auth::migration;
 use crate::auth::portal::{LandingOption, Portal};
 use crate::auth::token::TokenId;
 use crate::directory::account::{Account, Class};
@@ -336,13 +336,12 @@ fn unheard(context: &Context<'_>, counts: &[(Option<IpAddr>, u32)]) -> Effect {
     }
 }
 
-/// The front end that asks.
+/// The calling front end. A script acts through the one that is reserved for canaries.
 pub(crate) fn front_end<'a>(context: &Context<'a>) -> Result<&'a FrontEndId, Rejection> {
     match context.actor {
         Actor::FrontEnd(id) => Ok(id),
-        Actor::BackEnd(_) | Actor::Operator(_) | Actor::Node(_) | Actor::Script(_) => {
-            Err(Rejection::NotAllowed)
-        }
+        Actor::Script(_) => Ok(&canary::FRONT_END),
+        Actor::BackEnd(_) | Actor::Operator(_) | Actor::Node(_) => Err(Rejection::NotAllowed),
     }
 }
 
@@ -365,6 +364,9 @@ pub(crate) fn serves_class(state: &State, front_end: &FrontEndId, class: Class) 
 }
 
 fn serves(state: &State, front_end: &FrontEndId, portal: Portal) -> bool {
+    if front_end.is_canary() {
+        return true;
+    }
     state
         .registered(&Holder::FrontEnd(front_end.clone()))
         .is_some_and(|known| known.portals.contains(&portal))
@@ -403,10 +405,10 @@ fn begin(
     if !serves(state, &login.front_end, portal) {
         return Effect::rejected(Rejection::PortalNotRegistered, event);
     }
-    if let Err(rejection) = state.open_session(context.now) {
+    if let Err(rejection) = canary::admitting_session(state, context) {
         return Effect::rejected(rejection, event);
     }
-    if let Err(rejection) = migration::admit(state, method, context.now) {
+    if let Err(rejection) = canary::admit_method(state, context, method) {
         return Effect::rejected(rejection, event);
     }
     if state.short.logins.len() >= LOGINS_MAX {

@@ -1,6 +1,7 @@
 //! Completes a login: checks the second factor and issues the token.
 
 use super::{Login, Proof, TRIES_MAX, event_about, front_end, may_log_in};
+use crate::access::canary;
 use crate::apply::outcome::{Answer, Functions, Issued, Rejection};
 use crate::apply::planted::{self, Fault};
 use crate::apply::rules;
@@ -16,8 +17,7 @@ use crate::directory::account::Account;
 use crate::directory::participant;
 use crate::primitives::id::LoginId;
 use crate::primitives::time::UnixMs;
-use crate::schedule::calendar::Purpose;
-use crate::schedule::session::Plan;
+use crate::schedule::calendar::{Purpose, Session};
 use crate::state::State;
 
 pub(super) fn own_login(
@@ -46,12 +46,12 @@ pub(super) fn verify(
     };
     let (portal, method) = (login.option.portal(), login.option.method());
     let event = event_about(state, Kind::LoginVerified, &login.subject).at(portal, method);
-    let plan = match state.open_session(context.now) {
-        Ok(plan) => plan.clone(),
+    let session = match canary::admitting_session(state, context) {
+        Ok(session) => session.into_owned(),
         Err(rejection) => return Effect::rejected(rejection, event),
     };
     // A fact of the whole service again: its day may have begun since the login did.
-    if let Err(rejection) = migration::admit(state, method, context.now) {
+    if let Err(rejection) = canary::admit_method(state, context, method) {
         return Effect::rejected(rejection, event);
     }
     if state.short.tokens.live().len() >= TOKENS_MAX {
@@ -95,7 +95,7 @@ pub(super) fn verify(
         Some(Rejection::WrongPortal)
     } else {
         participant::refusal(state, account)
-            .or_else(|| migration::refusal(state, account, method, &plan.session, context.now))
+            .or_else(|| migration::refusal(state, account, method, &session, context.now))
             .or_else(|| overdue(state, proof, context.now))
     };
     let account = note_success(account.clone(), &login, proof, context.now);
@@ -105,7 +105,7 @@ pub(super) fn verify(
             let event = event.detail(format!("refused: {}", told.code()));
             Effect::failed(Answer::Refused(Box::new(told)), event)
         }
-        None => issue(state, context.now, &account, &login, &plan, token, event),
+        None => issue(state, context.now, &account, &login, &session, token, event),
     }
 }
 
@@ -228,11 +228,10 @@ fn issue(
     now: UnixMs,
     account: &Account,
     login: &Login,
-    plan: &Plan,
+    session: &Session,
     id: &TokenId,
     event: Event,
 ) -> Effect {
-    let session = &plan.session;
     let (portal, method) = (login.option.portal(), login.option.method());
     let channel = match method {
         Method::Otp => account.otp.as_ref().map(|otp| otp.channel.kind()),

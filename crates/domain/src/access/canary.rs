@@ -1,0 +1,206 @@
+//! Canary accounts: a fixed pool of accounts with which a granted script tests logins.
+//!
+//! Their ids are outside the syntax that users can type, so no other call can name them. They have
+//! no e-mail address, so they get no mail. Their logins and tokens belong to a reserved front end
+//! that cannot be registered, so neither a real front end nor introspection accepts them.
+
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
+use crate::access::script::{self, Deed, Grant};
+use crate::apply::envelope::{Actor, Command};
+use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::{Context, Effect};
+use crate::audit::{Event, Kind};
+use crate::auth::factor::{Method, Sealed};
+use crate::auth::initiation::Activation;
+use crate::auth::token::{Token, TokenId};
+use crate::auth::{change, initiation, login, migration};
+use crate::directory::account::{Class, Imported};
+use crate::directory::participant::{self, Participant};
+use crate::line::LineId;
+use crate::primitives::id::{AccountId, FrontEndId, ParticipantId, ScriptId};
+use crate::primitives::time::UnixMs;
+use crate::schedule::calendar::{Initiation, Purpose, Session};
+use crate::state::State;
+
+/// The size of the pool. An account can log in once per 30-second TOTP step, so this allows one
+/// account for the proofs and a login every second.
+pub const ACCOUNTS: u8 = 33;
+
+/// The front end that canaries' logins, initiations and tokens are bound to.
+pub(crate) static FRONT_END: LazyLock<FrontEndId> = LazyLock::new(FrontEndId::canary);
+
+/// The ids of the pool.
+pub fn account_ids() -> impl Iterator<Item = AccountId> {
+    (0..ACCOUNTS).map(AccountId::canary)
+}
+
+/// The operation that two operators approve to enable canaries.
+#[must_use]
+pub fn enabling() -> participant::Act {
+    participant::Act {
+        participant: ParticipantId::canary(),
+        wanted: participant::ParticipantChange::Resume,
+        seen: None,
+    }
+}
+
+/// Whether canaries are enabled.
+#[must_use]
+pub fn is_enabled(state: &State) -> bool {
+    let participant = state.participant(&ParticipantId::canary());
+    participant.is_some_and(Participant::active)
+}
+
+/// The grant under which the script may use canaries now.
+///
+/// # Errors
+/// Why there is none.
+pub fn grant<'a>(state: &'a State, now: UnixMs, script: &ScriptId) -> Result<&'a Grant, Rejection> {
+    script::granted(state, now, script, None, Deed::Canary)
+}
+
+/// The token with this hash, if it is live and a canary's.
+#[must_use]
+pub fn token<'a>(state: &'a State, id: &TokenId, now: UnixMs) -> Option<&'a Token> {
+    let token = state.tokens().get(id, now);
+    token.filter(|token| token.account.is_canary())
+}
+
+/// Whether the command needs rules version 3. The commands that act as a canary do not count:
+/// they are refused until canaries have been enabled.
+pub(crate) fn needs_rules_v3(command: &Command) -> bool {
+    if let Command::Participant(command) = command {
+        return match command {
+            participant::Command::Suspend { participant, .. } => participant.is_canary(),
+            participant::Command::Say { act, .. } => act.participant.is_canary(),
+        };
+    }
+    if let Command::Script(script::Command::Grant { terms, .. }) = command {
+        return terms.deeds.contains(&Deed::Canary);
+    }
+    matches!(
+        command,
+        Command::Script(script::Command::ResetCanary { .. })
+    )
+}
+
+/// Whether a script may send the command as a canary. The second step of a login or initiation and
+/// a password change name no account; they reach only what is bound to [`FRONT_END`].
+pub(crate) fn covers(command: &Command) -> bool {
+    if let Command::Login(login::Command::Begin { subject, .. })
+    | Command::Initiation(initiation::Command::Begin { subject, .. }) = command
+    {
+        return subject.account().is_some_and(AccountId::is_canary);
+    }
+    if let Command::Script(script::Command::ResetCanary { account, .. }) = command {
+        return account_ids().any(|id| id == *account);
+    }
+    matches!(
+        command,
+        Command::Login(login::Command::Verify { .. })
+            | Command::Initiation(initiation::Command::Confirm { .. })
+            | Command::Change(change::Command::Password { .. })
+    )
+}
+
+/// Checks that canaries are enabled and that the script has a grant for them.
+pub(crate) fn authorise(state: &State, script: &ScriptId) -> Result<(), Rejection> {
+    if !is_enabled(state) {
+        return Err(Rejection::ScriptMayNot);
+    }
+    grant(state, state.header.clock, script).map(drop)
+}
+
+/// The session that admits the actor's login or change: the open one.
+///
+/// For a script, the session's restrictions on people do not apply, and a main line that is between
+/// sessions admits it until its grant ends. A paused line and a closed branch admit nobody.
+pub(crate) fn admitting_session<'a>(
+    state: &'a State,
+    context: &Context<'_>,
+) -> Result<Cow<'a, Session>, Rejection> {
+    let open = state.open_session(context.now).map(|plan| &plan.session);
+    let Actor::Script(script) = context.actor else {
+        return open.map(Cow::Borrowed);
+    };
+    let session = match open {
+        Err(Rejection::SessionClosed { .. }) if state.header.line == LineId::Main => {
+            let terms = &grant(state, context.now, script)?.terms;
+            Session {
+                closes: terms.until,
+                ..script::planned(state, &terms.session)?
+            }
+        }
+        other => other?.clone(),
+    };
+    Ok(Cow::Owned(Session {
+        // A login in a business session leaves no completion record.
+        purpose: Purpose::Business,
+        business_functions_open: false,
+        enrolled_only: false,
+        initiation: Initiation::Allow,
+        ..session
+    }))
+}
+
+/// Checks that the method is on for the service. Canaries can be tested before it is.
+pub(crate) fn admit_method(
+    state: &State,
+    context: &Context<'_>,
+    method: Method,
+) -> Result<(), Rejection> {
+    if matches!(context.actor, Actor::Script(_)) {
+        return Ok(());
+    }
+    migration::admit(state, method, context.now)
+}
+
+/// Creates the account or removes its factors and tokens, and stores both halves of an activation
+/// code for it.
+pub(crate) fn reset(
+    state: &mut State,
+    context: &Context<'_>,
+    id: &AccountId,
+    (mailed, issued): (&Sealed, &Sealed),
+) -> Effect {
+    let admitted = match context.actor {
+        Actor::Script(_) => admitting_session(state, context).map(drop),
+        Actor::Operator(_) | Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Node(_) => {
+            Err(Rejection::NotAllowed)
+        }
+    };
+    if let Err(rejection) = admitted {
+        return Effect::rejected(rejection, Event::new(Kind::OtpRevoked));
+    }
+    let (kind, mut account) = match state.account(id) {
+        Some(account) => (Kind::OtpRevoked, account.clone()),
+        None => {
+            let new = Imported {
+                id: id.clone(),
+                participant: ParticipantId::canary(),
+                class: Class::User,
+                title: "Canary".to_owned(),
+                email: None,
+                card: None,
+            };
+            let account = new.into_account(context.now, Vec::new());
+            (Kind::AccountCreated, account)
+        }
+    };
+    account.revoke_otp();
+    let event = Event::of(kind, &account).detail("canary reset");
+    state.short.tokens.end_of(id);
+    state.put_account(account);
+    let ends_at = context.now.plus(state.policy.activation_life_ms);
+    state.short.activations.set(Activation {
+        mailed: Some(mailed.clone()),
+        mailed_ends: ends_at,
+        issued: Some(issued.clone()),
+        issued_ends: ends_at,
+        ..Activation::new(id.clone(), context.now)
+    });
+    let carry = state.header.line.carry();
+    Effect::done(Answer::HalfIssued { ends_at, carry }, event).with_secret()
+}
