@@ -12,6 +12,7 @@ use domain::{State, UnixMs};
 use proto::auth::v1 as auth;
 use proto::auth::v1::verify_step_up_request::Factor;
 
+use super::canary;
 use super::initiation::{confirmed, opened, read_procedure};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
@@ -30,7 +31,7 @@ struct Person<'a> {
 }
 
 fn person<'a, B>(ask: &RpcCall<B>, state: &'a State, now: UnixMs) -> Result<Person<'a>, Refusal> {
-    let token = ask.live_token(state, now)?;
+    let token = canary::live_token(ask, state, now)?;
     let account = state.account(&token.account).ok_or(Refusal::TokenExpired)?;
     Ok(Person { token, account })
 }

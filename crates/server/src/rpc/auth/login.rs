@@ -17,6 +17,7 @@ use domain::{Answer, Rejection, Sealed, State, UnixMs};
 use proto::auth::v1 as auth;
 use proto::auth::v1::verify_factor_request::Factor;
 
+use super::canary;
 use super::rehash::{self, VerifiedPassword};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
@@ -42,11 +43,13 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
     let password = factor::parse_password(&body.password, Field::Password)?;
     let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
-    let claimed = ClaimedUser::look_up(edge, &state, &body.user_id)?;
+    let claimed = canary::claimed_user(edge, &ask, &state, &body.user_id)?;
     let method = option.method();
     // A fact of the whole service, told before anything of the person is looked at. That it was
     // tried is recorded all the same: by the line, which says the same.
-    if let Err(rejection) = migration::admit(&state, method, now) {
+    if let Err(rejection) = migration::admit(&state, method, now)
+        && !matches!(ask.caller, Caller::Script(_))
+    {
         if edge.throttle().refused.recorded_singly(address) {
             note_refused(edge, &ask, &line, option, &claimed, (key, address)).await?;
         }
@@ -263,7 +266,8 @@ fn under_way<'a>(
 pub(super) fn is_callers(front_end: &FrontEndId, caller: &Caller) -> bool {
     match caller {
         Caller::FrontEnd(id, _) => front_end == id,
-        Caller::BackEnd(_) | Caller::Operator(_) | Caller::Node(_) | Caller::Script(_) => false,
+        Caller::Script(_) => front_end.is_canary(),
+        Caller::BackEnd(_) | Caller::Operator(_) | Caller::Node(_) => false,
     }
 }
 

@@ -38,6 +38,7 @@ fn read_terms(terms: Option<&operator::GrantTerms>) -> Result<Terms, Refusal> {
             Ok(operator::ScriptAct::RollOver) => Ok(Deed::RollOver),
             Ok(operator::ScriptAct::OpenUnplanned) => Ok(Deed::OpenUnplanned),
             Ok(operator::ScriptAct::SwitchOver) => Ok(Deed::SwitchOver),
+            Ok(operator::ScriptAct::Canary) => Ok(Deed::Canary),
             Ok(operator::ScriptAct::Unspecified) | Err(_) => {
                 Err(malformed("acts", "SCRIPT_ACT_OPEN, _CLOSE or _ROLL_OVER"))
             }
@@ -100,6 +101,7 @@ fn terms(of: &Terms) -> operator::GrantTerms {
         Deed::RollOver => operator::ScriptAct::RollOver,
         Deed::OpenUnplanned => operator::ScriptAct::OpenUnplanned,
         Deed::SwitchOver => operator::ScriptAct::SwitchOver,
+        Deed::Canary => operator::ScriptAct::Canary,
     });
     operator::GrantTerms {
         script: of.script.to_string(),
@@ -120,7 +122,7 @@ fn state_of(grant: &Grant, now: UnixMs) -> operator::GrantState {
     use operator::GrantState as State;
     if grant.withdrawn.is_some() {
         State::Withdrawn
-    } else if grant.used >= grant.terms.runs {
+    } else if grant.used >= grant.terms.runs && !grant.terms.deeds.contains(&Deed::Canary) {
         State::Used
     } else if now < grant.terms.from {
         State::Coming

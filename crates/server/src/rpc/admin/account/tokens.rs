@@ -67,6 +67,7 @@ pub(super) async fn get(
     let scope = AdminScope::of_caller(&ask, &state, now)?;
     // One of another firm is as one that is not there.
     let token = live(&state, &id, now)
+        .filter(|token| !token.account.is_canary())
         .filter(|token| {
             let account = state.account(&token.account);
             account.is_some_and(|account| scope.holds(account))

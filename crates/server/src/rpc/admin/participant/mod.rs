@@ -105,6 +105,7 @@ async fn list(
     let (_, state) = edge.router().read_latest(&ask).await?;
     let matching = state
         .participants()
+        .filter(|firm| !firm.id.is_canary())
         .filter(|firm| after.as_ref().is_none_or(|after| firm.id > *after))
         .filter(|firm| all || self::state(firm) == wanted);
     let (page, next_page_token) = paging::take(matching, size, |firm| firm.id.to_string());

@@ -16,6 +16,7 @@ mod second;
 
 use second::{Holder, SubmittedProof};
 
+use super::canary;
 use super::login::is_callers;
 use super::text;
 use crate::convert;
@@ -23,6 +24,7 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::factor::{self, ClaimedUser};
 use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge, card};
+use crate::identity::Caller;
 use crate::mail::Letter;
 use crate::rpc::carry_forward;
 
@@ -119,7 +121,7 @@ pub(super) async fn begin(
     let kind = convert::read_channel(body.channel)?;
     let (line, state) = edge.router().read_latest(&ask).await?;
     edge.throttle().charge(&ask, address)?;
-    let claimed = ClaimedUser::look_up(edge, &state, &body.user_id)?;
+    let claimed = canary::claimed_user(edge, &ask, &state, &body.user_id)?;
     let account = claimed
         .account
         .as_ref()
@@ -269,7 +271,11 @@ pub(super) async fn confirm(
     let id = read_procedure(&body.initiation_id, "initiation_id")?;
     let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
-    let found = state.procedure(&id, now);
+    // A script must not learn anything from a person's initiation, such as a refused password.
+    let is_script = matches!(ask.caller, Caller::Script(_));
+    let found = state
+        .procedure(&id, now)
+        .filter(|procedure| procedure.account.is_canary() == is_script);
     let setting = found.and_then(|procedure| match &procedure.kind {
         Kind::SetUp { setting, .. } => Some(setting),
         Kind::StepUp { .. } | Kind::Replacement { .. } => None,

@@ -1,0 +1,295 @@
+//! `CanaryService`: lets a granted script call the ordinary login handlers as a canary account.
+
+use std::sync::Arc;
+
+use consensus::Line;
+use credential::keys::associated::{ActivationHalf, Associated};
+use credential::otp::code::Half;
+use domain::access::{canary, script};
+use domain::auth::factor::Channel;
+use domain::auth::login::Subject;
+use domain::auth::portal::LandingOption;
+use domain::auth::token::Token;
+use domain::directory::account::Account;
+use domain::directory::participant;
+use domain::{AccountId, Command, ParticipantId, State, UnixMs};
+use proto::account::v1 as account;
+use proto::auth::v1 as auth;
+use proto::operator::v1 as operator;
+use proto::operator::v1::canary_service_server::CanaryService;
+
+use super::{change, initiation, login};
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::approvals::{self, approval_request};
+use crate::edge::factor::{self, ClaimedUser};
+use crate::edge::request::RpcCall;
+use crate::edge::{Edge, WriteMode};
+use crate::identity::Caller;
+use crate::rpc::service;
+
+service! {
+    impl CanaryService;
+    fn get_canaries(operator::GetCanariesRequest) -> operator::GetCanariesResponse = get;
+    fn enable_canaries(operator::EnableCanariesRequest)
+        -> operator::EnableCanariesResponse = enable;
+    fn disable_canaries(operator::DisableCanariesRequest)
+        -> operator::DisableCanariesResponse = disable;
+    fn begin_canary_initiation(operator::BeginCanaryInitiationRequest)
+        -> operator::BeginCanaryInitiationResponse = begin_initiation;
+    fn confirm_canary_initiation(operator::ConfirmCanaryInitiationRequest)
+        -> operator::ConfirmCanaryInitiationResponse = confirm_initiation;
+    fn log_in_canary(operator::LogInCanaryRequest) -> operator::LogInCanaryResponse = log_in;
+    fn change_canary_password(operator::ChangeCanaryPasswordRequest)
+        -> operator::ChangeCanaryPasswordResponse = change_password;
+}
+
+/// Looks a user id up: among the canaries for a script, else among the real accounts.
+pub(super) fn claimed_user<B>(
+    edge: &Edge,
+    ask: &RpcCall<B>,
+    state: &State,
+    user_id: &str,
+) -> Result<ClaimedUser, Refusal> {
+    if !matches!(ask.caller, Caller::Script(_)) {
+        return ClaimedUser::look_up(edge, state, user_id);
+    }
+    let id = read_user_id(user_id)?;
+    Ok(ClaimedUser {
+        user_id: id.to_string(),
+        account: state.account(&id).cloned(),
+        subject: Subject::Known(id),
+    })
+}
+
+/// The call's live token: a canary's for a script, else one of the calling front end.
+pub(super) fn live_token<'a, B>(
+    ask: &RpcCall<B>,
+    state: &'a State,
+    now: UnixMs,
+) -> Result<&'a Token, Refusal> {
+    if !matches!(ask.caller, Caller::Script(_)) {
+        return ask.live_token(state, now);
+    }
+    canary::token(state, &ask.token()?, now).ok_or(Refusal::TokenExpired)
+}
+
+fn read_user_id(text: &str) -> Result<AccountId, Refusal> {
+    let found = canary::account_ids().find(|id| id.as_str() == text);
+    found.ok_or_else(|| Refusal::malformed(Field::UserId, "a canary's id, such as _CANARY-00"))
+}
+
+/// Checks the caller before any password is hashed. The main line decides, because a branch does
+/// not learn that canaries were disabled or that the grant was withdrawn.
+async fn admit<B>(edge: &Edge, ask: &RpcCall<B>) -> Result<(Line, Arc<State>), Refusal> {
+    let not_allowed = |why: &str| Refusal::NotAllowed {
+        why: why.to_owned(),
+    };
+    let Caller::Script(script) = &ask.caller else {
+        return Err(not_allowed(
+            "only a script can act as a canary; see `tidemark script grant --act canary`",
+        ));
+    };
+    let (line, state) = edge.router().read_latest(ask).await?;
+    let (main, clock) = (edge.node().main().state(), edge.now(&state));
+    if !canary::is_enabled(&main) {
+        return Err(not_allowed(
+            "canary accounts are disabled; two operators must run `tidemark canary enable`",
+        ));
+    }
+    canary::grant(&main, clock, script)
+        .map_err(|rejection| Refusal::Rejected { rejection, clock })?;
+    Ok((line, state))
+}
+
+/// The same call with another message, for one of the ordinary handlers.
+fn relayed<B, T>(ask: &RpcCall<B>, body: T) -> RpcCall<T> {
+    RpcCall {
+        caller: ask.caller.clone(),
+        rpc: Arc::clone(&ask.rpc),
+        token: ask.token,
+        reason: None,
+        deadline: ask.deadline,
+        seen_at: None,
+        address: ask.address.clone(),
+        looked: Arc::clone(&ask.looked),
+        body,
+    }
+}
+
+fn served_by(line: &Line, state: &State) -> operator::ServedBy {
+    let centre = state.serving_centre();
+    operator::ServedBy {
+        line: Some(convert::line_reference(&line.reference())),
+        centre: centre.map(ToString::to_string).unwrap_or_default(),
+    }
+}
+
+fn shown(account: &Account) -> operator::CanaryAccount {
+    let otp = account.otp.as_deref();
+    operator::CanaryAccount {
+        user_id: account.id.to_string(),
+        password_version: otp.map_or(0, |otp| otp.password.version),
+        last_totp_step: match otp.map(|otp| &otp.channel) {
+            Some(Channel::Authenticator { last_step, .. }) => *last_step,
+            Some(Channel::Email) | None => 0,
+        },
+    }
+}
+
+async fn get(
+    edge: &Edge,
+    ask: RpcCall<operator::GetCanariesRequest>,
+) -> Result<operator::GetCanariesResponse, Refusal> {
+    let (line, state) = edge.router().read_latest(&ask).await?;
+    let (main, now) = (edge.node().main().state(), edge.now(&state));
+    let enabled = canary::is_enabled(&main);
+    let accounts = canary::account_ids().filter_map(|id| state.account(&id));
+    let token = ask.token.and_then(|id| canary::token(&state, &id, now));
+    Ok(operator::GetCanariesResponse {
+        enabled,
+        granted: matches!(&ask.caller, Caller::Script(id) if canary::grant(&main, now, id).is_ok()),
+        accounts: accounts.map(shown).collect(),
+        token_active: enabled && token.is_some(),
+        totp_floor: state.header().totp_floor,
+        clock_time: Some(convert::time(now)),
+        served_by: Some(served_by(&line, &state)),
+    })
+}
+
+async fn enable(
+    edge: &Edge,
+    ask: RpcCall<operator::EnableCanariesRequest>,
+) -> Result<operator::EnableCanariesResponse, Refusal> {
+    let call = approval_request!(edge, ask)?;
+    let command = Command::Participant(participant::Command::Say {
+        act: canary::enabling(),
+        reason: ask.reason(&ask.body.reason)?,
+    });
+    let (approval_count, needed_count) = approvals::approve(edge, &ask, call, command).await?;
+    Ok(operator::EnableCanariesResponse {
+        approval_count,
+        needed_count,
+    })
+}
+
+async fn disable(
+    edge: &Edge,
+    ask: RpcCall<operator::DisableCanariesRequest>,
+) -> Result<operator::DisableCanariesResponse, Refusal> {
+    let body = &ask.body;
+    let key = ask.key(&body.request_id, edge.keyring())?;
+    let command = Command::Participant(participant::Command::Suspend {
+        participant: ParticipantId::canary(),
+        reason: ask.reason(&body.reason)?,
+    });
+    let line = edge.router().line(&ask)?;
+    let request = (Some(key), WriteMode::from_flag(body.validate_only));
+    edge.propose_or_validate(&ask, &line, request, command)
+        .await?;
+    Ok(operator::DisableCanariesResponse {})
+}
+
+/// The activation code that a person would get by mail and by voice never leaves this handler.
+async fn begin_initiation(
+    edge: &Edge,
+    ask: RpcCall<operator::BeginCanaryInitiationRequest>,
+) -> Result<operator::BeginCanaryInitiationResponse, Refusal> {
+    let key = ask.key(&ask.body.request_id, edge.keyring())?;
+    let id = read_user_id(&ask.body.user_id)?;
+    let (line, _) = admit(edge, &ask).await?;
+    let (mailed, spoken) = (Half::random(edge.entropy()), Half::random(edge.entropy()));
+    let encrypt = |half: &Half, kind| {
+        factor::encrypt(edge, half.as_bytes(), &Associated::activation(&id, kind))
+    };
+    let reset = Command::Script(script::Command::ResetCanary {
+        account: id.clone(),
+        mailed: encrypt(&mailed, ActivationHalf::Mailed)?,
+        issued: encrypt(&spoken, ActivationHalf::Spoken)?,
+    });
+    edge.propose(&ask, &line, Some(key), reset).await?;
+    let second_half = factor::plain(&spoken.text());
+    let message = auth::BeginInitiationRequest {
+        request_id: ask.body.request_id.clone(),
+        user_id: id.to_string(),
+        portal: account::Portal::Ccms.into(),
+        activation_code: factor::plain(&mailed.text()),
+        proof: Some(auth::begin_initiation_request::Proof::SecondHalf(
+            second_half,
+        )),
+        channel: account::Channel::Authenticator.into(),
+        ..Default::default()
+    };
+    let begun = Box::pin(initiation::begin(edge, relayed(&ask, message))).await?;
+    Ok(operator::BeginCanaryInitiationResponse {
+        initiation_id: begun.initiation_id,
+        secret_base32: begun.authenticator.unwrap_or_default().secret_base32,
+    })
+}
+
+async fn confirm_initiation(
+    edge: &Edge,
+    ask: RpcCall<operator::ConfirmCanaryInitiationRequest>,
+) -> Result<operator::ConfirmCanaryInitiationResponse, Refusal> {
+    admit(edge, &ask).await?;
+    let message = auth::ConfirmInitiationRequest {
+        request_id: ask.body.request_id.clone(),
+        initiation_id: ask.body.initiation_id.clone(),
+        code: ask.body.code.clone(),
+        new_password: ask.body.new_password.clone(),
+        ..Default::default()
+    };
+    Box::pin(initiation::confirm(edge, relayed(&ask, message))).await?;
+    Ok(operator::ConfirmCanaryInitiationResponse {})
+}
+
+async fn log_in(
+    edge: &Edge,
+    ask: RpcCall<operator::LogInCanaryRequest>,
+) -> Result<operator::LogInCanaryResponse, Refusal> {
+    let (line, state) = admit(edge, &ask).await?;
+    let body = &ask.body;
+    let message = auth::BeginLoginRequest {
+        request_id: body.request_id.clone(),
+        user_id: body.user_id.clone(),
+        option: LandingOption::OtpOnline.id().to_owned(),
+        password: body.password.clone(),
+        ..Default::default()
+    };
+    let begun = Box::pin(login::begin(edge, relayed(&ask, message))).await?;
+    let message = auth::VerifyFactorRequest {
+        request_id: body.request_id.clone(),
+        login_id: begun.login_id,
+        factor: Some(auth::verify_factor_request::Factor::Code(body.code.clone())),
+        ..Default::default()
+    };
+    let issued = Box::pin(login::verify(edge, relayed(&ask, message))).await?;
+    // The serving line may have changed between the admission and the first step.
+    if issued.carry_forward() != convert::carry(line.reference().line.carry()) {
+        return Err(Refusal::Rejected {
+            rejection: domain::Rejection::LineChanged,
+            clock: edge.now(&state),
+        });
+    }
+    Ok(operator::LogInCanaryResponse {
+        access_token: issued.access_token,
+        expire_time: issued.expire_time,
+        served_by: Some(served_by(&line, &state)),
+    })
+}
+
+async fn change_password(
+    edge: &Edge,
+    ask: RpcCall<operator::ChangeCanaryPasswordRequest>,
+) -> Result<operator::ChangeCanaryPasswordResponse, Refusal> {
+    admit(edge, &ask).await?;
+    let message = auth::ChangePasswordRequest {
+        request_id: ask.body.request_id.clone(),
+        current_password: ask.body.current_password.clone(),
+        new_password: ask.body.new_password.clone(),
+        reason: account::ChangeReason::Routine.into(),
+        ..Default::default()
+    };
+    Box::pin(change::password(edge, relayed(&ask, message))).await?;
+    Ok(operator::ChangeCanaryPasswordResponse {})
+}
