@@ -52,7 +52,7 @@ pub struct Grant {
     /// The end of the grant, at most 31 days ahead.
     #[arg(long, value_name = "TIME")]
     pub until: String,
-    /// The total number of operations allowed. Default: the number of --act flags.
+    /// The total number of operations allowed. Default: one for each --act except `canary`.
     #[arg(long, value_name = "NUMBER")]
     pub runs: Option<u32>,
     #[command(flatten)]
@@ -74,6 +74,8 @@ pub enum Act {
     OpenUnplanned,
     /// Switch the primary role to the other centre, in either direction.
     Switchover,
+    /// Log in as canary accounts, as often as needed.
+    Canary,
 }
 
 /// Flags of `script approve` and `script withdraw`.

@@ -76,6 +76,7 @@ pub(crate) fn word(act: ScriptAct) -> &'static str {
         ScriptAct::RollOver => "rollover",
         ScriptAct::OpenUnplanned => "open-unplanned",
         ScriptAct::SwitchOver => "switchover",
+        ScriptAct::Canary => "canary",
         ScriptAct::Unspecified => "-",
     }
 }
@@ -142,6 +143,7 @@ fn signed(terms: &GrantTerms) -> Result<Terms, Failure> {
         ScriptAct::RollOver => Ok(Deed::RollOver),
         ScriptAct::OpenUnplanned => Ok(Deed::OpenUnplanned),
         ScriptAct::SwitchOver => Ok(Deed::SwitchOver),
+        ScriptAct::Canary => Ok(Deed::Canary),
         ScriptAct::Unspecified => Err(wrong("the act")),
     });
     Ok(Terms {
@@ -208,9 +210,13 @@ async fn grant(flags: &args::Grant, output: Output) -> Result<(), Failure> {
             args::Act::Rollover => ScriptAct::RollOver.into(),
             args::Act::OpenUnplanned => ScriptAct::OpenUnplanned.into(),
             args::Act::Switchover => ScriptAct::SwitchOver.into(),
+            args::Act::Canary => ScriptAct::Canary.into(),
         })
         .collect();
-    let each = u32::try_from(acts.len()).unwrap_or(u32::MAX);
+    let counted = acts
+        .iter()
+        .filter(|act| **act != i32::from(ScriptAct::Canary));
+    let each = u32::try_from(counted.count().max(1)).unwrap_or(u32::MAX);
     let terms = GrantTerms {
         script: flags.script.clone(),
         session: flags.session.clone(),

@@ -1,0 +1,102 @@
+//! `canary`: enables or disables the accounts with which drill scripts test logins.
+
+use clap::{Args, Subcommand};
+use domain::access::approval::Act;
+use proto::operator::v1::{DisableCanariesRequest, EnableCanariesRequest, GetCanariesRequest};
+
+use crate::args::{Change, Connection};
+use crate::commands::{already, approved, would};
+use crate::exit::Failure;
+use crate::operator::{Operator, send, told};
+use crate::render::Output;
+
+/// Commands for canary accounts.
+#[derive(Debug, Clone, Subcommand)]
+pub enum Canary {
+    /// Show whether canary accounts are enabled.
+    #[command(after_help = "Example:\n  tidemark canary status")]
+    Status(Connection),
+    /// Enable canary accounts. A second operator must run the same command.
+    #[command(after_help = "Example:\n  tidemark canary enable --reason \"weekly drills\"")]
+    Enable(Switch),
+    /// Disable canary accounts immediately, and end their tokens.
+    #[command(after_help = "Example:\n  tidemark canary disable --reason \"drills paused\"")]
+    Disable(Switch),
+}
+
+/// Flags of `canary enable` and `canary disable`.
+#[derive(Debug, Clone, Args)]
+pub struct Switch {
+    #[command(flatten)]
+    pub connection: Connection,
+    #[command(flatten)]
+    pub change: Change,
+}
+
+/// Runs a `canary` command.
+///
+/// # Errors
+/// What went wrong, with its exit code.
+pub async fn run(flags: &Canary, output: Output) -> Result<(), Failure> {
+    match flags {
+        Canary::Status(flags) => status(flags, output).await,
+        Canary::Enable(flags) => already(&flags.change, enable(flags, output).await, output),
+        Canary::Disable(flags) => already(&flags.change, disable(flags, output).await, output),
+    }
+}
+
+fn reason(change: &Change) -> Result<String, Failure> {
+    change.reason.clone().ok_or_else(|| {
+        Failure::usage("this command needs a reason for the audit trail; add --reason TEXT")
+    })
+}
+
+async fn status(flags: &Connection, output: Output) -> Result<(), Failure> {
+    let node = Operator::serving(flags).await?;
+    let request = node.request(GetCanariesRequest {}, None);
+    let status = told(node.canary().get_canaries(request).await)?;
+    let count = status.accounts.len();
+    let document = serde_json::json!({ "enabled": status.enabled, "accounts": count });
+    let state = if status.enabled {
+        "enabled"
+    } else {
+        "disabled"
+    };
+    output.data(&document, || {
+        format!("canary accounts are {state}; {count} exist")
+    })
+}
+
+async fn enable(Switch { connection, change }: &Switch, output: Output) -> Result<(), Failure> {
+    let reason = reason(change)?;
+    let node = Operator::connect(connection).await?;
+    let act = Act::Participant(domain::access::canary::enabling());
+    let seen = node.seen().await?;
+    let message = EnableCanariesRequest {
+        reason,
+        approval: node.sign_unless_dry(change, &act, &seen, output)?,
+        validate_only: change.dry_run,
+        ..Default::default()
+    };
+    let counts = send!(node.canary().enable_canaries(message), change)?;
+    if change.dry_run {
+        return would(output, "approve: enable canary accounts");
+    }
+    let what = "enable canary accounts";
+    approved(output, what, counts.approval_count, counts.needed_count)
+}
+
+async fn disable(Switch { connection, change }: &Switch, output: Output) -> Result<(), Failure> {
+    let message = DisableCanariesRequest {
+        reason: reason(change)?,
+        validate_only: change.dry_run,
+        ..Default::default()
+    };
+    let node = Operator::connect(connection).await?;
+    send!(node.canary().disable_canaries(message), change)?;
+    if change.dry_run {
+        return would(output, "disable canary accounts");
+    }
+    let document = serde_json::json!({ "enabled": false });
+    output.data(&document, || "canary accounts are disabled".to_owned())
+}

@@ -1,0 +1,299 @@
+//! Canary accounts and the prober, used by a script against six nodes.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use client::{request, request_as, rpc};
+use proto::auth::v1::auth_service_client::AuthServiceClient;
+use proto::auth::v1::{BeginLoginRequest, ListOwnTokensRequest};
+use proto::operator::v1::canary_service_client::CanaryServiceClient;
+use proto::operator::v1::{Answer, BeginCanaryInitiationRequest, LogInCanaryRequest};
+use tests::calls::send;
+use tests::cast::{CCMS_OTP, CHAN, OTP};
+use tests::cluster::{S2, refused, until};
+use tests::{Cluster, Token};
+use tidemark::commands::access::{canary as command, script};
+use tidemark::drill::report::run::Probe;
+use tidemark::exit::Exit;
+use tidemark::live_drill::canary::Canary;
+use tidemark::live_drill::prober::{Measurements, Prober};
+use tidemark::profile::Identity;
+use tonic::transport::Channel;
+
+use super::approvals::{change, connection, output, registered};
+
+const LIMIT: Duration = Duration::from_secs(20);
+
+fn switch(cluster: &Cluster, operator: &str) -> command::Switch {
+    command::Switch {
+        connection: connection(cluster, "profile.toml", Some(operator)),
+        change: change(),
+    }
+}
+
+async fn enable(cluster: &Cluster, operator: &str) {
+    let flags = command::Canary::Enable(switch(cluster, operator));
+    command::run(&flags, output()).await.unwrap();
+}
+
+async fn grant(cluster: &Cluster) {
+    for operator in ["alice", "bob"] {
+        let flags = script::args::Script::Grant(script::args::Grant {
+            script: "saturday".to_owned(),
+            session: S2.to_owned(),
+            acts: vec![script::args::Act::Canary],
+            from: "2023-06-10 17:00".to_owned(),
+            until: "2023-06-11 02:00".to_owned(),
+            runs: None,
+            connection: connection(cluster, "profile.toml", Some(operator)),
+            change: change(),
+        });
+        Box::pin(script::run(&flags, output())).await.unwrap();
+    }
+}
+
+/// A new object each time, as after a restart of the runner.
+fn canary(cluster: &Cluster, dir: &Path) -> Canary {
+    let flags = connection(cluster, "scripts/saturday.profile.toml", None);
+    Canary::open(&flags, dir).unwrap()
+}
+
+/// The script's client at the node with this index in the profile.
+fn raw(cluster: &Cluster, index: usize) -> CanaryServiceClient<Channel> {
+    let identity = Identity {
+        cert: "scripts/saturday.pem".into(),
+        key: "scripts/saturday.key".into(),
+    };
+    let address = &cluster.profile().nodes()[index].operator;
+    let channel = tidemark::operator::dial(cluster.profile(), &identity, address);
+    CanaryServiceClient::new(channel.unwrap())
+}
+
+fn reset(cluster: &Cluster, user_id: &str) -> BeginCanaryInitiationRequest {
+    BeginCanaryInitiationRequest {
+        request_id: cluster.id(),
+        user_id: user_id.to_owned(),
+    }
+}
+
+/// Registers the script, enables canaries and grants them.
+pub(super) async fn prepare(cluster: &Cluster) {
+    Box::pin(registered(cluster, "script/saturday", "scripts")).await;
+    enable(cluster, "alice").await;
+    enable(cluster, "bob").await;
+    grant(cluster).await;
+}
+
+/// Makes each of the four writes of `CanaryService` at the secondary centre.
+pub(super) async fn write_on_branch(cluster: &Cluster) {
+    let mut client = raw(cluster, 3);
+    let begun = client.begin_canary_initiation(reset(cluster, "_CANARY-00"));
+    let begun = begun.await.unwrap().into_inner();
+    let seed = credential::secret::Seed::parse(&begun.secret_base32).unwrap();
+    let code = |now| {
+        let step = domain::auth::totp::step(now);
+        let code = credential::otp::totp::code(&seed, Default::default(), step);
+        code.unwrap().text().to_owned()
+    };
+    let message = proto::operator::v1::ConfirmCanaryInitiationRequest {
+        request_id: cluster.id(),
+        initiation_id: begun.initiation_id,
+        code: code(cluster.now().await),
+        new_password: OTP.to_owned(),
+    };
+    client.confirm_canary_initiation(message).await.unwrap();
+    cluster.until(cluster.now().await.plus(30_000)).await;
+    let message = LogInCanaryRequest {
+        request_id: cluster.id(),
+        user_id: "_CANARY-00".to_owned(),
+        password: OTP.to_owned(),
+        code: code(cluster.now().await),
+    };
+    let login = client.log_in_canary(message).await.unwrap().into_inner();
+    let message = proto::operator::v1::ChangeCanaryPasswordRequest {
+        request_id: cluster.id(),
+        current_password: OTP.to_owned(),
+        new_password: tests::cast::OTP_S2.to_owned(),
+    };
+    let message = request_as(message, &login.access_token);
+    client.change_canary_password(message).await.unwrap();
+}
+
+/// Waits until the prober has recorded a successful login that began at the cluster's time or later.
+async fn logged_in(cluster: &Cluster, prober: &Prober, dir: &Path) {
+    let since = cluster.now().await.minus(1_000);
+    assert!(prober.wait_for_login(LIMIT).await);
+    until("a login at the new time", async || {
+        let samples = Measurements::read(dir).unwrap().samples;
+        let mut logins = samples.iter().filter(|it| it.probe == Probe::Login);
+        logins
+            .any(|it| it.at >= since && it.error.is_none())
+            .then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn canary_and_prober_follow_a_drill_across_restarts() {
+    let cluster = Box::pin(Cluster::start()).await;
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path();
+    cluster.serves_at("2023-06-10 18:00").await;
+    let readiness = cluster.readiness().await;
+    cluster.shut_at("2023-06-10 20:01").await;
+    Box::pin(prepare(&cluster)).await;
+    cluster.at("2023-06-10 20:03").await;
+
+    // No session is open. A spawned task shows that the future is Send.
+    let first = canary(&cluster, dir);
+    first.pre_check().await.unwrap();
+    let set_up = tokio::spawn(async move { first.set_up().await });
+    let set_up = set_up.await.unwrap().unwrap();
+    assert_eq!(canary(&cluster, dir).set_up().await.unwrap(), set_up);
+    let secrets_path = dir.join("canary-secrets.json");
+    let mode = secrets_path.metadata().unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
+    let person = cluster.begin(&cluster.front(), &CHAN, CCMS_OTP, OTP).await;
+    assert_eq!(refused(person), "SESSION_CLOSED");
+    assert_eq!(cluster.readiness().await, readiness);
+
+    cluster.at("2023-06-10 20:04").await;
+    let killed = Prober::start(&canary(&cluster, dir), Prober::INTERVAL).unwrap();
+    logged_in(&cluster, &killed, dir).await;
+    drop(killed);
+    cluster.approved().await;
+    cluster.opened().await;
+    cluster.serves_at("2023-06-10 22:00").await;
+    let prober = Prober::start(&canary(&cluster, dir), Prober::INTERVAL).unwrap();
+    logged_in(&cluster, &prober, dir).await;
+
+    // The runner dies after the password change, before it has saved the result.
+    let on_branch = canary(&cluster, dir).exercise_branch().await.unwrap();
+    assert!(on_branch.passed, "{on_branch:?}");
+    let secrets = std::fs::read(&secrets_path).unwrap();
+    let mut secrets: serde_json::Value = serde_json::from_slice(&secrets).unwrap();
+    secrets["on_branch"] = serde_json::Value::Null;
+    std::fs::write(&secrets_path, secrets.to_string()).unwrap();
+    let again = canary(&cluster, dir).exercise_branch().await.unwrap();
+    assert_eq!((again.passed, again.detail), (true, on_branch.detail));
+
+    // The live token opens nothing, and front ends do not know the account.
+    let token = Token {
+        person: &CHAN,
+        text: secrets["branch_token"][0].as_str().unwrap().to_owned(),
+        answer: Default::default(),
+    };
+    assert!(!cluster.good(&token, "online-functions").await);
+    let mut front = AuthServiceClient::new(cluster.front()[0].channel.clone());
+    let own = request_as(ListOwnTokensRequest::default(), &token.text);
+    assert_eq!(refused(front.list_own_tokens(own).await), "TOKEN_EXPIRED");
+    let message = BeginLoginRequest {
+        request_id: cluster.id(),
+        user_id: "_CANARY-00".to_owned(),
+        option: CCMS_OTP.to_owned(),
+        password: secrets["branch_password"].as_str().unwrap().to_owned(),
+        ..Default::default()
+    };
+    front.begin_login(request(message)).await.unwrap();
+    let events = cluster.audit(&cluster.operators_at("west"), S2).await;
+    let by_front_end = events.iter().filter(|it| it.actor.starts_with("front-end"));
+    let accounts: Vec<&str> = by_front_end.map(|it| it.account.as_str()).collect();
+    assert_eq!(accounts, [""], "an unknown user id");
+
+    cluster.at("2023-06-10 23:00").await;
+    cluster.closed().await;
+    let evidence = cluster.rolled_over(Answer::Waive).await.evidence.unwrap();
+    let discarded = evidence.forgotten.iter().map(|change| change.count);
+    assert_eq!(discarded.collect::<Vec<_>>(), [1]);
+    cluster.at("2023-06-10 23:02").await;
+    let checks = canary(&cluster, dir).verify_after_rollover().await.unwrap();
+    assert_eq!(
+        checks.iter().filter(|it| it.passed).count(),
+        3,
+        "{checks:?}"
+    );
+    logged_in(&cluster, &prober, dir).await;
+    prober.stop().await.unwrap();
+    assert_eq!(cluster.matrix().await, []);
+
+    let measured = Measurements::read(dir).unwrap();
+    let logins = measured
+        .samples
+        .iter()
+        .filter(|it| it.probe == Probe::Login);
+    let served = logins.filter(|it| it.error.is_none());
+    let mut centres: Vec<&str> = served.map(|it| it.centre.as_str()).collect();
+    centres.dedup();
+    assert_eq!(centres, ["east", "west", "east"]);
+    assert!(!measured.writes.is_empty());
+    assert!(measured.writes.iter().all(|write| write.survived));
+    let public = std::fs::read_to_string(dir.join("probes.jsonl")).unwrap();
+    let public = format!("{public}{set_up:?}{checks:?}");
+    for account in [&secrets["proof"], &secrets["pool"][0]] {
+        for secret in ["password", "seed"] {
+            assert!(!public.contains(account[secret].as_str().unwrap()));
+        }
+    }
+    canary(&cluster, dir).remove_secrets().unwrap();
+    assert!(!secrets_path.exists());
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn canary_calls_need_two_operators_and_a_grant_and_reach_no_real_account() {
+    let cluster = Box::pin(Cluster::start()).await;
+    let folder = tempfile::tempdir().unwrap();
+    cluster.serves_at("2023-06-10 18:00").await;
+    Box::pin(registered(&cluster, "script/saturday", "scripts")).await;
+    let canary = canary(&cluster, folder.path());
+    let refusal = async |index, user_id: &str| {
+        let (mut client, message) = (raw(&cluster, index), reset(&cluster, user_id));
+        refused(client.begin_canary_initiation(message).await)
+    };
+
+    enable(&cluster, "alice").await;
+    assert_eq!(refusal(0, "_CANARY-00").await, "NOT_ALLOWED");
+    let failure = canary.pre_check().await.unwrap_err();
+    assert_eq!(failure.exit, Exit::PreCheck);
+    assert!(failure.to_string().contains("canary enable"), "{failure}");
+    enable(&cluster, "bob").await;
+    let before = cluster.agreed_digests().await.account;
+    assert_eq!(refusal(0, "_CANARY-00").await, "NOT_GRANTED");
+    let failure = canary.pre_check().await.unwrap_err();
+    assert!(failure.to_string().contains("--act canary"), "{failure}");
+
+    grant(&cluster).await;
+    for user_id in ["C00001U1", "_CANARY-33", "_canary-00", ""] {
+        assert_eq!(refusal(0, user_id).await, "MALFORMED_USER_ID");
+        let message = LogInCanaryRequest {
+            request_id: cluster.id(),
+            user_id: user_id.to_owned(),
+            password: OTP.to_owned(),
+            code: "123456".to_owned(),
+        };
+        let login = raw(&cluster, 0).log_in_canary(message).await;
+        assert_eq!(refused(login), "MALFORMED_USER_ID");
+    }
+    let message = reset(&cluster, "_CANARY-00");
+    let call = rpc!(CanaryServiceClient::begin_canary_initiation);
+    let by_operator = send(cluster.operators(1), &message, call).await;
+    assert_eq!(refused(by_operator), "NOT_ALLOWED");
+    let claimed = refused(cluster.enter_firm("_CANARY").await);
+    assert!(claimed.starts_with("MALFORMED"), "{claimed}");
+    assert_eq!(cluster.agreed_digests().await.account, before);
+
+    // One operator stops the canaries on an open branch too.
+    cluster.session_2().await;
+    Box::pin(write_on_branch(&cluster)).await;
+    let flags = command::Canary::Disable(switch(&cluster, "carol"));
+    command::run(&flags, output()).await.unwrap();
+    until("the secondary has the entry", async || {
+        let message = proto::operator::v1::GetCanariesRequest {};
+        let status = raw(&cluster, 3).get_canaries(message).await.unwrap();
+        (!status.into_inner().enabled).then_some(())
+    })
+    .await;
+    assert_eq!(refusal(3, "_CANARY-00").await, "NOT_ALLOWED");
+    cluster.end().await;
+}
