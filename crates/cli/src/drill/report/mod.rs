@@ -4,6 +4,7 @@
 //! content for human readers.
 
 mod markdown;
+pub mod run;
 
 use std::collections::BTreeMap;
 use std::fs;
