@@ -204,8 +204,7 @@ async fn canary_and_prober_follow_a_drill_across_restarts() {
     cluster.at("2023-06-10 23:00").await;
     cluster.closed().await;
     let evidence = cluster.rolled_over(Answer::Waive).await.evidence.unwrap();
-    let discarded = evidence.forgotten.iter().map(|change| change.count);
-    assert_eq!(discarded.collect::<Vec<_>>(), [1]);
+    assert_eq!((evidence.forgotten_count, evidence.answered.len()), (1, 0));
     cluster.at("2023-06-10 23:02").await;
     let checks = canary(&cluster, dir).verify_after_rollover().await.unwrap();
     assert_eq!(
