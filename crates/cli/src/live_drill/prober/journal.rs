@@ -14,6 +14,10 @@ use crate::exit::{Failure, file_failure};
 const FILE_NAME: &str = "probes.jsonl";
 /// Enough for about a day at one probe a second. The prober stops when the file has this size.
 const FILE_BYTES_MAX: u64 = 32 << 20;
+/// A longer pause between two probes means that no prober ran.
+const GAP_MS: u64 = 3_000;
+/// Most gaps that the notes list.
+const GAPS_LISTED_MAX: usize = 20;
 
 /// One line of the file.
 #[derive(Debug, Serialize, Deserialize)]
@@ -131,6 +135,7 @@ impl Measurements {
         }
         found.samples.sort_by_key(|sample| sample.at);
         found.writes.sort_by_key(|write| write.at);
+        found.notes = gap_notes(&found.samples);
         if damaged > 0 {
             let note = format!("damaged lines skipped in the prober's file: {damaged}");
             found.notes.push(note);
@@ -141,6 +146,26 @@ impl Measurements {
         }
         found
     }
+}
+
+/// Reports the times without probes, which are neither available nor an outage.
+fn gap_notes(samples: &[Sample]) -> Vec<String> {
+    let mut notes = Vec::new();
+    let mut covered_until: Option<UnixMs> = None;
+    for sample in samples {
+        if let Some(from) = covered_until.filter(|from| sample.at.since(*from) > GAP_MS) {
+            let seconds = sample.at.since(from) / 1_000;
+            notes.push(format!(
+                "unmeasured: no prober ran for {seconds} s from {from}"
+            ));
+        }
+        covered_until = covered_until.max(Some(sample.at.plus(sample.latency_us / 1_000)));
+    }
+    if notes.len() > GAPS_LISTED_MAX {
+        let more = notes.split_off(GAPS_LISTED_MAX).len();
+        notes.push(format!("unmeasured: {more} more gaps"));
+    }
+    notes
 }
 
 #[cfg(test)]
@@ -219,6 +244,16 @@ mod tests {
             found.notes,
             ["damaged lines skipped in the prober's file: 1"]
         );
+    }
+
+    #[test]
+    fn time_without_a_prober_is_unmeasured() {
+        let dir = tempfile::tempdir().unwrap();
+        append(dir.path(), &[sample(1_000), sample(2_000)]);
+        append(dir.path(), &[sample(42_000), sample(43_000)]);
+        let from = UnixMs(2_000);
+        let expected = format!("unmeasured: no prober ran for 40 s from {from}");
+        assert_eq!(Measurements::read(dir.path()).unwrap().notes, [expected]);
     }
 
     #[test]
