@@ -13,6 +13,7 @@ mod api;
 mod approvals;
 mod audit;
 mod backup;
+mod canaries;
 mod centres;
 mod concurrency;
 mod conflicts;

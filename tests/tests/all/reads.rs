@@ -148,6 +148,7 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
         | "auth.v1.AuthService/ListLandingOptions"
         | "operator.v1.CalendarService/GetCalendar"
         | "operator.v1.CalendarService/LintCalendar"
+        | "operator.v1.CanaryService/GetCanaries"
         | "operator.v1.ClockService/GetClock"
         | "operator.v1.ClockService/RepairClock"
         | "operator.v1.ClusterService/GetStatus"

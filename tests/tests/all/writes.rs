@@ -55,6 +55,7 @@ async fn every_serving_write_works_in_session_2_and_none_leaves_a_trace_r46_i6()
     }
     cluster.sets_up_mail(&LEE).await;
     cluster.enter_firm(LONE_FIRM).await.unwrap();
+    Box::pin(super::canaries::prepare(&cluster)).await;
     let boundary = cluster.session_2().await;
 
     let mut hands = Hands::default();
@@ -128,6 +129,13 @@ fn plain(kind: &str) -> String {
 async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
     let front = cluster.front();
     match path.trim_start_matches("/tidemark.") {
+        "operator.v1.CanaryService/BeginCanaryInitiation" => {
+            Box::pin(super::canaries::write_on_branch(cluster)).await;
+        }
+        // Called with the initiation above.
+        "operator.v1.CanaryService/ConfirmCanaryInitiation"
+        | "operator.v1.CanaryService/LogInCanary"
+        | "operator.v1.CanaryService/ChangeCanaryPassword" => {}
         "auth.v1.AuthService/BeginLogin" => {
             // Left open: it must not come to life on Monday.
             cluster.mailbox_is_read().await;

@@ -421,6 +421,7 @@ services! {
     audit: audit::audit_service_client::AuditServiceClient<Channel>,
     backup: operator::backup_service_client::BackupServiceClient<Channel>,
     calendar: operator::calendar_service_client::CalendarServiceClient<Channel>,
+    canary: operator::canary_service_client::CanaryServiceClient<Channel>,
     centre: operator::centre_service_client::CentreServiceClient<Channel>,
     change_request: admin::change_request_service_client::ChangeRequestServiceClient<Channel>,
     clock: operator::clock_service_client::ClockServiceClient<Channel>,

@@ -25,7 +25,10 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
             "revocation",
         ],
     ),
-    ("Run sessions and drills", &["calendar", "session", "drill"]),
+    (
+        "Run sessions and drills",
+        &["calendar", "session", "drill", "canary"],
+    ),
     (
         "Maintain and recover the cluster",
         &["centre", "node", "backup", "key", "clock"],

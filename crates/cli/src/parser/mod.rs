@@ -2,7 +2,7 @@
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
-use crate::commands::access::{audit, caller, log, policy, script};
+use crate::commands::access::{audit, caller, canary, log, policy, script};
 use crate::commands::cluster::{backup, bench, centre, clock, doctor, key, node, status};
 use crate::commands::directory::{account, login, method, participant, request, revocation, token};
 use crate::commands::sessions::{calendar, drill, session};
@@ -114,6 +114,9 @@ pub enum Command {
     /// Grant scripts permission to run session operations.
     #[command(subcommand)]
     Script(script::args::Script),
+    /// Enable or disable the accounts with which drills test logins.
+    #[command(subcommand)]
+    Canary(canary::Canary),
     /// Issue a client certificate, or read a smartcard's card number.
     #[command(subcommand)]
     Certificate(certificate::args::Certificate),
@@ -164,6 +167,7 @@ impl Command {
             }
             Self::Audit(flags) => audit::run(&flags, output).await,
             Self::Caller(flags) => Box::pin(caller::run(&flags, output)).await,
+            Self::Canary(flags) => Box::pin(canary::run(&flags, output)).await,
             Self::Script(flags) => Box::pin(script::run(&flags, output)).await,
             Self::Certificate(flags) => certificate::run(&flags, output),
             Self::Log(flags) => log::run(&flags, output).await,

@@ -296,7 +296,10 @@ const CARRIED_OUT_AS: [(Kind, &[&str]); 15] = [
     (Kind::CallerDeleted, &["registration.delete"]),
     (Kind::ScriptGranted, &["script.grant"]),
     (Kind::NodesChanged, &["centre.nodes"]),
-    (Kind::ParticipantResumed, &["participant.resume"]),
+    (
+        Kind::ParticipantResumed,
+        &["participant.resume", "canary.enable"],
+    ),
     (Kind::ParticipantDeleted, &["participant.delete"]),
     (
         Kind::GoLiveSet,

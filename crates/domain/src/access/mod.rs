@@ -1,6 +1,7 @@
 //! Access control for operators and programs: registrations, approvals, grants, policy and keys.
 
 pub mod approval;
+pub mod canary;
 pub mod keys;
 pub mod policy;
 pub mod registration;

@@ -12,6 +12,14 @@ use crate::primitives::time::UnixMs;
 /// Longest name that any identifier may have, in bytes.
 pub const NAME_BYTES_MAX: usize = 48;
 
+/// The id of the canaries' participant and front end, and the start of their user ids. `parse`
+/// refuses it, so it collides with no existing id and no input can name it.
+pub const CANARY: &str = "_CANARY";
+
+fn is_canary(text: &str) -> bool {
+    text.starts_with(CANARY) && text.strip_prefix('_').is_some_and(well_formed)
+}
+
 /// Why a text is no identifier.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -49,7 +57,7 @@ impl<T> Visitor<'_> for Text<T> {
 }
 
 macro_rules! name {
-    ($(#[$doc:meta])* $name:ident, $kind:literal, $fold:expr) => {
+    ($(#[$doc:meta])* $name:ident, $kind:literal, $fold:expr $(, $reserved:ident)?) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
         #[serde(transparent)]
@@ -67,6 +75,23 @@ macro_rules! name {
                 let fold: fn(&str) -> Arc<str> = $fold;
                 Ok(Self(fold(text)))
             }
+
+            /// As `parse`, but also accepts a reserved id. Use it only for stored data and reads.
+            ///
+            /// # Errors
+            /// As `parse`.
+            pub fn from_stored(text: &str) -> Result<Self, Malformed> {
+                $(if $reserved(text) {
+                    return Ok(Self(Arc::from(text)));
+                })?
+                Self::parse(text)
+            }
+
+            $(/// Whether the id is reserved for canary accounts.
+            #[must_use]
+            pub fn $reserved(&self) -> bool {
+                $reserved(&self.0)
+            })?
 
             /// The text.
             #[must_use]
@@ -89,7 +114,7 @@ macro_rules! name {
 
         impl<'de> Deserialize<'de> for $name {
             fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                from.deserialize_str(Text(Self::parse))
+                from.deserialize_str(Text(Self::from_stored))
             }
         }
 
@@ -120,11 +145,11 @@ fn lower(text: &str) -> Arc<str> {
 
 name!(
     /// A firm. Case is ignored.
-    ParticipantId, "a participant id", upper
+    ParticipantId, "a participant id", upper, is_canary
 );
 name!(
     /// A person's user id, unique over users and delegated administrators. Case is ignored.
-    AccountId, "a user id", upper
+    AccountId, "a user id", upper, is_canary
 );
 name!(
     /// Staff of the clearing house, known by a client certificate.
@@ -132,7 +157,7 @@ name!(
 );
 name!(
     /// A registered web server that logs people in.
-    FrontEndId, "a front end id", lower
+    FrontEndId, "a front end id", lower, is_canary
 );
 name!(
     /// A registered system that checks tokens.
@@ -155,7 +180,27 @@ name!(
     CentreName, "a centre name", lower
 );
 
+impl ParticipantId {
+    /// The participant that canary accounts belong to.
+    #[must_use]
+    pub fn canary() -> Self {
+        Self(Arc::from(CANARY))
+    }
+}
+
+impl FrontEndId {
+    pub(crate) fn canary() -> Self {
+        Self(Arc::from(CANARY))
+    }
+}
+
 impl AccountId {
+    /// The canary account with this number.
+    #[must_use]
+    pub fn canary(number: u8) -> Self {
+        Self(Arc::from(format!("{CANARY}-{number:02}")))
+    }
+
     /// What sorts before every user id.
     pub(crate) fn first() -> Self {
         Self(Arc::from(""))

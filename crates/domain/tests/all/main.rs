@@ -12,6 +12,7 @@ mod account_life;
 mod approval;
 mod backup;
 mod calendar_files;
+mod canary;
 mod card_rejection;
 mod carry;
 mod centre;

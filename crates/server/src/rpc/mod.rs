@@ -14,6 +14,7 @@ use proto::audit::v1::audit_service_server::AuditServiceServer;
 use proto::auth::v1::auth_service_server::AuthServiceServer;
 use proto::operator::v1::backup_service_server::BackupServiceServer;
 use proto::operator::v1::calendar_service_server::CalendarServiceServer;
+use proto::operator::v1::canary_service_server::CanaryServiceServer;
 use proto::operator::v1::centre_service_server::CentreServiceServer;
 use proto::operator::v1::clock_service_server::ClockServiceServer;
 use proto::operator::v1::cluster_service_server::ClusterServiceServer;
@@ -119,6 +120,7 @@ pub fn routes(edge: &Edge, listener: Listener) -> Result<Routes, tonic_reflectio
             served.add(limited!(BackupServiceServer, edge));
             served.add(limited!(RegistrationServiceServer, edge));
             served.add(limited!(ScriptServiceServer, edge));
+            served.add(limited!(CanaryServiceServer, edge));
             let lists = limited!(RevocationListServiceServer, edge);
             served
                 .add(lists.max_decoding_message_size(operator::revocation_list::REQUEST_BYTES_MAX));

@@ -94,6 +94,7 @@ impl AdminScope {
 }
 
 /// The accounts of a firm, or of all, from an id on, as far as the caller may see them.
+/// Canaries are left out.
 pub(crate) fn accounts<'a>(
     state: &'a State,
     scope: &'a AdminScope,
@@ -101,7 +102,9 @@ pub(crate) fn accounts<'a>(
     after: Option<&'a AccountId>,
 ) -> Box<dyn Iterator<Item = &'a Account> + Send + 'a> {
     let later = move |account: &&Account| {
-        !state.gone(account) && after.is_none_or(|after| account.id > *after)
+        !state.gone(account)
+            && !account.id.is_canary()
+            && after.is_none_or(|after| account.id > *after)
     };
     match (participant, AccountId::parse("0")) {
         (Some(participant), Ok(first)) => {

@@ -50,6 +50,10 @@ impl Rpc {
                     | "SessionService/CloseSession"
                     | "SessionService/RollOver"
                     | "CentreService/Switchover"
+                    | "CanaryService/BeginCanaryInitiation"
+                    | "CanaryService/ConfirmCanaryInitiation"
+                    | "CanaryService/LogInCanary"
+                    | "CanaryService/ChangeCanaryPassword"
             )
         )
     }

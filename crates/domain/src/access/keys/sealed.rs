@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::script;
 use crate::apply::envelope::Command;
 use crate::auth::change::{self, Procedure};
 use crate::auth::factor::{Channel, Method, NewChannel, Password, Sealed};
@@ -355,6 +356,9 @@ pub(crate) fn carried_by(command: &Command) -> Vec<&Sealed> {
                 Vec::new()
             }
         },
+        Command::Script(script::Command::ResetCanary { mailed, issued, .. }) => {
+            vec![mailed, issued]
+        }
         Command::Keys(super::Command::Reseal { values, .. }) => {
             values.iter().map(|value| &value.sealed).collect()
         }

@@ -283,9 +283,12 @@ pub(crate) fn may_ask(state: &State, actor: &Actor, command: &AnyCommand) -> Res
     };
     let known = state.registrations.get(&holder);
     match actor {
-        Actor::Script(_) => {
+        Actor::Script(script) => {
             let live = known.is_some_and(|known| known.retired.is_none());
             live.then_some(()).ok_or(Rejection::CallerRetired)?;
+            if super::canary::covers(command) {
+                return super::canary::authorise(state, script);
+            }
             scripted(command)
                 .then_some(())
                 .ok_or(Rejection::ScriptMayNot)

@@ -58,10 +58,10 @@ impl Filter {
         let participant = participant.unwrap_or(&asked.participant);
         Ok(Self {
             account: optional(&asked.account, "filter.account", |id| {
-                AccountId::parse(&identifier(id))
+                AccountId::from_stored(&identifier(id))
             })?,
             participant: optional(participant, "filter.participant", |id| {
-                ParticipantId::parse(&identifier(id))
+                ParticipantId::from_stored(&identifier(id))
             })?,
             kinds: asked
                 .kinds

@@ -73,7 +73,8 @@ fn count(cells: &mut BTreeMap<Cell, wired::Completion>, row: &Row, wanted: &[Str
     if !wanted.is_empty() && !wanted.iter().any(|wanted| wanted == session.as_str()) {
         return;
     }
-    if !matches!(row.kind, Kind::LoginVerified | Kind::ConnectivityCompleted) {
+    if account.is_canary() || !matches!(row.kind, Kind::LoginVerified | Kind::ConnectivityCompleted)
+    {
         return;
     }
     let key = (

@@ -1,5 +1,6 @@
 //! `AuthService`: the method table, the landing page, and a person's own tokens.
 
+mod canary;
 pub(crate) mod change;
 pub(crate) mod initiation;
 pub(crate) mod login;

@@ -92,12 +92,19 @@ fn is_due(
     let is_done = match act {
         ScriptAct::Open | ScriptAct::OpenUnplanned => stage != PlanStage::Unspecified,
         ScriptAct::Close => stage == PlanStage::Closed,
-        ScriptAct::RollOver => false,
+        ScriptAct::RollOver | ScriptAct::Canary => false,
         // There and back: its runs alone say whether it is over.
-        ScriptAct::SwitchOver => grant.state() == GrantState::Used,
+        ScriptAct::SwitchOver => {
+            grant.state() == GrantState::Used || only_canaries_left(grant, terms)
+        }
         ScriptAct::Unspecified => true,
     };
     goes_on && !is_done
+}
+
+/// A grant for canaries stays open after its last run.
+fn only_canaries_left(grant: &Grant, terms: &GrantTerms) -> bool {
+    terms.acts().any(|act| act == ScriptAct::Canary) && grant.used_count >= terms.run_count
 }
 
 /// Why the script will be refused, if it will.
@@ -108,6 +115,9 @@ fn refused(
 ) -> Option<&'static str> {
     if grant.plan_differs {
         return Some("the plan changed after the grant");
+    }
+    if act != ScriptAct::Canary && only_canaries_left(grant, terms) {
+        return Some("the grant's runs are used up");
     }
     match grant.state() {
         GrantState::Waiting => Some("the grant needs another operator's approval"),

@@ -1,0 +1,4 @@
+//! Runs a drill on a production cluster.
+
+pub mod canary;
+pub mod prober;
