@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The zone of the timetable and of everything shown to people (R14).
+/// The default time zone (R14).
 pub const ZONE: &str = "Asia/Hong_Kong";
 
 /// Milliseconds since 1970-01-01T00:00:00Z.
@@ -14,6 +14,10 @@ pub const ZONE: &str = "Asia/Hong_Kong";
 pub struct UnixMs(pub u64);
 
 impl UnixMs {
+    /// The closing time of a session without an end: the start of the year 9000, which every
+    /// client's timestamp type can hold.
+    pub const NEVER: Self = Self(221_845_392_000_000);
+
     /// This time and `ms` milliseconds; the latest time there is, when that would overflow.
     #[must_use]
     pub fn plus(self, ms: u64) -> Self {
@@ -34,14 +38,15 @@ impl UnixMs {
 }
 
 impl fmt::Display for UnixMs {
-    /// Local time of the service with its offset, for people: `2023-06-10 18:00:00+08:00`.
+    /// Always at UTC+8, as `2023-06-10 18:00:00+08:00`: audit records of older clusters hold this
+    /// text. Use the calendar's `Zone` to show a time in the cluster's own zone.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = i64::try_from(self.0)
             .ok()
             .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok())
-            .and_then(|stamp| stamp.in_tz(ZONE).ok());
+            .map(|stamp| jiff::tz::offset(8).to_datetime(stamp));
         match shown {
-            Some(zoned) => write!(f, "{}", zoned.strftime("%Y-%m-%d %H:%M:%S%:z")),
+            Some(local) => write!(f, "{}+08:00", local.strftime("%Y-%m-%d %H:%M:%S")),
             None => write!(f, "{} ms", self.0),
         }
     }

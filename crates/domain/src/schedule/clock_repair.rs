@@ -59,7 +59,8 @@ impl ClockRepair {
         if state.header.line == LineId::Main {
             self.repair_plans(state);
         }
-        let detail = format!("from {from} to {}: {}", self.to, self.reason);
+        let [from, to] = [from, self.to].map(|at| state.calendar.zone.format(at));
+        let detail = format!("from {from} to {to}: {}", self.reason);
         Effect::done(Answer::Nothing, event.detail(detail))
     }
 

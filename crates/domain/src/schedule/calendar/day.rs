@@ -4,13 +4,12 @@ use std::fmt;
 use std::str::FromStr;
 
 use jiff::civil;
-use jiff::tz::{Offset, TimeZone};
 use serde::{Deserialize, Serialize};
 
+use super::Zone;
 use crate::UnixMs;
-use crate::primitives::time::ZONE;
 
-/// Why a text is no day, weekday or time of day.
+/// Why a text is no day, weekday, time of day or time zone.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Wrong {
     /// Not a date in the form that was asked for.
@@ -37,6 +36,9 @@ pub enum Wrong {
     /// Not a time of day.
     #[error("\"{0}\" is not a time of day: write it as 18:00")]
     Time(String),
+    /// Not in the tz database.
+    #[error("\"{0}\" is not a time zone: use an IANA name such as Europe/London")]
+    Zone(String),
 }
 
 /// A weekday.
@@ -71,6 +73,9 @@ impl Weekday {
         Self::Sunday,
     ];
 
+    /// The weekend of a timetable that names none.
+    pub const WEEKEND: [Self; 2] = [Self::Saturday, Self::Sunday];
+
     /// The English name.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -82,15 +87,6 @@ impl Weekday {
             Self::Friday => "Friday",
             Self::Saturday => "Saturday",
             Self::Sunday => "Sunday",
-        }
-    }
-
-    /// Whether it is Saturday or Sunday.
-    #[must_use]
-    pub fn is_weekend(self) -> bool {
-        match self {
-            Self::Saturday | Self::Sunday => true,
-            Self::Monday | Self::Tuesday | Self::Wednesday | Self::Thursday | Self::Friday => false,
         }
     }
 }
@@ -136,18 +132,7 @@ impl From<civil::Weekday> for Weekday {
 /// A calendar date in the service's zone, written `2023-06-12`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Day(civil::Date);
-
-/// The service's zone. The fallback is what Hong Kong has kept since 1979.
-fn zone() -> TimeZone {
-    TimeZone::get(ZONE).unwrap_or_else(|_| TimeZone::fixed(Offset::constant(8)))
-}
-
-/// The service's civil time at `at`; none past the year 9999.
-pub(super) fn local(at: UnixMs) -> Option<civil::DateTime> {
-    let stamp = jiff::Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()?;
-    Some(stamp.to_zoned(zone()).datetime())
-}
+pub struct Day(pub(super) civil::Date);
 
 impl Day {
     /// The day with this year, month and day of the month, where there is one.
@@ -156,10 +141,10 @@ impl Day {
         civil::Date::new(year, month, day).ok().map(Self)
     }
 
-    /// The local day at a time (R14); none past the year 9999.
+    /// [`Zone::day_of`] in the default zone, for fixtures.
     #[must_use]
     pub fn of(at: UnixMs) -> Option<Self> {
-        local(at).map(|local| Self(local.date()))
+        Zone::HongKong.day_of(at)
     }
 
     /// Its weekday.
@@ -186,19 +171,16 @@ impl Day {
         self.0.yesterday().ok().map(Self)
     }
 
-    /// The moment of a local time of day on this day (R14); none before 1970.
+    /// [`Zone::at`] in the default zone, for fixtures.
     #[must_use]
     pub fn at(self, time: TimeOfDay) -> Option<UnixMs> {
-        let zoned = self.0.to_datetime(time.0).to_zoned(zone()).ok()?;
-        u64::try_from(zoned.timestamp().as_millisecond())
-            .ok()
-            .map(UnixMs)
+        Zone::HongKong.at(self, time)
     }
 
-    /// The moment at which the day begins; none before 1970.
+    /// [`Zone::start_of`] in the default zone, for fixtures.
     #[must_use]
     pub fn start(self) -> Option<UnixMs> {
-        self.at(TimeOfDay(civil::Time::midnight()))
+        Zone::HongKong.start_of(self)
     }
 
     /// For people: `Mon 12 Jun 2023`.
@@ -293,7 +275,16 @@ impl fmt::Debug for Day {
 /// A local time of day, written `18:00`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct TimeOfDay(civil::Time);
+pub struct TimeOfDay(pub(super) civil::Time);
+
+impl TimeOfDay {
+    pub(super) const MIDNIGHT: Self = Self(civil::Time::midnight());
+
+    /// Minutes since midnight.
+    pub(super) fn minutes(self) -> i32 {
+        i32::from(self.0.hour()) * 60 + i32::from(self.0.minute())
+    }
+}
 
 impl FromStr for TimeOfDay {
     type Err = Wrong;

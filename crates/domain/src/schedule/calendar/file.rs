@@ -3,8 +3,7 @@
 use toml::{Table, Value};
 
 use super::timetable::keeps_weekly_by_default;
-use super::{Calendar, Day, Initiation, Purpose, Session, WeeklyRule, day, link};
-use crate::UnixMs;
+use super::{Calendar, Day, Initiation, Purpose, Session, WeeklyRule, Zone, link};
 
 impl Calendar {
     /// The timetable file that yields this calendar's weekly rules, sessions and links;
@@ -16,6 +15,16 @@ impl Calendar {
         days.extend(self.timetable.iter().map(|session| session.day));
         let days = days.into_iter().map(|day| self.day(day));
         let mut file = Table::new();
+        if self.zone != Zone::HongKong {
+            set(&mut file, "zone", self.zone.name());
+        }
+        if let Some(weekend) = &self.weekend {
+            let names = weekend.iter().map(|day| Value::from(day.name()));
+            set(&mut file, "weekend", names.collect::<Vec<_>>());
+        }
+        if self.always_open {
+            set(&mut file, "always_open", true);
+        }
         for (name, tables) in [
             ("weekly", weekly.collect::<Vec<_>>()),
             ("day", days.collect()),
@@ -36,7 +45,7 @@ impl Calendar {
         if keeps_weekly != keeps_weekly_by_default(&self.weekly, day, sessions.clone()) {
             set(&mut table, "business", keeps_weekly);
         }
-        let sessions: Vec<Value> = sessions.map(session).collect();
+        let sessions: Vec<Value> = sessions.map(|one| session(one, &self.zone)).collect();
         if !sessions.is_empty() {
             set(&mut table, "session", sessions);
         }
@@ -58,21 +67,27 @@ fn weekly(rule: &WeeklyRule) -> Value {
     set(&mut table, "weekdays", weekdays.collect::<Vec<_>>());
     set(&mut table, "opens", rule.opens.to_string());
     set(&mut table, "closes", rule.closes.to_string());
+    if rule.overnight {
+        set(&mut table, "overnight", true);
+    }
     if let Some(centre) = &rule.centre {
         set(&mut table, "centre", centre.as_str());
     }
     Value::Table(table)
 }
 
-fn session(session: &Session) -> Value {
+fn session(session: &Session, zone: &Zone) -> Value {
     let mut table = Table::new();
     set(&mut table, "id", session.id.as_str());
     if let Some(title) = &session.title {
         set(&mut table, "title", title.as_str());
     }
     set(&mut table, "centre", session.centre.as_str());
-    set(&mut table, "opens", time_of_day(session.opens));
-    set(&mut table, "closes", time_of_day(session.closes));
+    set(&mut table, "opens", zone.time_of(session.opens));
+    set(&mut table, "closes", zone.time_of(session.closes));
+    if session.is_overnight(zone) {
+        set(&mut table, "overnight", true);
+    }
     set(&mut table, "purpose", session.purpose.word());
     if let Some(source) = &session.source {
         set(&mut table, "source", source.as_str());
@@ -97,8 +112,4 @@ fn session(session: &Session) -> Value {
         set(&mut table, "initiation", "deny");
     }
     Value::Table(table)
-}
-
-fn time_of_day(at: UnixMs) -> String {
-    day::local(at).map_or_else(String::new, |local| local.strftime("%H:%M").to_string())
 }

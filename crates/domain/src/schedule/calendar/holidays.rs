@@ -5,9 +5,17 @@ use std::collections::BTreeSet;
 
 use super::day::Day;
 use super::timetable::Problem;
-use super::{HOLIDAYS_MAX, icalendar};
+use super::{HOLIDAYS_MAX, Zone, icalendar};
 
-/// Reads a holidays file:
+/// Reads a holidays file in the default zone.
+///
+/// # Errors
+/// As [`parse_in`].
+pub fn parse(text: &str) -> Result<BTreeSet<Day>, Vec<Problem>> {
+    parse_in(text, &Zone::HongKong)
+}
+
+/// Reads a holidays file. The zone matters only for iCalendar events with times in UTC.
 ///
 /// ```text
 /// # General holidays 2023
@@ -16,10 +24,10 @@ use super::{HOLIDAYS_MAX, icalendar};
 ///
 /// # Errors
 /// Every line that is no date or names a date again, with its number.
-pub fn parse(text: &str) -> Result<BTreeSet<Day>, Vec<Problem>> {
+pub fn parse_in(text: &str, zone: &Zone) -> Result<BTreeSet<Day>, Vec<Problem>> {
     let text = text.trim_start_matches('\u{feff}');
     let (days, mut problems) = if icalendar::is_icalendar(text) {
-        icalendar::parse(text)
+        icalendar::parse(text, zone)
     } else {
         parse_list(text)
     };

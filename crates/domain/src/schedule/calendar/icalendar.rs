@@ -5,9 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::HOLIDAYS_MAX;
-use super::day::{Day, local};
 use super::timetable::Problem;
+use super::{Day, HOLIDAYS_MAX, Zone};
 
 /// The longest event that is taken as a holiday.
 const EVENT_DAYS_MAX: usize = 31;
@@ -18,7 +17,7 @@ pub(super) fn is_icalendar(text: &str) -> bool {
 }
 
 /// Returns the days of all events, and a problem for each event that cannot be used.
-pub(super) fn parse(text: &str) -> (BTreeSet<Day>, Vec<Problem>) {
+pub(super) fn parse(text: &str, zone: &Zone) -> (BTreeSet<Day>, Vec<Problem>) {
     let mut days = BTreeSet::new();
     let mut problems = Vec::new();
     // Time zones and alarms have dates and durations of their own.
@@ -41,7 +40,7 @@ pub(super) fn parse(text: &str) -> (BTreeSet<Day>, Vec<Problem>) {
             "END" => match components
                 .pop()
                 .filter(|name| name == "VEVENT")
-                .map(|_| event.days())
+                .map(|_| event.days(zone))
             {
                 Some(Ok(found)) => days.extend(found),
                 Some(Err(what)) => {
@@ -102,7 +101,7 @@ impl Event {
         self.properties.get(name).map(String::as_str)
     }
 
-    fn days(&self) -> Result<Vec<Day>, String> {
+    fn days(&self, zone: &Zone) -> Result<Vec<Day>, String> {
         if self.get("STATUS") == Some("CANCELLED") {
             return Ok(Vec::new());
         }
@@ -111,11 +110,11 @@ impl Event {
                 "the event repeats; use a calendar with one event for each date".to_owned(),
             );
         }
-        let first = boundary(self.get("DTSTART").ok_or("the event has no DTSTART")?)?;
+        let first = boundary(self.get("DTSTART").ok_or("the event has no DTSTART")?, zone)?;
         let days = std::iter::successors(Some(first), |day| day.tomorrow());
         // The end is exclusive, but some publishers repeat the start for a single day.
         let count = match (self.get("DTEND"), self.get("DURATION")) {
-            (Some(end), _) => match boundary(end)? {
+            (Some(end), _) => match boundary(end, zone)? {
                 end if end < first => return Err("the event ends before it starts".to_owned()),
                 end => days
                     .clone()
@@ -135,7 +134,7 @@ impl Event {
 }
 
 /// The day that begins at `value`: a date, or a time at local midnight.
-fn boundary(value: &str) -> Result<Day, String> {
+fn boundary(value: &str, zone: &Zone) -> Result<Day, String> {
     let (date, time) = value.split_once('T').unwrap_or((value, "000000"));
     let day = jiff::civil::Date::strptime("%Y%m%d", date).ok();
     let day = day.and_then(|day| Day::new(day.year(), day.month(), day.day()));
@@ -143,17 +142,18 @@ fn boundary(value: &str) -> Result<Day, String> {
     let found = match time {
         "000000" => Some(day),
         "235900" | "235959" => day.tomorrow(),
-        _ => utc_midnight(value),
+        _ => utc_midnight(value, zone),
     };
     found.ok_or_else(|| format!("{value} is not a local midnight; a holiday is a whole day"))
 }
 
 /// The local day that begins at a UTC time such as `20230611T160000Z`.
-fn utc_midnight(value: &str) -> Option<Day> {
+fn utc_midnight(value: &str, zone: &Zone) -> Option<Day> {
     let time = jiff::civil::DateTime::strptime("%Y%m%dT%H%M%SZ", value).ok()?;
     let stamp = jiff::tz::Offset::UTC.to_timestamp(time).ok()?;
     let at = crate::UnixMs(u64::try_from(stamp.as_millisecond()).ok()?);
-    Day::of(at).filter(|_| local(at).is_some_and(|local| local.time() == jiff::civil::Time::MIN))
+    zone.day_of(at)
+        .filter(|day| zone.start_of(*day) == Some(at))
 }
 
 fn whole_days(duration: &str) -> Option<usize> {

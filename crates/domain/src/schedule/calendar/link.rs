@@ -122,8 +122,8 @@ pub struct Link {
 impl Link {
     /// Whether it may be shown at `now` (R7).
     #[must_use]
-    pub fn is_released(&self, now: UnixMs) -> bool {
-        self.from.start().is_some_and(|start| start <= now)
+    pub fn is_released(&self, now: UnixMs, zone: &super::Zone) -> bool {
+        zone.start_of(self.from).is_some_and(|start| start <= now)
     }
 }
 

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::timetable::Problem;
-use super::{Calendar, Day, HOLIDAYS_MAX, LINKS_MAX, Purpose, SESSIONS_MAX, Session, WeeklyRule};
+use super::{
+    Calendar, Day, HOLIDAYS_MAX, LINKS_MAX, Purpose, SESSIONS_MAX, Session, Zone, always_open,
+};
 use crate::UnixMs;
 use crate::primitives::id::{CentreName, SessionId};
 use crate::state::State;
@@ -13,6 +15,7 @@ use crate::topology::centre::Centres;
 
 /// Most sessions that one finding names.
 const NAMED_MAX: usize = 10;
+const OVERNIGHT_HINT: &str = "to cross midnight, add overnight = true";
 
 /// How bad a finding is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -50,8 +53,15 @@ impl Calendar {
     /// a time, R18), close before they open or share an id; links that share one. A calendar with a problem is refused.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
-        let mut problems = Vec::new();
+        let mut problems = self.always_open_problems();
         let mut add = |at: String, what: String| problems.push(Problem::new(at, what));
+        let zone = &self.zone;
+        if !zone.is_valid() {
+            add(
+                "zone".to_owned(),
+                "its stored offsets are damaged".to_owned(),
+            );
+        }
         if self.timetable.len() > SESSIONS_MAX {
             let what = format!("{} sessions; at most {SESSIONS_MAX}", self.timetable.len());
             add("the timetable".to_owned(), what);
@@ -75,11 +85,15 @@ impl Calendar {
         for session in &self.timetable {
             let at = || format!("session {}", session.id);
             if session.closes <= session.opens {
-                let what = format!("closes before it opens: {}", session.window());
+                let what = format!(
+                    "closes before it opens: {}; {OVERNIGHT_HINT}",
+                    session.window(zone)
+                );
                 add(at(), what);
             }
-            if Day::of(session.opens) != Some(session.day)
-                || Day::of(session.closes.minus(1)) != Some(session.day)
+            let last_day = zone.day_of(session.closes.minus(1));
+            if zone.day_of(session.opens) != Some(session.day)
+                || (last_day != Some(session.day) && last_day != session.day.tomorrow())
             {
                 add(
                     at(),
@@ -96,16 +110,19 @@ impl Calendar {
                 format!(
                     "overlaps session {}: {} and {}",
                     earlier.id,
-                    earlier.window(),
-                    later.window()
+                    earlier.window(zone),
+                    later.window(zone)
                 ),
             );
         }
         let mut rules = BTreeSet::new();
         for (index, rule) in self.weekly.iter().enumerate() {
             let at = || format!("weekly rule {}", rule.id);
-            if rule.closes <= rule.opens {
-                let what = format!("closes before it opens: {}–{}", rule.opens, rule.closes);
+            if rule.closes <= rule.opens && !rule.overnight {
+                let what = format!(
+                    "closes before it opens: {}–{}; {OVERNIGHT_HINT}",
+                    rule.opens, rule.closes
+                );
                 add(at(), what);
             }
             // The date is 11 characters with its hyphen.
@@ -146,6 +163,39 @@ impl Calendar {
         problems
     }
 
+    /// Settings that contradict `always_open`, or need it.
+    fn always_open_problems(&self) -> Vec<Problem> {
+        let mut found = Vec::new();
+        if self.always_open {
+            if !self.weekly.is_empty() || self.weekend.is_some() {
+                found.push("remove [[weekly]] and weekend, which have no effect".to_owned());
+            }
+            let used: BTreeSet<Day> = self.timetable.iter().map(|session| session.day).collect();
+            let empty = self.days_named.difference(&used);
+            found.extend(empty.map(|day| format!("{day} lists no session, but cannot be closed")));
+            let ids = self.timetable.iter().map(|session| &session.id);
+            let reserved = ids.filter(|id| always_open::is_reserved(id));
+            found.extend(reserved.map(|id| format!("the session id {id} is reserved")));
+        } else if self.reopen {
+            found.push("is not set, so there is nothing to reopen; add a session".to_owned());
+        }
+        let problem = |what| Problem::new("always_open".to_owned(), what);
+        found.into_iter().map(problem).collect()
+    }
+
+    /// Reports stored offsets that differ from this binary's tz database from `now` on.
+    fn outdated_zone(&self, now: UnixMs) -> Option<Finding> {
+        let name = self.zone.name();
+        let from = self.zone.differs_from(&Zone::named(name).ok()?, now)?;
+        let what = format!(
+            "the stored rules of {name} differ from this node's tz database from {}. Upgrade all \
+             nodes, then adopt their rules: tidemark calendar show --timetable > FILE; \
+             tidemark calendar set FILE",
+            self.zone.format(from)
+        );
+        Some(Finding::new(Severity::Warning, "ZONE_RULES_CHANGED", what))
+    }
+
     /// What somebody should know at `now`, worst first.
     #[must_use]
     pub fn lint(&self, now: UnixMs, primary: &CentreName) -> Vec<Finding> {
@@ -154,12 +204,14 @@ impl Calendar {
             .into_iter()
             .map(|problem| Finding::new(Severity::Error, "INVALID", problem.to_string()))
             .collect();
-        let Some(today) = Day::of(now) else {
+        findings.extend(self.outdated_zone(now));
+        let Some(today) = self.zone.day_of(now) else {
             return findings;
         };
         let mut add =
             |severity, code: &str, what| findings.push(Finding::new(severity, code, what));
         match self.next_business_day(today) {
+            _ if self.always_open => {}
             None => add(
                 Severity::Error,
                 "NO_BUSINESS_DAY",
@@ -190,7 +242,7 @@ impl Calendar {
                 }
             }
         }
-        if self.weekly.is_empty() {
+        if self.weekly.is_empty() && !self.always_open {
             add(
                 Severity::Warning,
                 "NO_WEEKLY_RULE",
@@ -198,7 +250,7 @@ impl Calendar {
                     .to_owned(),
             );
         }
-        if !self.weekend_rules && self.weekly.iter().any(WeeklyRule::names_weekend) {
+        if !self.weekend_rules && self.has_weekend_rule() {
             add(
                 Severity::Warning,
                 "WEEKEND_IGNORED",
@@ -217,7 +269,7 @@ impl Calendar {
             }
         }
         for session in self.timetable.iter().filter(|session| session.opens > now) {
-            if self.holidays.contains(&session.day) {
+            if self.holidays.contains(&session.day) && !self.always_open {
                 add(
                     Severity::Warning,
                     "SESSION_ON_HOLIDAY",
@@ -249,7 +301,7 @@ impl Calendar {
         let rules = self.weekly.iter();
         let usual: Vec<Session> = rules
             .filter(|rule| rule.weekdays.contains(&day.weekday()))
-            .filter_map(|rule| rule.session_on(day, primary))
+            .filter_map(|rule| rule.session_on(day, &self.zone, primary))
             .collect();
         let (business, tests): (Vec<Session>, Vec<Session>) = self
             .sessions_on(day, primary)
@@ -270,7 +322,7 @@ impl Calendar {
         let what = format!(
             "session {} is within business hours, so business is closed on {}",
             test.id,
-            test.window()
+            test.window(&self.zone)
         );
         Some(("BUSINESS_HOURS_CUT", what))
     }
@@ -284,6 +336,13 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
         return Vec::new();
     };
     let mut findings = calendar.lint(now, &centres.primary.name);
+    if let Some(session) = always_open::closed_by_operator(state, now) {
+        let what = format!(
+            "an operator closed session {session}, so nobody can log in; to resume service, run \
+             tidemark calendar set --reopen"
+        );
+        findings.push(Finding::new(Severity::Warning, "CLOSED_BY_OPERATOR", what));
+    }
     // What has begun stands where it does.
     let coming = calendar.timetable.iter();
     let coming = coming.filter(|one| one.closes > now && state.plan(&one.id).is_none());

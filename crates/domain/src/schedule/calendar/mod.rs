@@ -10,6 +10,7 @@ use crate::UnixMs;
 use crate::auth::portal::Portal;
 use crate::primitives::id::{CentreName, SessionId};
 
+mod always_open;
 mod day;
 mod diff;
 mod file;
@@ -21,17 +22,20 @@ mod session;
 mod set;
 mod timetable;
 mod weekly;
+mod zone;
 
+pub use always_open::due_session;
 pub use day::{Day, TimeOfDay, Weekday, Wrong};
 pub use diff::SessionChange;
-pub use holidays::parse as parse_holidays;
+pub use holidays::{parse as parse_holidays, parse_in as parse_holidays_in};
 pub use link::{LINKS_MAX, Link, URL_BYTES_MAX, Url};
 pub use lint::{Finding, Severity, lint_for_cluster};
 pub use session::{Initiation, Purpose, Session};
 pub use set::calendar_refusals;
-pub(crate) use set::set;
+pub(crate) use set::{needs_rules_v3, set};
 pub use timetable::{Problem, Timetable};
 pub use weekly::WeeklyRule;
+pub use zone::{Zone, ZoneRules};
 
 /// How far a search over days goes before it says that there is nothing.
 const SEARCH_DAYS_MAX: usize = 400;
@@ -44,15 +48,6 @@ pub const SESSIONS_MAX: usize = 4_096;
 
 /// Most holidays that a calendar may hold.
 pub const HOLIDAYS_MAX: usize = 4_096;
-
-/// The zone in which days begin and end (R14). Only one is built.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Zone {
-    /// Hong Kong time, UTC+8 the whole year.
-    #[default]
-    #[serde(rename = "Asia/Hong_Kong")]
-    HongKong,
-}
 
 /// Which days are business days, and which centre serves when.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,10 +67,20 @@ pub struct Calendar {
     /// What landing pages link to, each from its day on (R7), in the order of the file.
     #[serde(default)]
     pub links: Vec<Link>,
-    /// Whether a Saturday or Sunday in a weekly rule counts. Calendars that were set under rules
+    /// Whether a weekend day in a weekly rule counts. Calendars that were set under rules
     /// version 1 ignore them, and their log entries must replay unchanged.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub weekend_rules: bool,
+    /// The weekend days, unless they are Saturday and Sunday.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub weekend: Option<BTreeSet<Weekday>>,
+    /// Whether the primary serves whenever no listed session does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub always_open: bool,
+    /// Reopens an always-open service that an operator has closed. Only a command has this set;
+    /// the state's calendar never does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reopen: bool,
 }
 
 impl Calendar {
@@ -83,20 +88,68 @@ impl Calendar {
     #[must_use]
     pub fn new(timetable: Timetable, holidays: BTreeSet<Day>) -> Self {
         let Timetable {
+            zone,
+            weekend,
+            always_open,
             weekly,
             days_named,
             mut sessions,
             links,
         } = timetable;
         sessions.sort_by(|a, b| (a.opens, &a.id).cmp(&(b.opens, &b.id)));
-        Self {
-            weekend_rules: weekly.iter().any(WeeklyRule::names_weekend),
-            zone: Zone::HongKong,
+        let mut calendar = Self {
+            zone: zone.unwrap_or_default(),
             holidays,
             weekly,
             days_named,
             timetable: sessions,
             links,
+            weekend_rules: false,
+            weekend: weekend.filter(|days| !days.iter().eq(&Weekday::WEEKEND)),
+            always_open,
+            reopen: false,
+        };
+        calendar.weekend_rules = calendar.has_weekend_rule();
+        calendar
+    }
+
+    fn is_weekend(&self, weekday: Weekday) -> bool {
+        match &self.weekend {
+            Some(weekend) => weekend.contains(&weekday),
+            None => Weekday::WEEKEND.contains(&weekday),
+        }
+    }
+
+    fn has_weekend_rule(&self) -> bool {
+        let mut weekdays = self.weekly.iter().flat_map(|rule| &rule.weekdays);
+        weekdays.any(|weekday| self.is_weekend(*weekday))
+    }
+
+    /// Whether the id is that of a continuous session: one that an always-open service holds
+    /// between the listed sessions.
+    #[must_use]
+    pub fn is_continuous(&self, id: &SessionId) -> bool {
+        self.always_open && always_open::is_reserved(id)
+    }
+
+    /// A continuous session as its plan records it, with the time at which it really started.
+    pub(crate) fn started_at(&self, session: Session, opens: UnixMs) -> Option<Session> {
+        let day = self.zone.day_of(opens)?;
+        Some(Session {
+            day,
+            opens,
+            ..session
+        })
+    }
+
+    /// The business day at `now`, given the one that the last session or rollover `recorded`.
+    /// An always-open service has no event at midnight, so its business day is the local date.
+    #[must_use]
+    pub fn business_day(&self, recorded: Option<Day>, now: UnixMs) -> Option<Day> {
+        if self.always_open {
+            self.zone.day_of(now)
+        } else {
+            recorded
         }
     }
 
@@ -107,21 +160,39 @@ impl Calendar {
         self.weekend_rules || days.any(|day| !self.days_named.contains(&day))
     }
 
-    /// Whether `day` is a business day: Monday to Friday, or a weekend day that a weekly rule
-    /// names, and no holiday.
+    /// Whether a node that knows only rules version 2 would misread this calendar.
+    #[must_use]
+    pub fn needs_rules_v3(&self) -> bool {
+        self.zone != Zone::HongKong
+            || self.weekend.is_some()
+            || self.always_open
+            || self.reopen
+            || self.weekly.iter().any(|rule| rule.overnight)
+            || self
+                .timetable
+                .iter()
+                .any(|one| one.is_overnight(&self.zone))
+    }
+
+    /// Whether `day` is a business day: no holiday, and no weekend day unless a weekly rule names
+    /// it. Every day of an always-open service is one.
     #[must_use]
     pub fn is_business_day(&self, day: Day) -> bool {
         let weekday = day.weekday();
         let mut rules = self.weekly.iter();
-        let works = !weekday.is_weekend()
+        let works = !self.is_weekend(weekday)
             || (self.weekend_rules && rules.any(|rule| rule.weekdays.contains(&weekday)));
-        works && !self.holidays.contains(&day)
+        self.always_open || (works && !self.holidays.contains(&day))
     }
 
-    /// The first business session at the primary that follows `session` on the same day.
+    /// The first business session at the primary that follows `session` on the same day, or in
+    /// the night before it. In an always-open service: the next session, whatever it is.
     #[must_use]
     pub fn business_after(&self, session: &Session, primary: &CentreName) -> Option<Session> {
-        let mut sessions = self.sessions_on(session.day, primary).into_iter();
+        if self.always_open {
+            return self.next_session(session.closes.minus(1), primary);
+        }
+        let mut sessions = self.sessions_reaching(session.day, primary).into_iter();
         sessions.find(|later| {
             later.purpose == Purpose::Business
                 && later.centre == *primary
@@ -148,43 +219,69 @@ impl Calendar {
 
     /// The sessions of a day, by opening: the timetable's, and on a business day the weekly rules'
     /// in the hours that those leave free. `primary` serves where a rule names no centre.
+    /// Continuous sessions belong to no day.
     #[must_use]
     pub fn sessions_on(&self, day: Day, primary: &CentreName) -> Vec<Session> {
-        let mut sessions: Vec<Session> = self
-            .timetable
-            .iter()
-            .filter(|session| session.day == day)
-            .cloned()
-            .collect();
+        // A session of the day before or after can overlap an overnight one.
+        let days = day.yesterday().unwrap_or(day)..=day.tomorrow().unwrap_or(day);
+        let listed = self.timetable.iter().filter(|one| days.contains(&one.day));
+        let mut sessions: Vec<Session> = listed.cloned().collect();
+        sessions.sort_by_key(|session| session.opens);
         if !self.days_named.contains(&day) && self.is_business_day(day) {
             let rules = self.weekly.iter();
             let weekly: Vec<Session> = rules
                 .filter(|rule| rule.weekdays.contains(&day.weekday()))
-                .filter_map(|rule| rule.session_on(day, primary))
+                .filter_map(|rule| rule.session_on(day, &self.zone, primary))
                 .flat_map(|session| session.around(&sessions))
                 .collect();
             sessions.extend(weekly);
         }
+        sessions.retain(|session| session.day == day);
         sessions.sort_by(|a, b| (a.opens, &a.id).cmp(&(b.opens, &b.id)));
+        sessions
+    }
+
+    /// The sessions that can hold during `day`, by opening: its own and those of the day before.
+    fn sessions_reaching(&self, day: Day, primary: &CentreName) -> Vec<Session> {
+        let days = day.yesterday().into_iter().chain([day]);
+        let mut sessions: Vec<Session> = days
+            .flat_map(|day| self.sessions_on(day, primary))
+            .collect();
+        sessions.sort_by_key(|session| session.opens);
+        sessions
+    }
+
+    /// The sessions that open during `day`. They include the part of an overnight session that
+    /// resumes after a drill.
+    fn sessions_opening(&self, day: Day, primary: &CentreName) -> Vec<Session> {
+        let mut sessions = self.sessions_reaching(day, primary);
+        sessions.retain(|session| self.zone.day_of(session.opens) == Some(day));
         sessions
     }
 
     /// The session that holds at `at`, if one does.
     #[must_use]
     pub fn session_at(&self, at: UnixMs, primary: &CentreName) -> Option<Session> {
-        self.sessions_on(Day::of(at)?, primary)
-            .into_iter()
-            .find(|session| session.holds(at))
+        let sessions = if self.always_open {
+            always_open::sessions(self, primary)
+        } else {
+            self.sessions_reaching(self.zone.day_of(at)?, primary)
+        };
+        sessions.into_iter().find(|session| session.holds(at))
     }
 
     /// The first session that opens after `after`. None if there is none within 400 days and the
     /// timetable has no later one.
     #[must_use]
     pub fn next_session(&self, after: UnixMs, primary: &CentreName) -> Option<Session> {
-        let near = std::iter::successors(Day::of(after), |day| day.tomorrow())
+        if self.always_open {
+            let mut all = always_open::sessions(self, primary).into_iter();
+            return all.find(|session| session.opens > after);
+        }
+        let near = std::iter::successors(self.zone.day_of(after), |day| day.tomorrow())
             .take(SEARCH_DAYS_MAX)
             .find_map(|day| {
-                self.sessions_on(day, primary)
+                self.sessions_opening(day, primary)
                     .into_iter()
                     .find(|session| session.opens > after)
             });
@@ -201,10 +298,14 @@ impl Calendar {
     /// opening as `before`: the one whose close it must wait for (R17).
     #[must_use]
     pub fn previous_session(&self, before: UnixMs, primary: &CentreName) -> Option<Session> {
-        let near = std::iter::successors(Day::of(before), |day| day.yesterday())
+        if self.always_open {
+            let mut all = always_open::sessions(self, primary).into_iter();
+            return all.rfind(|session| session.opens < before);
+        }
+        let near = std::iter::successors(self.zone.day_of(before), |day| day.yesterday())
             .take(SEARCH_DAYS_MAX)
             .find_map(|day| {
-                self.sessions_on(day, primary)
+                self.sessions_opening(day, primary)
                     .into_iter()
                     .rev()
                     .find(|session| session.opens < before)
@@ -219,7 +320,7 @@ impl Calendar {
     }
 
     /// The sessions that open from `from` on and before `until`, by opening; those of the first
-    /// 400 days if the range is longer.
+    /// 400 days if the range is longer. An always-open service adds the one that holds at `from`.
     #[must_use]
     pub fn sessions_between(
         &self,
@@ -227,20 +328,29 @@ impl Calendar {
         until: UnixMs,
         primary: &CentreName,
     ) -> Vec<Session> {
-        let last = Day::of(until);
-        std::iter::successors(Day::of(from), |day| day.tomorrow())
+        if self.always_open {
+            let mut all = always_open::sessions(self, primary);
+            all.retain(|session| from < session.closes && session.opens < until);
+            return all;
+        }
+        let last = self.zone.day_of(until);
+        std::iter::successors(self.zone.day_of(from), |day| day.tomorrow())
             .take(SEARCH_DAYS_MAX)
             .take_while(|day| last.is_none_or(|last| *day <= last))
-            .flat_map(|day| self.sessions_on(day, primary))
+            .flat_map(|day| self.sessions_opening(day, primary))
             .filter(|session| from <= session.opens && session.opens < until)
             .collect()
     }
 
-    /// The session of this name: the timetable's, or the one that a weekly rule yields.
+    /// The session of this name: a listed one, a continuous one, or one of a weekly rule.
     #[must_use]
     pub fn session(&self, id: &SessionId, primary: &CentreName) -> Option<Session> {
         if let Some(found) = self.timetable.iter().find(|session| session.id == *id) {
             return Some(found.clone());
+        }
+        if self.always_open {
+            let mut all = always_open::sessions(self, primary).into_iter();
+            return all.find(|session| session.id == *id);
         }
         self.weekly.iter().find_map(|rule| {
             let day = id
@@ -288,9 +398,14 @@ impl Calendar {
     }
 
     fn sessions_from(&self, now: UnixMs, primary: &CentreName) -> BTreeMap<SessionId, Session> {
-        std::iter::successors(Day::of(now), |day| day.tomorrow())
-            .take(SEARCH_DAYS_MAX)
+        let yesterday = self.zone.day_of(now).and_then(Day::yesterday);
+        let continuous = self
+            .always_open
+            .then(|| always_open::sessions(self, primary));
+        std::iter::successors(yesterday, |day| day.tomorrow())
+            .take(1 + SEARCH_DAYS_MAX)
             .flat_map(|day| self.sessions_on(day, primary))
+            .chain(continuous.unwrap_or_default())
             .chain(self.timetable.iter().cloned())
             .map(|session| (session.id.clone(), session))
             .collect()
@@ -304,7 +419,8 @@ impl Calendar {
         portal: Option<Portal>,
     ) -> impl Iterator<Item = &Link> {
         self.links.iter().filter(move |link| {
-            link.is_released(now) && portal.is_none_or(|portal| link.portals.contains(&portal))
+            link.is_released(now, &self.zone)
+                && portal.is_none_or(|portal| link.portals.contains(&portal))
         })
     }
 

@@ -1,8 +1,10 @@
 //! An online session: a window in which one centre serves (R15, R16, R18).
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
-use super::day::{Day, local};
+use super::{Day, Zone};
 use crate::UnixMs;
 use crate::primitives::id::{CentreName, SessionId};
 
@@ -50,7 +52,7 @@ pub struct Session {
     pub id: SessionId,
     /// The centre that serves.
     pub centre: CentreName,
-    /// The local day on which it is held.
+    /// Its business day: the local day on which it opens, or on which its weekly rule does.
     pub day: Day,
     /// First moment at which it serves.
     pub opens: UnixMs,
@@ -84,6 +86,36 @@ pub struct Session {
 }
 
 impl Session {
+    /// A business session with default terms.
+    pub(super) fn business(
+        id: SessionId,
+        centre: CentreName,
+        day: Day,
+        window: Range<UnixMs>,
+    ) -> Self {
+        Self {
+            id,
+            centre,
+            day,
+            opens: window.start,
+            closes: window.end,
+            purpose: Purpose::Business,
+            title: None,
+            source: None,
+            business_functions_open: true,
+            enrolled_only: false,
+            enrol_by: None,
+            not_enrolled_text: None,
+            not_enrolled_text_zh_hant: None,
+            initiation: Initiation::Allow,
+        }
+    }
+
+    /// Whether it closes on a later day than its own.
+    pub(super) fn is_overnight(&self, zone: &Zone) -> bool {
+        zone.day_of(self.closes) > Some(self.day)
+    }
+
     /// Whether the session holds at `at`: `opens` is inside, `closes` is not (R15).
     #[must_use]
     pub fn holds(&self, at: UnixMs) -> bool {
@@ -131,18 +163,16 @@ impl Session {
     /// The window for people, local and UTC (R14):
     /// `Sat 10 Jun 2023 18:00–20:00 HKT (10:00–12:00 UTC)`.
     #[must_use]
-    pub fn window(&self) -> String {
-        let clock = |at: UnixMs| {
-            local(at).map_or_else(
-                || "?".to_owned(),
-                |local| local.strftime("%H:%M").to_string(),
-            )
+    pub fn window(&self, zone: &Zone) -> String {
+        let name = match zone {
+            Zone::HongKong => "HKT",
+            Zone::Rules(rules) => &rules.name,
         };
         format!(
-            "{} {}–{} HKT ({}–{} UTC)",
+            "{} {}–{} {name} ({}–{} UTC)",
             self.day.long(),
-            clock(self.opens),
-            clock(self.closes),
+            zone.time_of(self.opens),
+            zone.time_of(self.closes),
             utc(self.opens),
             utc(self.closes),
         )

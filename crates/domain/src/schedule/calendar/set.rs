@@ -2,6 +2,7 @@
 
 use super::Calendar;
 use crate::UnixMs;
+use crate::apply::envelope::Command;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
@@ -16,6 +17,10 @@ use crate::topology::cluster;
 pub fn calendar_refusals(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<String> {
     let tried = session::reschedule(&mut state.clone(), calendar, now);
     tried.err().unwrap_or_default()
+}
+
+pub(crate) fn needs_rules_v3(command: &Command) -> bool {
+    matches!(command, Command::SetCalendar(calendar) if calendar.needs_rules_v3())
 }
 
 pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar) -> Effect {
@@ -35,7 +40,10 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar)
     {
         return Effect::rejected(Rejection::BadValues(problems), event);
     }
-    state.calendar = Digested::new(calendar.clone());
+    state.calendar = Digested::new(Calendar {
+        reopen: false,
+        ..calendar.clone()
+    });
     // Whoever sets it sees which centre is the primary.
     if let Some(centres) = state.centres()
         && centres.timetable_of.is_some()

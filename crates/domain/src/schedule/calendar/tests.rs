@@ -250,7 +250,7 @@ fn an_ordinary_session_is_at_the_centre_that_is_primary() {
 fn a_session_is_shown_in_local_time_and_utc_r14() {
     let calendar = circular();
     assert_eq!(
-        calendar.timetable[0].window(),
+        calendar.timetable[0].window(&calendar.zone),
         "Sat 10 Jun 2023 18:00–20:00 HKT (10:00–12:00 UTC)"
     );
     assert!(!calendar.timetable[0].business_functions_open, "R27");
@@ -275,7 +275,7 @@ fn a_timetable_with_the_annex_s_own_heading_is_refused_r13() {
 fn all_problems_of_a_file_are_listed() {
     let found = problems(
         r#"
-zone = "UTC"
+zone = "Europe/Atlantis"
 colour = "blue"
 [[weekly]]
 id = "day"
@@ -311,7 +311,7 @@ heading = "10 June 2023 (Saturday)"
     )
     .join("\n");
     for expected in [
-        "the file: zone: the zone can only be Asia/Hong_Kong",
+        "the file: zone: \"Europe/Atlantis\" is not a time zone",
         "the file: colour: is no known field",
         "weekly rule 1 (day): opens: \"8:00\" is not a time of day",
         "weekly rule 1 (day): weekdays: \"Blursday\" is not a weekday",

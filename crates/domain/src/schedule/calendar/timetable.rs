@@ -1,12 +1,17 @@
 //! Parses the timetable file (TOML) and reports all of its problems at once.
 //!
 //! ```toml
+//! # zone = "Europe/London"               Asia/Hong_Kong unless named
+//! # weekend = ["Fri", "Sat"]             Saturday and Sunday unless named
+//! # always_open = true                   instead of weekly rules
+//!
 //! [[weekly]]
 //! id = "day"
 //! label = "Ordinary business day"
 //! weekdays = ["Mon", "Tue", "Wed", "Thu", "Fri"]
 //! opens = "08:00"
 //! closes = "20:00"
+//! # overnight = true                     closes on the next day; also for a [[day.session]]
 //! # centre: the one that is primary at the time, unless named
 //!
 //! [[day]]
@@ -40,7 +45,8 @@ use super::day::{Day, TimeOfDay, Weekday};
 use super::link::{self, Link};
 use super::session::{Initiation, Purpose, Session};
 use super::weekly::WeeklyRule;
-use super::{Calendar, SESSIONS_MAX};
+use super::{Calendar, SESSIONS_MAX, Zone};
+use crate::UnixMs;
 
 /// Longest text that people are told, in bytes: it may go into a status.
 const TOLD_BYTES_MAX: usize = 512;
@@ -69,6 +75,12 @@ impl fmt::Display for Problem {
 /// What a timetable file says.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Timetable {
+    /// The time zone, if the file names one.
+    pub zone: Option<Zone>,
+    /// The weekend days, if the file names them.
+    pub weekend: Option<BTreeSet<Weekday>>,
+    /// Whether the primary serves whenever no listed session does.
+    pub always_open: bool,
     /// Sessions of ordinary days.
     pub weekly: Vec<WeeklyRule>,
     /// The days on which no weekly rule applies.
@@ -91,15 +103,14 @@ impl Timetable {
             .parse()
             .map_err(|error: toml::de::Error| vec![syntax(text, &error)])?;
         let mut problems = Vec::new();
-        let mut timetable = Self::default();
 
         let mut file = Fields::new("the file".to_owned(), &table, &mut problems);
-        if let Some(zone) = file.text("zone", Presence::Optional)
-            && zone != crate::primitives::time::ZONE
-        {
-            let only = format!("the zone can only be {}", crate::primitives::time::ZONE);
-            file.wrong("zone", &only);
-        }
+        let mut timetable = Self {
+            zone: file.parsed("zone", Presence::Optional),
+            weekend: file.weekdays("weekend", Presence::Optional),
+            always_open: file.flag("always_open").unwrap_or(false),
+            ..Self::default()
+        };
         let weekly = file.tables("weekly");
         let days = file.tables("day");
         let links = file.tables("link");
@@ -140,9 +151,10 @@ impl Timetable {
         let tables = fields.tables("session");
         fields.finish();
         let mut sessions = Vec::new();
+        let zone = self.zone.as_ref().unwrap_or(&Zone::HongKong);
         for (index, table) in tables.into_iter().enumerate() {
             let at = format!("day {number}, session {}", index + 1);
-            sessions.extend(session(at, table, read.as_ref(), problems));
+            sessions.extend(session(at, table, read.as_ref(), zone, problems));
         }
         let Some((day, _)) = read else { return };
         if !seen.insert(day) {
@@ -205,6 +217,7 @@ fn session(
     at: String,
     table: &Table,
     heading: Option<&(Day, Option<String>)>,
+    zone: &Zone,
     problems: &mut Vec<Problem>,
 ) -> Option<Session> {
     let mut fields = Fields::new(at, table, problems);
@@ -212,6 +225,7 @@ fn session(
     let centre = fields.parsed("centre", Presence::Required);
     let opens: Option<TimeOfDay> = fields.parsed("opens", Presence::Required);
     let closes: Option<TimeOfDay> = fields.parsed("closes", Presence::Required);
+    let overnight = overnight(&mut fields, opens, closes);
     let purpose = fields
         .word(
             "purpose",
@@ -248,6 +262,9 @@ fn session(
         )
         .unwrap_or_default();
     let (day, day_title) = heading?;
+    let last_day = if overnight { day.tomorrow()? } else { *day };
+    let opens = opens.and_then(|time| moment(&mut fields, "opens", zone, *day, time));
+    let closes = closes.and_then(|time| moment(&mut fields, "closes", zone, last_day, time));
     if !fields.finish() {
         return None;
     }
@@ -255,8 +272,8 @@ fn session(
         id: id?,
         centre: centre?,
         day: *day,
-        opens: day.at(opens?)?,
-        closes: day.at(closes?)?,
+        opens: opens?,
+        closes: closes?,
         purpose,
         title: title.or_else(|| day_title.clone()),
         source,
@@ -267,6 +284,37 @@ fn session(
         not_enrolled_text_zh_hant,
         initiation,
     })
+}
+
+/// Reads `overnight`. It is explicit, so that swapped times do not make a session of 23 hours.
+fn overnight(
+    fields: &mut Fields<'_, '_>,
+    opens: Option<TimeOfDay>,
+    closes: Option<TimeOfDay>,
+) -> bool {
+    let overnight = fields.flag("overnight").unwrap_or(false);
+    if overnight && opens.is_some() && closes > opens {
+        let what = "the session would last more than a day; remove overnight";
+        fields.wrong("overnight", what);
+    }
+    overnight
+}
+
+/// The moment of a listed session's local time, which the clocks must not skip.
+fn moment(
+    fields: &mut Fields<'_, '_>,
+    field: &str,
+    zone: &Zone,
+    day: Day,
+    time: TimeOfDay,
+) -> Option<UnixMs> {
+    let at = zone.at(day, time)?;
+    if zone.local(at) != Some((day, time)) {
+        let (name, to) = (zone.name(), zone.time_of(at));
+        let what = format!("{time} does not exist on {day} in {name}: the clocks jump to {to}");
+        fields.wrong(field, &what);
+    }
+    Some(at)
 }
 
 /// A text that people are told.
@@ -292,17 +340,19 @@ fn weekly_rule(at: String, table: &Table, problems: &mut Vec<Problem>) -> Option
     let opens = fields.parsed("opens", Presence::Required);
     let closes = fields.parsed("closes", Presence::Required);
     let centre = fields.parsed("centre", Presence::Optional);
-    let weekdays = fields.weekdays();
+    let weekdays = fields.weekdays("weekdays", Presence::Required);
+    let overnight = overnight(&mut fields, opens, closes);
     if !fields.finish() {
         return None;
     }
     Some(WeeklyRule {
         id: id?,
         label,
-        weekdays,
+        weekdays: weekdays?,
         opens: opens?,
         closes: closes?,
         centre,
+        overnight,
     })
 }
 
@@ -415,24 +465,25 @@ impl<'t, 'p> Fields<'t, 'p> {
         found
     }
 
-    fn weekdays(&mut self) -> BTreeSet<Weekday> {
+    /// Reads a list of weekdays. Only an optional one may be empty.
+    fn weekdays(&mut self, field: &'static str, presence: Presence) -> Option<BTreeSet<Weekday>> {
+        let list = self.value(field, presence)?.as_array();
+        let listed = list.map(Vec::as_slice).unwrap_or_default();
         let mut weekdays = BTreeSet::new();
-        let Some(value) = self.value("weekdays", Presence::Required) else {
-            return weekdays;
-        };
-        let listed = value.as_array().map(Vec::as_slice).unwrap_or_default();
         for day in listed {
             match day.as_str().unwrap_or_default().parse() {
                 Ok(day) => {
                     weekdays.insert(day);
                 }
-                Err(wrong) => self.wrong("weekdays", &wrong.to_string()),
+                Err(wrong) => self.wrong(field, &wrong.to_string()),
             }
         }
-        if listed.is_empty() {
-            self.wrong("weekdays", "must list at least one weekday");
+        if listed.is_empty() && presence == Presence::Required {
+            self.wrong(field, "must list at least one weekday");
+        } else if list.is_none() {
+            self.wrong(field, "must be a list such as ['Fri', 'Sat']");
         }
-        weekdays
+        Some(weekdays)
     }
 
     fn tables(&mut self, field: &'static str) -> Vec<&'t Table> {

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::day::{Day, TimeOfDay, Weekday};
-use super::session::{Initiation, Purpose, Session};
+use super::{Day, Session, TimeOfDay, Weekday, Zone};
 use crate::primitives::id::{CentreName, SessionId};
+
+const DAY_MINUTES: i32 = 24 * 60;
 
 /// One session on each business day of the named weekdays.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,42 +27,45 @@ pub struct WeeklyRule {
     /// The centre that serves; none for the one that is primary at the time.
     #[serde(default)]
     pub centre: Option<CentreName>,
+    /// Whether `closes` is on the day after `opens`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overnight: bool,
 }
 
 impl WeeklyRule {
     /// The session of `day`, whether or not the rule names its weekday. None if the times have
     /// no moment (before 1970) or the id would be too long; `Calendar::problems` finds those.
     #[must_use]
-    pub fn session_on(&self, day: Day, primary: &CentreName) -> Option<Session> {
+    pub fn session_on(&self, day: Day, zone: &Zone, primary: &CentreName) -> Option<Session> {
+        let id = SessionId::parse(&format!("{}-{day}", self.id)).ok()?;
+        let centre = self.centre.as_ref().unwrap_or(primary).clone();
+        let last_day = if self.overnight { day.tomorrow()? } else { day };
+        let window = zone.at(day, self.opens)?..zone.at(last_day, self.closes)?;
         Some(Session {
-            id: SessionId::parse(&format!("{}-{day}", self.id)).ok()?,
-            centre: self.centre.clone().unwrap_or_else(|| primary.clone()),
-            day,
-            opens: day.at(self.opens)?,
-            closes: day.at(self.closes)?,
-            purpose: Purpose::Business,
             title: self.label.clone(),
-            source: None,
-            business_functions_open: true,
-            enrolled_only: false,
-            enrol_by: None,
-            not_enrolled_text: None,
-            not_enrolled_text_zh_hant: None,
-            initiation: Initiation::Allow,
+            ..Session::business(id, centre, day, window)
         })
     }
 
-    /// Whether it names a Saturday or a Sunday.
-    #[must_use]
-    pub fn names_weekend(&self) -> bool {
-        self.weekdays.iter().any(|day| day.is_weekend())
-    }
-
-    /// Whether the two rules would ask for overlapping sessions on one day.
+    /// Whether the two rules would ask for overlapping sessions.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
-        !self.weekdays.is_disjoint(&other.weekdays)
-            && self.opens < other.closes
-            && other.opens < self.closes
+        // Sunday night's session reaches into the next week's Monday.
+        let weeks = [-7 * DAY_MINUTES, 0, 7 * DAY_MINUTES];
+        self.windows().any(|(opens, closes)| {
+            other.windows().any(|(from, until)| {
+                let mut weeks = weeks.iter();
+                weeks.any(|week| opens < until + week && from + week < closes)
+            })
+        })
+    }
+
+    /// The opening and closing of each session, in minutes since Monday's midnight.
+    fn windows(&self) -> impl Iterator<Item = (i32, i32)> {
+        let closes = self.closes.minutes() + i32::from(self.overnight) * DAY_MINUTES;
+        self.weekdays.iter().map(move |weekday| {
+            let midnight = *weekday as i32 * DAY_MINUTES;
+            (midnight + self.opens.minutes(), midnight + closes)
+        })
     }
 }

@@ -481,7 +481,11 @@ fn new_primary_plan(
     context: &Context<'_>,
     id: &SessionId,
 ) -> Result<Plan, Rejection> {
-    let session = planned(state, id)?;
+    let due = calendar::due_session(state, context.now).filter(|due| due.id == *id);
+    let session = match due {
+        Some(due) if state.calendar.is_continuous(id) => due,
+        Some(_) | None => planned(state, id)?,
+    };
     if session.centre != *primary(state)? {
         return Err(Rejection::CentreNotServing {
             serving: session.centre,

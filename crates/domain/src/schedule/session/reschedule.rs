@@ -6,7 +6,7 @@
 use super::{Phase, Plan};
 use crate::primitives::id::CentreName;
 use crate::primitives::time::UnixMs;
-use crate::schedule::calendar::{Calendar, Session};
+use crate::schedule::calendar::{Calendar, Purpose, Session};
 use crate::state::State;
 
 /// Brings the plans in line with `calendar`, which is about to replace the state's.
@@ -100,6 +100,9 @@ impl TimetableChange<'_> {
     }
 
     fn for_open(&self, plan: &Plan) -> Result<Option<PlanUpdate>, String> {
+        if let Some(new) = self.continuous(plan) {
+            return Ok((new != plan.session).then(|| PlanUpdate::Continue(Box::new(new))));
+        }
         let [old, new] = self.versions(plan);
         let new = match new {
             Some(new) => new,
@@ -124,17 +127,46 @@ impl TimetableChange<'_> {
             return Err(format!(
                 "it is already open, so it cannot open at {}; keep today's opening time with a \
                  [[day]] entry, or set the timetable after that time",
-                new.opens
+                self.calendar.zone.format(new.opens)
             ));
         }
         Ok((new != plan.session).then(|| PlanUpdate::Continue(Box::new(new))))
+    }
+
+    /// How an open business session goes on under an always-open timetable. Adding or removing
+    /// other sessions can change a continuous session's id, but must not log anybody out.
+    fn continuous(&self, plan: &Plan) -> Option<Session> {
+        let (open, calendar, now) = (&plan.session, self.calendar, self.now);
+        let is_business = plan.boundary.is_none() && open.purpose == Purpose::Business;
+        if !calendar.always_open || !is_business || open.closes <= now {
+            return None;
+        }
+        let was_continuous = self.state.calendar.is_continuous(&open.id);
+        // After a drill that finished early, it is open before its planned time.
+        let same = calendar.session(&open.id, &self.primary);
+        if let Some(same) = same.filter(|same| was_continuous && same.closes > now) {
+            return calendar.started_at(same, open.opens);
+        }
+        let current = calendar.session_at(now, &self.primary)?;
+        if calendar.is_continuous(&current.id) {
+            return calendar.started_at(current, now);
+        }
+        // A listed session has begun.
+        was_continuous.then(|| Session {
+            closes: now,
+            ..open.clone()
+        })
     }
 
     /// The session that takes the place of an open one under another id, as a `[[day]]` entry does
     /// for a weekly rule's.
     fn successor(&self, plan: &Plan) -> Option<Session> {
         plan.boundary.is_none().then_some(())?;
-        let sessions = self.calendar.sessions_on(plan.session.day, &self.primary);
+        let mut sessions = self.calendar.sessions_on(plan.session.day, &self.primary);
+        // Only these calendars have sessions that outlast their day.
+        if self.state.calendar.needs_rules_v3() || self.calendar.needs_rules_v3() {
+            sessions.extend(self.calendar.session_at(self.now, &self.primary));
+        }
         sessions.into_iter().rfind(|session| {
             session.centre == self.primary
                 && session.opens <= self.now
@@ -151,7 +183,10 @@ impl TimetableChange<'_> {
         };
         let same_times = |other: &Session| (other.opens, other.closes) == (new.opens, new.closes);
         let ran_to_its_end = plan.closed_at >= Some(plan.session.closes);
-        if new.closes <= self.now || old.as_ref().is_some_and(same_times) {
+        if self.calendar.is_continuous(&new.id) && plan.boundary.is_none() {
+            let reopens = new.closes > self.now && (ran_to_its_end || self.calendar.reopen);
+            Ok(reopens.then_some(PlanUpdate::Reopen))
+        } else if new.closes <= self.now || old.as_ref().is_some_and(same_times) {
             Ok(None)
         } else if plan.boundary.is_none() && ran_to_its_end {
             Ok(Some(PlanUpdate::Reopen))
