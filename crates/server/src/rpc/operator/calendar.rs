@@ -1,6 +1,6 @@
 //! `CalendarService`: reads, validates and sets the timetable and holidays.
 
-use domain::schedule::calendar::{self, Calendar, SessionChange, Severity, Timetable, Which};
+use domain::schedule::calendar::{self, Calendar, SessionChange, Severity, Timetable, Which, Zone};
 use domain::{State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::calendar_service_server::CalendarService;
@@ -85,9 +85,10 @@ async fn get(
     let state = edge.router().view_main(&ask).await.state;
     let now = edge.now(&state);
     let calendar = state.calendar();
-    let day = state.header().business_day;
+    let day = calendar.business_day(state.header().business_day, now);
     Ok(operator::GetCalendarResponse {
-        zone: domain::primitives::time::ZONE.to_owned(),
+        zone: calendar.zone.name().to_owned(),
+        always_open: calendar.always_open,
         holidays: calendar.holidays.iter().map(ToString::to_string).collect(),
         timetable_toml: calendar.timetable_file(),
         sessions: sessions(edge, calendar, &state, now),
@@ -102,6 +103,14 @@ async fn get(
 /// The calendar with another timetable; the holidays stay.
 fn read(state: &State, text: &str) -> Result<Calendar, Vec<calendar::Problem>> {
     let timetable = Timetable::parse(text)?;
+    // Leaving the key out must not move a cluster to the default zone.
+    let zone = state.calendar().zone.name();
+    if timetable.zone.is_none() && zone != Zone::default().name() {
+        return Err(vec![calendar::Problem {
+            at: "the file".to_owned(),
+            what: format!("zone: is missing; add zone = \"{zone}\" as the first line"),
+        }]);
+    }
     Ok(Calendar::new(timetable, state.calendar().holidays.clone()))
 }
 
@@ -110,13 +119,15 @@ fn asked(
     state: &State,
     asked: &operator::SetTimetableRequest,
 ) -> Result<Calendar, Vec<calendar::Problem>> {
-    let stays = asked.holidays.is_some() || asked.centre_move.is_some();
+    let stays = asked.holidays.is_some() || asked.centre_move.is_some() || asked.reopen;
     let mut calendar = match asked.timetable_toml.as_str() {
         "" if stays => Ok(state.calendar().clone()),
         text => read(state, text),
     };
     if let Some(text) = &asked.holidays {
-        match (calendar::parse_holidays(text), &mut calendar) {
+        let zone = &calendar.as_ref().unwrap_or(state.calendar()).zone;
+        let holidays = calendar::parse_holidays_in(text, zone);
+        match (holidays, &mut calendar) {
             (Ok(holidays), Ok(calendar)) => calendar.holidays = holidays,
             (Ok(_), Err(_)) => {}
             (Err(problems), found) => {
@@ -187,11 +198,15 @@ async fn set(
     })?;
     let now = edge.now(&state);
     let calendar = moved(&state, calendar, ask.body.centre_move.as_ref(), now)?;
-    let command = domain::Command::SetCalendar(Box::new(calendar.clone()));
+    let command = domain::Command::SetCalendar(Box::new(Calendar {
+        reopen: ask.body.reopen,
+        ..calendar.clone()
+    }));
     let validity = WriteMode::from_flag(ask.body.dry_run);
     edge.propose_or_validate(&ask, &line, (Some(key), validity), command)
         .await?;
     Ok(operator::SetTimetableResponse {
+        zone: calendar.zone.name().to_owned(),
         changes: changes(edge, &calendar, &state, now),
         sessions: sessions(edge, &calendar, &line.state(), now),
         holidays: calendar.holidays.iter().map(ToString::to_string).collect(),

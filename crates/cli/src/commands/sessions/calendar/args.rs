@@ -58,11 +58,14 @@ pub struct Show {
 #[derive(Debug, Clone, Args)]
 pub struct Set {
     /// The timetable file. Without it, the timetable is unchanged.
-    #[arg(required_unless_present = "holidays")]
+    #[arg(required_unless_present_any = ["holidays", "reopen"])]
     pub timetable: Option<PathBuf>,
     /// The holidays file: one date a line, or iCalendar. Without it, the holidays stay as they are.
     #[arg(long, value_name = "FILE")]
     pub holidays: Option<PathBuf>,
+    /// Reopen an always-open service after `session close`.
+    #[arg(long)]
+    pub reopen: bool,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]

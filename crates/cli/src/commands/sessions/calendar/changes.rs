@@ -38,10 +38,13 @@ impl SessionSlot {
     }
 
     fn text(&self) -> String {
-        // Both are of the form `2023-06-10 18:00:00+08:00`, on the same day.
+        // Both are of the form `2023-06-10 18:00:00+08:00`, unless the session has no end.
         let opens = self.opens.get(..16).unwrap_or(&self.opens);
-        let closes = self.closes.get(11..16).unwrap_or(&self.closes);
-        format!("{opens}-{closes} at {}", self.centre)
+        let closes = self.closes.get(..16).unwrap_or(&self.closes);
+        match opens.get(..11).and_then(|day| closes.strip_prefix(day)) {
+            Some(time) => format!("{opens}-{time} at {}", self.centre),
+            None => format!("{opens} to {closes} at {}", self.centre),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use domain::schedule::calendar::{Timetable, parse_holidays};
+use domain::schedule::calendar::{Timetable, parse_holidays_in};
 use proto::operator::v1::{
     CentreMove, GetCalendarRequest, LintCalendarRequest, Session, SetTimetableRequest, Verdict,
 };
@@ -14,8 +14,7 @@ use crate::args::{Change, Connection};
 use crate::commands::cluster::format::counted;
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, told};
-use crate::render::wire;
-use crate::render::{Output, Table};
+use crate::render::{Output, Table, local_time, wire};
 
 pub mod args;
 mod changes;
@@ -180,6 +179,9 @@ fn moment(at: Option<&prost_types::Timestamp>) -> String {
     let Some(at) = at else {
         return "-".to_owned();
     };
+    if wire::unix_ms(Some(at)) >= domain::UnixMs::NEVER {
+        return wire::local(Some(at));
+    }
     let minutes = wire::unix_ms(Some(at)).0 / 60_000;
     format!(
         "{} ({:02}:{:02}Z)",
@@ -218,6 +220,7 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     }
     let document = serde_json::json!({
         "zone": calendar.zone,
+        "always_open": calendar.always_open,
         "business_day": calendar.business_day,
         "next_business_day": calendar.next_business_day,
         "holidays": calendar.holidays,
@@ -227,6 +230,13 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     output.data(&document, || {
         if flags.timetable {
             return timetable_or_template(&calendar.timetable_toml).to_owned();
+        }
+        if calendar.always_open {
+            let (day, zone) = (&calendar.business_day, &calendar.zone);
+            return format!(
+                "always open; today is {day} ({zone})\n{}",
+                table(&sessions).text()
+            );
         }
         format!(
             "business day {}, next {} ({}; {} holidays loaded)\n{}",
@@ -256,8 +266,12 @@ fn problems(flags: &Set, timetable: Option<&str>, holidays: Option<&str>) -> Vec
             .map(|problem| format!("{}: {problem}", path.display()))
             .collect::<Vec<String>>()
     };
-    let timetable = timetable.and_then(|text| Timetable::parse(text).err());
-    let holidays = holidays.and_then(|text| parse_holidays(text).err());
+    let (zone, timetable) = match timetable.map(Timetable::parse).transpose() {
+        Ok(timetable) => (timetable.and_then(|timetable| timetable.zone), None),
+        Err(problems) => (None, Some(problems)),
+    };
+    let zone = zone.unwrap_or_else(local_time::zone);
+    let holidays = holidays.and_then(|text| parse_holidays_in(text, &zone).err());
     [(&flags.timetable, timetable), (&flags.holidays, holidays)]
         .into_iter()
         .flat_map(|(path, problems)| told(path, problems.unwrap_or_default()))
@@ -267,6 +281,8 @@ fn problems(flags: &Set, timetable: Option<&str>, holidays: Option<&str>) -> Vec
 async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let timetable = flags.timetable.as_deref().map(read).transpose()?;
     let holidays = flags.holidays.as_deref().map(read).transpose()?;
+    // Connecting finds the zone in which the holidays are read. A bad file is reported first.
+    let node = Operator::connect(&flags.connection).await;
     let problems = problems(flags, timetable.as_deref(), holidays.as_deref());
     if !problems.is_empty() {
         return Err(Failure::pre_check(format!(
@@ -278,9 +294,10 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let message = SetTimetableRequest {
         timetable_toml: timetable.unwrap_or_default(),
         holidays,
+        reopen: flags.reopen,
         ..SetTimetableRequest::default()
     };
-    submit(&flags.connection, &flags.change, message, output).await
+    submit(&node?, &flags.change, message, output).await
 }
 
 async fn move_sessions(flags: &Move, output: Output) -> Result<(), Failure> {
@@ -291,17 +308,17 @@ async fn move_sessions(flags: &Move, output: Output) -> Result<(), Failure> {
         }),
         ..SetTimetableRequest::default()
     };
-    submit(&flags.connection, &flags.change, message, output).await
+    let node = Operator::connect(&flags.connection).await?;
+    submit(&node, &flags.change, message, output).await
 }
 
 /// Asks for the change, and shows the sessions as they are with it.
 async fn submit(
-    connection: &Connection,
+    node: &Operator,
     change: &Change,
     message: SetTimetableRequest,
     output: Output,
 ) -> Result<(), Failure> {
-    let node = Operator::connect(connection).await?;
     let id = node.request_id(change);
     let message = SetTimetableRequest {
         request_id: id.to_string(),
@@ -310,6 +327,7 @@ async fn submit(
     };
     let ask = |request| async { node.calendar().set_timetable(request).await };
     let answer = node.change(id, change, message, ask).await?;
+    local_time::set_zone(&answer.zone);
     let sessions = rows(&answer.sessions);
     let changes = ChangeList::new(&answer.changes);
     let document = serde_json::json!({
