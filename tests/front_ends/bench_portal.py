@@ -171,7 +171,7 @@ def main() -> None:
             f"use at least 5 rounds, 1 to --logins clients, and at most {ACCOUNTS_MAX} logins in all"
         )
 
-    with running_cluster(seconds_needed=120 + accounts // 5) as cluster:
+    with running_cluster() as cluster:
         portal = start_portal(cluster)
         print(f"setting up 2FA for {accounts} accounts", file=sys.stderr)
         people = cluster.add_people(accounts, account.CHANNEL_AUTHENTICATOR)

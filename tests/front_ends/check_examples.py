@@ -172,7 +172,7 @@ def stops_when_the_line_has_changed(example: Example) -> None:
 
 def main() -> None:
     built = Path(sys.argv[1])
-    with running_cluster(seconds_needed=120) as cluster:
+    with running_cluster() as cluster:
         people = cluster.add_people(2, account.CHANNEL_EMAIL)
         runs = [
             ([sys.executable, str(built / "python/login.py")], "east", "west"),

@@ -208,13 +208,8 @@ class Cluster:
 
 
 @contextmanager
-def running_cluster(seconds_needed: int) -> Iterator[Cluster]:
+def running_cluster() -> Iterator[Cluster]:
     """Starts a cluster. Its folder is kept if the block raises."""
-    # `init --always-open` closes for the minute before midnight in Hong Kong.
-    to_midnight = -(time.time() + 8 * 3600) % 86400
-    if to_midnight < seconds_needed + 60:
-        print(f"waiting {to_midnight:.0f} s for the next day's session", file=sys.stderr)
-        time.sleep(to_midnight)
     cluster = Cluster(Path(tempfile.mkdtemp(prefix="tidemark-")))
     try:
         # Without a handler, SIGTERM would leave the servers running.

@@ -31,7 +31,7 @@ pub(super) struct DrillContext {
     pub(super) connections: Connections,
     pub(super) clock: Clock,
     pub(super) timetable_toml: String,
-    timetable: Timetable,
+    pub(super) timetable: Timetable,
 }
 
 impl DrillContext {

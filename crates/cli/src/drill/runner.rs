@@ -69,8 +69,9 @@ impl<'a> DrillRunner<'a> {
     }
 
     async fn run_step(&mut self, part: usize, step: &Step) -> Result<StepRow, Failure> {
+        let zone = self.context.timetable.zone.clone().unwrap_or_default();
         if let Some(at) = step.at {
-            self.context.clock.until(at.0).await?;
+            self.context.clock.until(at.in_zone(&zone)).await?;
             self.stalled = false;
         }
         let at = self.context.clock.now().await?;
@@ -92,7 +93,7 @@ impl<'a> DrillRunner<'a> {
         Ok(StepRow {
             part,
             title: step.title.clone(),
-            at: at.to_string(),
+            at: zone.format(at),
             result,
             took_ms: millis(began.elapsed()),
             told,

@@ -23,7 +23,7 @@ use crate::operator::approval::{LinePosition, Signer};
 use crate::profile::{Identity, Profile};
 use crate::render::Output;
 use crate::render::refusal::{self, Asked};
-use crate::render::wire;
+use crate::render::{local_time, wire};
 
 /// How long a node may take to respond to the first status request.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -269,6 +269,7 @@ impl Operator {
         let answer = tokio::time::timeout(PROBE_TIMEOUT, client.get_status(request)).await;
         let answer = answer.map_err(|_| Status::deadline_exceeded("no response in time"))?;
         let status = answer?.into_inner();
+        local_time::set_zone(&status.time_zone);
         if status.simulated_clock {
             self.ids
                 .set_cluster_time(wire::unix_ms(status.clock_time.as_ref()).0);

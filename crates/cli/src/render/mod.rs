@@ -13,6 +13,7 @@ use crate::exit::Failure;
 use crate::logging;
 
 pub mod evidence;
+pub mod local_time;
 pub(crate) mod progress;
 pub mod refusal;
 pub mod stdout;

@@ -28,7 +28,10 @@ pub(crate) fn unix_ms(at: Option<&prost_types::Timestamp>) -> UnixMs {
 
 /// Formats a timestamp in local time. A missing one is a dash.
 pub(crate) fn local(at: Option<&prost_types::Timestamp>) -> String {
-    at.map_or_else(|| "-".to_owned(), |at| unix_ms(Some(at)).to_string())
+    at.map_or_else(
+        || "-".to_owned(),
+        |at| super::local_time::format(unix_ms(Some(at))),
+    )
 }
 
 /// Formats a log id as `term-node-index`.

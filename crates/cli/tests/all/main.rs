@@ -40,6 +40,7 @@ mod reference;
 mod refusals;
 mod rollback;
 mod sizes;
+mod time_zone;
 mod true_status;
 mod unix;
 mod verbs;

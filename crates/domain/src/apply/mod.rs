@@ -150,7 +150,9 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         state.erase_some();
         effect
     };
-    state.outbox.stamp(at, state.header.clock);
+    state
+        .outbox
+        .stamp(at, state.header.clock, &state.calendar.zone);
     state.header.applied = at;
     let audit = record(state, &context, effect.result.clone(), effect.events);
     let outcome = Outcome {

@@ -265,7 +265,7 @@ pub enum Rejection {
     EnrolmentClosed {
         /// The session.
         session: SessionId,
-        /// That day, in Hong Kong; it counted still.
+        /// That local day; it counted still.
         last: Day,
     },
     /// The front end does not serve the portal.

@@ -322,6 +322,7 @@ fn advance(state: &mut State, context: &Context<'_>, to: UnixMs, offset_ms: Opti
     if let Some(offset_ms) = offset_ms {
         state.header.clock_offset_ms = offset_ms;
     }
+    let to = state.calendar.zone.format(to);
     Effect::done(Answer::ClockAdvanced, event.detail(format!("to {to}")))
 }
 

@@ -9,6 +9,7 @@
 )]
 
 mod account_life;
+mod always_open;
 mod approval;
 mod backup;
 mod calendar_files;
@@ -44,6 +45,7 @@ mod rules_version;
 mod script;
 mod standards;
 mod taken;
+mod time_zone;
 mod timetable;
 mod unplanned;
 mod world;

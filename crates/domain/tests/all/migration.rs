@@ -145,7 +145,10 @@ fn go_live_without_approval_switches_nothing_r1() {
     world.close("S1", SATURDAY_2000);
     monday(&mut world);
     assert!(issued(&world.login("AU1", CARD, "friday")));
-    let date = world.state.migration().unapproved(world.now);
+    let date = world
+        .state
+        .migration()
+        .unapproved(world.now, &Default::default());
     assert_eq!(date, Some(day("2023-06-12")));
     // An approval that comes late does not switch in the middle of a day.
     let late = say(&mut world, "ann", &approve("2023-06-12"));
@@ -173,10 +176,25 @@ purpose = "drill"
     both(&mut world, approve("2023-06-11"));
     let start = local("2023-06-11 00:00");
     let before = UnixMs(start.0 - 1);
-    assert_eq!(world.state.migration().off(Method::Smartcard, before), None);
-    let at = world.state.migration().off(Method::Smartcard, start);
+    assert_eq!(
+        world
+            .state
+            .migration()
+            .off(Method::Smartcard, before, &Default::default()),
+        None
+    );
+    let at = world
+        .state
+        .migration()
+        .off(Method::Smartcard, start, &Default::default());
     assert_eq!(at, Some(off(Method::Smartcard, Some(start), None)));
-    assert_eq!(world.state.migration().off(Method::Otp, start), None);
+    assert_eq!(
+        world
+            .state
+            .migration()
+            .off(Method::Otp, start, &Default::default()),
+        None
+    );
     // A firm's or a person's method can go off while a login is under way.
     both(&mut world, Change::Withdraw);
     let calendar = Calendar::new(Timetable::parse(timetable).unwrap(), BTreeSet::new());

@@ -113,11 +113,14 @@ pub(super) async fn list(v: Visit) -> Reply {
 fn default_start(now_ms: u64) -> String {
     let now = i64::try_from(now_ms).ok();
     let now = now.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    let today = now.unwrap_or_default().to_zoned(format::hong_kong()).date();
+    let today = now
+        .unwrap_or_default()
+        .to_zoned(crate::web::zone::current())
+        .date();
     today.saturating_sub(DEFAULT_DAYS.days()).to_string()
 }
 
-/// The start of the day `days_later` after a date, in Hong Kong.
+/// The start of the day `days_later` after a date, in the cluster's time zone.
 fn midnight(date: &str, days_later: i32) -> Option<prost_types::Timestamp> {
     let date = date
         .trim()
@@ -126,7 +129,7 @@ fn midnight(date: &str, days_later: i32) -> Option<prost_types::Timestamp> {
         .checked_add(days_later.days())
         .ok()?;
     let seconds = date
-        .to_zoned(format::hong_kong())
+        .to_zoned(crate::web::zone::current())
         .ok()?
         .timestamp()
         .as_second();

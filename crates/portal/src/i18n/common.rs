@@ -10,6 +10,7 @@ crate::texts! {
         section_navigation: "Sections", "功能選單";
         log_out: "Log out", "登出";
         support: "For help, contact", "如需協助，請聯絡";
+        time_zone: "Time zone:", "時區：";
         times_note: "All times are Hong Kong time.", "所有時間均為香港時間。";
         banner_title: "Session at the secondary data centre.", "現正使用後備數據中心。";
         banner: "Changes made now, including passwords and 2FA set-up, will not be carried forward to the next business day.", "現時所作的更改（包括密碼及雙重認證設定）不會保留至下一個營業日。";

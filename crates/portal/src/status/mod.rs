@@ -23,7 +23,7 @@ use self::view::Overview;
 use crate::config::{Brand, StatusConfig};
 use crate::i18n::{Language, StatusTexts};
 use crate::listener::{self, ClientKey, Transport};
-use crate::web::{Assets, Layout, format, secure_headers};
+use crate::web::{Assets, Layout, format, secure_headers, zone};
 
 const REFRESH_SECONDS: u16 = 10;
 
@@ -110,13 +110,17 @@ async fn show(
     let options = Options::from_request(&query.unwrap_or_default(), &headers);
     let t = StatusTexts::get(options.language);
     let refusal = |status, title, text| (status, Refusal { title, text }.render());
+    let mut time_zone = String::new();
     let (status, body) = match Box::pin(Snapshot::fetch(&page.nodes, &key.0)).await {
         Ok(Some(snapshot)) => {
             let toggled = Options {
                 refresh: !options.refresh,
                 ..options
             };
-            let overview = Overview::new(t, &snapshot, options.refresh, toggled.url());
+            time_zone.push_str(zone::name(&snapshot.status.time_zone));
+            let overview = zone::sync_scope(&time_zone, || {
+                Overview::new(t, &snapshot, options.refresh, toggled.url())
+            });
             (StatusCode::OK, overview.render())
         }
         Ok(None) => refusal(StatusCode::FORBIDDEN, t.denied_title, t.denied),
@@ -133,6 +137,7 @@ async fn show(
         let mut layout = Layout::new(&page.assets, options.language, t.title, &body);
         layout.subtitle = t.area;
         layout.with_script = false;
+        layout.time_zone = &time_zone;
         let language = options.language.other();
         layout.other_language_url = Options {
             language,

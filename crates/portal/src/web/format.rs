@@ -1,6 +1,5 @@
 //! Formatting of times, names and URLs for pages.
 
-use jiff::tz::{Offset, TimeZone};
 use proto::account::v1::{Channel, Method};
 
 use crate::i18n::CommonTexts;
@@ -8,10 +7,8 @@ use crate::i18n::CommonTexts;
 /// Stands in for a missing value.
 pub(crate) const NONE: &str = "–";
 
-/// Hong Kong has no daylight saving time.
-pub(crate) fn hong_kong() -> TimeZone {
-    TimeZone::fixed(Offset::constant(8))
-}
+/// The closing time of a session without an end: the start of the year 9000.
+const NEVER_SECONDS: i64 = 221_845_392_000;
 
 /// Formats a time to the minute, in a form that suits both languages.
 pub(crate) fn time(at: Option<prost_types::Timestamp>) -> String {
@@ -19,8 +16,12 @@ pub(crate) fn time(at: Option<prost_types::Timestamp>) -> String {
 }
 
 pub(crate) fn time_as(pattern: &str, at: Option<prost_types::Timestamp>) -> String {
+    let at = at.filter(|at| at.seconds < NEVER_SECONDS);
     match at.and_then(|at| jiff::Timestamp::from_second(at.seconds).ok()) {
-        Some(at) => at.to_zoned(hong_kong()).strftime(pattern).to_string(),
+        Some(at) => at
+            .to_zoned(super::zone::current())
+            .strftime(pattern)
+            .to_string(),
         None => NONE.to_owned(),
     }
 }

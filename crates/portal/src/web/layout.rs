@@ -91,6 +91,8 @@ pub struct Layout<'a> {
     pub on_branch: bool,
     /// The support contact in the footer.
     pub support: &'a str,
+    /// The IANA name of the time zone that the footer names; none if empty.
+    pub time_zone: &'a str,
     /// Loads the script that enhances forms.
     pub with_script: bool,
     pub(super) narrow: bool,
@@ -115,6 +117,7 @@ impl<'a> Layout<'a> {
             other_language_url: format!("?lang={}", language.other().tag()),
             on_branch: false,
             support: "",
+            time_zone: "",
             with_script: true,
             narrow: false,
             notice: None,

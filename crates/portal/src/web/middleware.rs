@@ -79,13 +79,15 @@ pub(crate) async fn handle_page(
     };
     parts.extensions.insert(visit.clone());
     let request = Request::from_parts(parts, Body::from(form));
-    let handler = Box::pin(async move {
+    let info = Box::pin(site.config.cluster.info()).await;
+    let zone = info.as_ref().map_or("", |info| info.time_zone.as_str());
+    let handler = Box::pin(super::zone::scope(zone, async move {
         let mut response = next.run(request).await;
         if let Some(failure) = response.extensions_mut().remove::<Failure>() {
             response = report(&visit, &failure).await;
         }
         with_cookies(&visit, response)
-    });
+    }));
     match key {
         Some(key) => site.duplicates.run_once(key, handler).await,
         None => handler.await,

@@ -14,6 +14,7 @@ mod middleware;
 mod session;
 mod site;
 mod visit;
+pub(crate) mod zone;
 
 pub use assets::Assets;
 pub(crate) use cookies::{CookieJar, unix_seconds};

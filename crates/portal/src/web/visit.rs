@@ -194,6 +194,7 @@ impl Visit {
         let mut layout = Layout::new(&context.site.assets, context.language, title, body);
         layout.subtitle = context.area.pick(texts.area_users, texts.area_admins);
         layout.home = self.home();
+        layout.time_zone = info.map_or("", |info| super::zone::name(&info.time_zone));
         layout.narrow = width == Width::Narrow;
         layout.support = context.language.text(support);
         layout.notice = context.flash.as_ref().map(|flash| &flash.notice);

@@ -58,13 +58,16 @@ pub(crate) fn session(
     } else {
         operator::CentreRole::Secondary
     };
+    // Only its plan knows when a continuous session really started.
+    let started = plan.filter(|_| state.calendar().is_continuous(&of.id));
+    let started = started.map_or(of, |plan| &plan.session);
     operator::Session {
         session: of.id.to_string(),
         centre: centre.to_string(),
         centre_role: role.into(),
-        open_time: Some(convert::time(of.opens)),
+        open_time: Some(convert::time(started.opens)),
         close_time: Some(convert::time(of.closes)),
-        business_day: of.day.to_string(),
+        business_day: started.day.to_string(),
         purpose: of.purpose.word().to_owned(),
         source: of.source.clone().unwrap_or_default(),
         stage: phase.map_or(operator::PlanStage::Unspecified, stage).into(),

@@ -221,7 +221,8 @@ impl Edge {
     /// The status of a refusal.
     #[must_use]
     pub fn status(&self, refusal: Refusal) -> Status {
-        status::of(refusal, &self.support())
+        let state = self.node().main().state();
+        status::in_zone(refusal, &self.support(), &state.calendar().zone)
     }
 
     /// The first checks of a write by a token holder: the request id, then `admit_token_holder`.

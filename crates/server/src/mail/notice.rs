@@ -9,6 +9,7 @@ use domain::audit;
 use domain::auth::factor::Method;
 use domain::directory::notice::{self, Kind};
 use domain::primitives::id::SessionId;
+use domain::schedule::calendar::Zone;
 use domain::{LineRef, UnixMs};
 
 /// A notice as it is mailed.
@@ -16,6 +17,7 @@ use domain::{LineRef, UnixMs};
 pub struct Notice {
     notice: notice::Notice,
     message_id: String,
+    zone: Zone,
 }
 
 /// English and Chinese.
@@ -32,7 +34,15 @@ impl Notice {
         Self {
             message_id: message_id(notice, line),
             notice: notice.clone(),
+            zone: Zone::default(),
         }
+    }
+
+    /// Shows its times in this zone.
+    #[must_use]
+    pub fn in_zone(self, zone: &Zone) -> Self {
+        let zone = zone.clone();
+        Self { zone, ..self }
     }
 
     pub(super) fn message_id(&self) -> &str {
@@ -62,7 +72,7 @@ impl Notice {
     }
 
     pub(super) fn text(&self, support: &Support) -> String {
-        let (english, chinese) = said(&self.notice.kind);
+        let (english, chinese) = said(&self.notice.kind, &self.zone);
         let (warning, warned) = match &self.notice.kind {
             Kind::NotCarriedForward { .. } | Kind::Reminder => both(
                 &format!("If you have any questions, contact {}.", support.english),
@@ -94,6 +104,7 @@ impl Notice {
         let notice::Notice {
             account, at, id, ..
         } = &self.notice;
+        let at = self.zone.format(*at);
         format!(
             "Account {account}, {at}\n{english}\n{warning}\nReference: {id}\n\n\
              帳戶 {account}，{at}\n{chinese}\n{warned}\n參考編號：{id}\n",
@@ -120,7 +131,7 @@ fn message_id(notice: &notice::Notice, line: &LineRef) -> String {
     format!("<notice.{}.{}@tidemark>", notice.id, super::line_tag(line))
 }
 
-fn said(kind: &Kind) -> Both {
+fn said(kind: &Kind, zone: &Zone) -> Both {
     match kind {
         Kind::Initiated => both(
             "Two-factor authentication was set up for your account. The code that confirmed the \
@@ -193,7 +204,7 @@ fn said(kind: &Kind) -> Both {
              Ask your administrator to unlock the password or reset the one-time passwords.",
             "由於登入失敗次數過多，你的密碼或一次性密碼已被鎖定。請聯絡管理員解鎖密碼或重設一次性密碼。",
         ),
-        Kind::NotCarriedForward { session, changes } => not_carried_forward(session, changes),
+        Kind::NotCarriedForward { session, changes } => not_carried_forward(session, changes, zone),
         Kind::Reminder => both(
             "You have not set up two-factor authentication yet. Request an activation code on the \
              login page to start.",
@@ -203,14 +214,18 @@ fn said(kind: &Kind) -> Both {
 }
 
 /// What a rollover forgot, one line a change, the earliest first.
-fn not_carried_forward(session: &SessionId, changes: &BTreeMap<audit::Kind, UnixMs>) -> Both {
+fn not_carried_forward(
+    session: &SessionId,
+    changes: &BTreeMap<audit::Kind, UnixMs>,
+    zone: &Zone,
+) -> Both {
     let mut changes: Vec<(UnixMs, audit::Kind)> =
         changes.iter().map(|(kind, at)| (*at, *kind)).collect();
     changes.sort_unstable();
     let (mut english, mut chinese) = (String::new(), String::new());
     for (at, kind) in &changes {
         let (what, zh) = changed(*kind);
-        let time = time_of_day(*at);
+        let time = zone.time_of(*at);
         english.push_str(&format!(
             "Your change at {time} in session {session} was not carried forward: {what}.\n"
         ));
@@ -223,11 +238,6 @@ fn not_carried_forward(session: &SessionId, changes: &BTreeMap<audit::Kind, Unix
     );
     chinese.push_str("請使用你原有的密碼；其他設定亦與該節之前相同。");
     (english, chinese)
-}
-
-/// `22:14`, in Hong Kong (R14).
-fn time_of_day(at: UnixMs) -> String {
-    at.to_string().get(11..16).unwrap_or_default().to_owned()
 }
 
 fn changed(kind: audit::Kind) -> (&'static str, &'static str) {

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use domain::schedule::calendar::{Calendar, Day, Problem, Timetable, parse_holidays};
+use domain::schedule::calendar::{Calendar, Day, Problem, Timetable, Zone, parse_holidays_in};
 use domain::{CentreName, NodeId, UnixMs};
 use server::config::input_file::InputFile;
 
@@ -13,14 +13,6 @@ use crate::bootstrap::{self, Plan, PlannedNode};
 use crate::exit::{Failure, file_failure};
 use crate::render::Output;
 
-/// The timetable of `--always-open`. A session cannot cross midnight.
-const ALWAYS_OPEN: &str = r#"
-[[weekly]]
-id = "day"
-weekdays = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"]
-opens = "00:00"
-closes = "23:59"
-"#;
 /// The distance between the ports of two nodes that share an address.
 const PORTS_A_NODE: u16 = 10;
 
@@ -78,13 +70,16 @@ pub struct Init {
     /// The initial timetable. People can log in only during its sessions.
     #[arg(long, value_name = "FILE")]
     pub timetable: Option<PathBuf>,
-    /// Start with a timetable for trials: a session every day, from 00:00 to 23:59 Hong Kong time.
+    /// Accept logins around the clock, except during the drills that you schedule.
     #[arg(long, conflicts_with = "timetable")]
     pub always_open: bool,
+    /// The time zone, such as Europe/London. Default: `Asia/Hong_Kong`. A timetable file names its own.
+    #[arg(long, value_name = "ZONE", conflicts_with = "timetable")]
+    pub time_zone: Option<Zone>,
     /// The initial holidays.
     #[arg(long, value_name = "FILE")]
     pub holidays: Option<PathBuf>,
-    /// Create a test cluster whose clock drills can advance, starting at this Hong Kong time, such
+    /// Create a test cluster whose clock drills can advance, starting at this local time, such
     /// as 2023-06-10T17:55. It can never be used in production.
     #[arg(long, value_name = "TIME")]
     pub simulated_clock: Option<jiff::civil::DateTime>,
@@ -139,6 +134,8 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
             "a cluster needs at least two operators, such as --operators alice,bob",
         ));
     }
+    let timetable = timetable(flags)?;
+    let zone = timetable.zone.clone().unwrap_or_default();
     Ok(Plan {
         title: flags.title.clone(),
         primary,
@@ -148,9 +145,12 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
         operators: parsed(&flags.operators)?,
         front_ends: parsed(&flags.front_ends)?,
         back_ends: parsed(&flags.back_ends)?,
-        calendar: Calendar::new(timetable(flags)?, holidays(flags.holidays.as_deref())?),
+        calendar: Calendar::new(timetable, holidays(flags.holidays.as_deref(), &zone)?),
         now: now()?,
-        simulated: flags.simulated_clock.map(moment).transpose()?,
+        simulated: flags
+            .simulated_clock
+            .map(|local| moment(local, &zone))
+            .transpose()?,
     })
 }
 
@@ -219,22 +219,24 @@ fn parsed<T: std::str::FromStr<Err: std::fmt::Display>>(
 fn timetable(flags: &Init) -> Result<Timetable, Failure> {
     match &flags.timetable {
         Some(path) => read_calendar_file(path, Timetable::parse),
-        None if flags.always_open => Timetable::parse(ALWAYS_OPEN)
-            .map_err(|_| Failure::internal("the built-in timetable is invalid")),
-        None => Ok(Timetable::default()),
+        None => Ok(Timetable {
+            zone: flags.time_zone.clone(),
+            always_open: flags.always_open,
+            ..Timetable::default()
+        }),
     }
 }
 
 /// Reads the holidays file, if there is one.
-pub(crate) fn holidays(path: Option<&Path>) -> Result<BTreeSet<Day>, Failure> {
+pub(crate) fn holidays(path: Option<&Path>, zone: &Zone) -> Result<BTreeSet<Day>, Failure> {
     path.map_or(Ok(BTreeSet::new()), |path| {
-        read_calendar_file(path, parse_holidays)
+        read_calendar_file(path, |text| parse_holidays_in(text, zone))
     })
 }
 
 fn read_calendar_file<T>(
     path: &Path,
-    parse: fn(&str) -> Result<T, Vec<Problem>>,
+    parse: impl Fn(&str) -> Result<T, Vec<Problem>>,
 ) -> Result<T, Failure> {
     let text = InputFile::Calendar
         .read_text(path)
@@ -254,11 +256,11 @@ pub(crate) fn now() -> Result<UnixMs, Failure> {
 }
 
 /// The moment of a local time, to the minute.
-pub(crate) fn moment(local: jiff::civil::DateTime) -> Result<UnixMs, Failure> {
+pub(crate) fn moment(local: jiff::civil::DateTime, zone: &Zone) -> Result<UnixMs, Failure> {
     let date = local.date();
     let time = format!("{:02}:{:02}", local.hour(), local.minute());
     Day::new(date.year(), date.month(), date.day())
-        .and_then(|day| day.at(time.parse().ok()?))
+        .and_then(|day| zone.at(day, time.parse().ok()?))
         .ok_or_else(|| Failure::usage("the simulated clock must begin after 1970"))
 }
 

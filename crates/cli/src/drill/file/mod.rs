@@ -6,7 +6,7 @@ pub mod action;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use domain::schedule::calendar::Day;
+use domain::schedule::calendar::{Day, Zone};
 use domain::{AccountId, CardNumber, ParticipantId, SessionId, UnixMs};
 use proto::account::v1::Portal;
 use serde::Deserialize;
@@ -161,6 +161,16 @@ pub enum Carry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(try_from = "String")]
 pub struct LocalTime(pub UnixMs);
+
+impl LocalTime {
+    /// The moment in the timetable's zone. The file is parsed before that zone is known.
+    pub(super) fn in_zone(self, zone: &Zone) -> UnixMs {
+        let local = Zone::default().local(self.0);
+        local
+            .and_then(|(day, time)| zone.at(day, time))
+            .unwrap_or(self.0)
+    }
+}
 
 impl TryFrom<String> for LocalTime {
     type Error = String;

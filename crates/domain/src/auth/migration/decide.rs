@@ -11,7 +11,7 @@ use crate::audit::{Event, Kind};
 use crate::auth::factor::Method;
 use crate::primitives::id::{ParticipantId, SessionId};
 use crate::primitives::time::UnixMs;
-use crate::schedule::calendar::{Day, Session};
+use crate::schedule::calendar::{Day, Session, Zone};
 use crate::schedule::session::REASON_BYTES_MAX;
 use crate::state::{Digested, State};
 use crate::topology::cluster;
@@ -27,7 +27,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     }
 }
 
-fn said(change: &Change, reason: &str) -> String {
+fn said(change: &Change, reason: &str, zone: &Zone) -> String {
     let what = match change {
         Change::Schedule { date } => format!("go-live on {date}"),
         Change::Approve { date, reference } => format!("go-live on {date} approved: {reference}"),
@@ -41,8 +41,8 @@ fn said(change: &Change, reason: &str) -> String {
             let how = match switch {
                 Switch::On => "on".to_owned(),
                 Switch::Off => "off".to_owned(),
-                Switch::OffFrom(at) => format!("off from {at}"),
-                Switch::OnFrom(at) => format!("on from {at}"),
+                Switch::OffFrom(at) => format!("off from {}", zone.format(*at)),
+                Switch::OnFrom(at) => format!("on from {}", zone.format(*at)),
             };
             format!("{method:?} of {whose} {how}")
         }
@@ -52,7 +52,8 @@ fn said(change: &Change, reason: &str) -> String {
 
 /// Notes what an operator says; carries it out with the last one that it takes.
 fn say(state: &mut State, context: &Context<'_>, change: &Change, reason: &str) -> Effect {
-    let mut event = Event::new(Kind::MigrationProposed).detail(said(change, reason));
+    let mut event =
+        Event::new(Kind::MigrationProposed).detail(said(change, reason, &state.calendar.zone));
     match change {
         Change::Switch {
             of: Subject::Participant(id),
@@ -101,7 +102,7 @@ fn say(state: &mut State, context: &Context<'_>, change: &Change, reason: &str) 
     carry_out(state, now, change);
     let act = approval::Act::Migration(change.clone()).digest();
     let mut done = Event::new(change.kind())
-        .detail(said(change, reason))
+        .detail(said(change, reason, &state.calendar.zone))
         .approved(act);
     if let Some(asked) = effect.events.first() {
         done.participant.clone_from(&asked.participant);
@@ -133,9 +134,9 @@ fn alike(state: &State, topic: &Topic, change: &Change, now: UnixMs) -> approval
 
 /// Whether the change can be made as things stand.
 fn judge(state: &State, now: UnixMs, change: &Change) -> Result<(), Rejection> {
-    let planned = state.migration.go_live.as_ref();
+    let (planned, zone) = (state.migration.go_live.as_ref(), &state.calendar.zone);
     match (change, planned) {
-        (Change::Schedule { date }, None) => to_come(*date, now),
+        (Change::Schedule { date }, None) => to_come(*date, now, zone),
         (Change::Schedule { .. }, Some(planned)) => {
             Err(Rejection::GoLiveScheduled { date: planned.date })
         }
@@ -143,12 +144,12 @@ fn judge(state: &State, now: UnixMs, change: &Change) -> Result<(), Rejection> {
             Err(Rejection::NoGoLive)
         }
         (Change::Approve { date, reference }, Some(planned)) => {
-            approvable(planned, *date, reference, now)
+            approvable(planned, *date, reference, now, zone)
         }
         (Change::Postpone { date }, Some(planned)) if planned.date == *date => {
             Err(Rejection::AlreadySo)
         }
-        (Change::Postpone { date }, Some(_)) => to_come(*date, now),
+        (Change::Postpone { date }, Some(_)) => to_come(*date, now, zone),
         (Change::Withdraw, Some(_)) => Ok(()),
         (Change::Switch { of, method, switch }, _) => {
             let kept = kept(state, of, *method)?;
@@ -161,8 +162,8 @@ fn judge(state: &State, now: UnixMs, change: &Change) -> Result<(), Rejection> {
 }
 
 /// A go-live begins at midnight: none is planned for a day that has begun.
-fn to_come(date: Day, now: UnixMs) -> Result<(), Rejection> {
-    if date.start().is_some_and(|start| now < start) {
+fn to_come(date: Day, now: UnixMs, zone: &Zone) -> Result<(), Rejection> {
+    if zone.start_of(date).is_some_and(|start| now < start) {
         return Ok(());
     }
     Err(bad(format!(
@@ -172,7 +173,13 @@ fn to_come(date: Day, now: UnixMs) -> Result<(), Rejection> {
 }
 
 /// An approval is of one date. One that comes late switches nothing in the middle of a day.
-fn approvable(planned: &GoLive, date: Day, reference: &str, now: UnixMs) -> Result<(), Rejection> {
+fn approvable(
+    planned: &GoLive,
+    date: Day,
+    reference: &str,
+    now: UnixMs,
+    zone: &Zone,
+) -> Result<(), Rejection> {
     if planned.date != date {
         return Err(Rejection::GoLiveScheduled { date: planned.date });
     }
@@ -183,7 +190,7 @@ fn approvable(planned: &GoLive, date: Day, reference: &str, now: UnixMs) -> Resu
     if planned.approval.as_deref() == Some(reference) {
         return Err(Rejection::AlreadySo);
     }
-    to_come(date, now)
+    to_come(date, now, zone)
 }
 
 /// The switch as it stands.
@@ -300,7 +307,9 @@ fn may_enrol(
         Enrolment::Enrolled => {
             let planned = planned(state, session).ok_or(Rejection::NoSuchSession)?;
             let last = planned.last_day_to_enrol();
-            let over = last.tomorrow().and_then(Day::start);
+            let over = last
+                .tomorrow()
+                .and_then(|day| state.calendar.zone.start_of(day));
             if over.is_some_and(|over| context.now < over) {
                 return Ok(());
             }

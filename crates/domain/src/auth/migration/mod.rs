@@ -19,7 +19,7 @@ use crate::directory::account::Account;
 use crate::primitives::id::{ParticipantId, SessionId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
-use crate::schedule::calendar::{Day, Session};
+use crate::schedule::calendar::{Day, Session, Zone};
 use crate::state::State;
 
 /// Most changes that wait for a second operator.
@@ -116,7 +116,7 @@ impl Methods {
 /// The day from whose 00:00 on smartcards are refused, if the regulator has approved it by then.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GoLive {
-    /// The day, in Hong Kong.
+    /// The day, in the cluster's time zone.
     pub date: Day,
     /// The regulator's reference; none as long as it has not approved this day.
     pub approval: Option<String>,
@@ -134,22 +134,24 @@ pub struct Migration {
 impl Migration {
     /// That the method is off for everybody at `now`, if it is.
     #[must_use]
-    pub fn off(&self, method: Method, now: UnixMs) -> Option<Rejection> {
+    pub fn off(&self, method: Method, now: UnixMs, zone: &Zone) -> Option<Rejection> {
         match method {
             Method::Otp => self.otp.off(method, now),
             Method::Smartcard => {
                 let go_live = self.go_live.as_ref()?;
                 go_live.approval.as_ref()?;
-                Switch::OffFrom(go_live.date.start()?).off(method, now)
+                Switch::OffFrom(zone.start_of(go_live.date)?).off(method, now)
             }
         }
     }
 
     /// The day that has begun without the regulator's approval, if one has: nothing was switched.
     #[must_use]
-    pub fn unapproved(&self, now: UnixMs) -> Option<Day> {
+    pub fn unapproved(&self, now: UnixMs, zone: &Zone) -> Option<Day> {
         let go_live = self.go_live.as_ref()?;
-        let begun = go_live.date.start().is_some_and(|start| start <= now);
+        let begun = zone
+            .start_of(go_live.date)
+            .is_some_and(|start| start <= now);
         (begun && go_live.approval.is_none()).then_some(go_live.date)
     }
 }
@@ -340,7 +342,7 @@ impl Command {
 /// # Errors
 /// `MethodOff`.
 pub fn admit(state: &State, method: Method, now: UnixMs) -> Result<(), Rejection> {
-    match state.migration().off(method, now) {
+    match state.migration().off(method, now, &state.calendar.zone) {
         Some(off) => Err(off),
         None => Ok(()),
     }

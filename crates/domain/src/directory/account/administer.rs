@@ -319,7 +319,7 @@ fn disable_method(
     let mut event = Event::of(Kind::MethodsSet, &account).by(by);
     event.method = Some(method);
     let when = match switch {
-        Switch::OffFrom(at) => format!(" from {at}"),
+        Switch::OffFrom(at) => format!(" from {}", state.calendar.zone.format(at)),
         Switch::Off | Switch::On | Switch::OnFrom(_) => String::new(),
     };
     let event = event.detail(format!("{method:?} off{when}: {reason}"));

@@ -19,6 +19,7 @@ use crate::primitives::digest::SetHash;
 use crate::primitives::id::{AccountId, SessionId};
 use crate::primitives::table::{Expires, Expiring, Record, Table};
 use crate::primitives::time::UnixMs;
+use crate::schedule::calendar::Zone;
 use crate::state::State;
 
 mod differences;
@@ -149,11 +150,11 @@ impl Kind {
         }
     }
 
-    /// Until when it is counted how often it was told: for an hour, a reminder until the day in
-    /// Hong Kong is over.
-    fn counted_until(&self, at: UnixMs) -> UnixMs {
+    /// Until when it is counted how often it was told: for an hour, a reminder until the local
+    /// day is over.
+    fn counted_until(&self, at: UnixMs, zone: &Zone) -> UnixMs {
         match self {
-            Self::Reminder => remind::day_ends(at),
+            Self::Reminder => remind::day_ends(at, zone),
             Self::Initiated
             | Self::PasswordChanged(_)
             | Self::ChannelReplaced
@@ -345,9 +346,9 @@ impl Outbox {
     }
 
     /// Puts what the entry has to tell, under the entry's name.
-    pub(crate) fn stamp(&mut self, entry: LogId, at: UnixMs) {
+    pub(crate) fn stamp(&mut self, entry: LogId, at: UnixMs, zone: &Zone) {
         for (part, due) in (0..).zip(std::mem::take(&mut self.due)) {
-            if !self.may_tell(&due, at) {
+            if !self.may_tell(&due, at, zone) {
                 self.counts.withheld = self.counts.withheld.saturating_add(1);
                 continue;
             }
@@ -367,12 +368,12 @@ impl Outbox {
     }
 
     /// Whether the account may be told this once more for now; it is counted if so.
-    fn may_tell(&mut self, due: &Due, at: UnixMs) -> bool {
+    fn may_tell(&mut self, due: &Due, at: UnixMs, zone: &Zone) -> bool {
         let key = (due.account.clone(), due.kind.name().to_owned());
         let mut told = self.told.get(&key, at).cloned().unwrap_or(NoticeHistory {
             account: key.0,
             kind: key.1,
-            until: due.kind.counted_until(at),
+            until: due.kind.counted_until(at, zone),
             count: 0,
         });
         told.count = told.count.saturating_add(1);

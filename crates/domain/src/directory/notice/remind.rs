@@ -13,7 +13,7 @@ use crate::directory::account::{Account, Stage};
 use crate::directory::participant;
 use crate::primitives::id::AccountId;
 use crate::primitives::time::UnixMs;
-use crate::schedule::calendar::Day;
+use crate::schedule::calendar::{Day, Zone};
 use crate::schedule::session::REASON_BYTES_MAX;
 use crate::state::State;
 use crate::topology::cluster;
@@ -26,9 +26,10 @@ pub const REMINDERS_ROOM: usize = NOTICES_MAX / 2;
 /// What a day is where its end cannot be told from the calendar.
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// When the day in Hong Kong is over.
-pub(super) fn day_ends(at: UnixMs) -> UnixMs {
-    let next = Day::of(at).and_then(Day::tomorrow).and_then(Day::start);
+/// When the local day is over.
+pub(super) fn day_ends(at: UnixMs, zone: &Zone) -> UnixMs {
+    let next = zone.day_of(at).and_then(Day::tomorrow);
+    let next = next.and_then(|day| zone.start_of(day));
     next.unwrap_or(at.plus(DAY_MS))
 }
 

@@ -249,14 +249,12 @@ fn end_plan(
     sealing: Sealing,
     latest: UnixMs,
 ) {
-    let business_follows = state.has_rules(rules::V2)
-        && (state.primary())
-            .and_then(|primary| state.calendar.business_after(&plan.session, &primary.name))
-            .is_some();
-    let day = if business_follows {
-        Some(plan.session.day)
-    } else {
-        state.calendar.next_business_day(plan.session.day)
+    let primary = state.primary().filter(|_| state.has_rules(rules::V2));
+    let follows =
+        primary.and_then(|primary| state.calendar.business_after(&plan.session, &primary.name));
+    let day = match follows {
+        Some(follows) => Some(follows.day.min(plan.session.day)),
+        None => state.calendar.next_business_day(plan.session.day),
     };
     let id = plan.session.id.clone();
     state.approvals.remove(&Act::Open(id.clone()));

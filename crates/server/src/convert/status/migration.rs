@@ -48,7 +48,7 @@ pub(super) fn enrolment_closed(session: &SessionId, last: Day) -> Shape {
     Shape::precondition(
         "ENROLMENT_CLOSED",
         format!(
-            "enrolment for {session} has closed: its last day in Hong Kong was {}",
+            "enrolment for {session} has closed: its last day was {}",
             last.long()
         ),
     )

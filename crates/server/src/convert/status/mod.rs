@@ -10,6 +10,7 @@ use consensus::replication::line;
 use domain::access::policy::Support;
 use domain::apply::outcome;
 use domain::primitives::id::{CentreName, NodeId, SessionId};
+use domain::schedule::calendar::Zone;
 use domain::{Outcome, Rejection, UnixMs};
 use tonic::Status;
 use tonic_types::{ErrorDetails, StatusExt};
@@ -286,6 +287,12 @@ pub fn answer(outcome: Outcome) -> Result<outcome::Answer, Refusal> {
 /// The status of a refusal. `support` is whom people ask.
 #[must_use]
 pub fn of(refusal: Refusal, support: &Support) -> Status {
+    in_zone(refusal, support, &Zone::default())
+}
+
+/// As [`of`], with the times in the message shown in this zone.
+#[must_use]
+pub fn in_zone(refusal: Refusal, support: &Support, zone: &Zone) -> Status {
     #[cfg(not(feature = "simulation"))]
     let reference = Uuid::new_v4();
     // The system's randomness would give one seed two traces.
@@ -294,7 +301,8 @@ pub fn of(refusal: Refusal, support: &Support) -> Status {
     if let Refusal::Internal(fault) = &refusal {
         tracing::error!(%reference, fault, "internal error in a request");
     }
-    let shape = shape::of(refusal);
+    let mut shape = shape::of(refusal);
+    shape.message = zone.localise(&shape.message);
     let mut details = ErrorDetails::new();
     let mut metadata = vec![
         ("reference".to_owned(), reference.to_string()),

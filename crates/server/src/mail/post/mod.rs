@@ -158,7 +158,9 @@ impl NoticeSender {
         // The line's own clock stops when a branch closes.
         let now = self.node.time().max(state.header().clock);
         for notice in progress.take_due(state.outbox(), room) {
-            let letter = Letter::Notice(Notice::of(notice, &line.reference()));
+            let letter = Letter::Notice(
+                Notice::of(notice, &line.reference()).in_zone(&state.calendar().zone),
+            );
             let about = About::of(state, notice.id.entry);
             let (outbox, to) = (self.outbox.clone(), notice.address.clone());
             let send = async move { outbox.send(&to, &letter, &about).await };

@@ -184,7 +184,9 @@ pub(super) async fn get(
     let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let migration = state.migration();
-    let live = migration.off(Method::Smartcard, now).is_some();
+    let live = migration
+        .off(Method::Smartcard, now, &state.calendar().zone)
+        .is_some();
     let go_live = migration.go_live.as_ref().map(|planned| admin::GoLive {
         date: planned.date.to_string(),
         approval: planned.approval.clone().unwrap_or_default(),

@@ -120,6 +120,7 @@ async fn landing_options(
     Ok(auth::ListLandingOptionsResponse {
         options,
         session: session_window(edge),
+        time_zone: state.calendar().zone.name().to_owned(),
         password_rules: Some(auth::PasswordRules {
             length_min: u32::try_from(min).unwrap_or_default(),
             length_max: u32::try_from(max).unwrap_or_default(),

@@ -85,12 +85,12 @@ pub struct List {
     pub line: String,
     #[command(flatten)]
     pub filter: Filter,
-    /// Only events at or after this Hong Kong time, such as `2023-06-10 18:00`.
-    #[arg(long, value_name = "TIME", value_parser = local)]
-    pub from: Option<domain::UnixMs>,
+    /// Only events at or after this local time, such as `2023-06-10 18:00`.
+    #[arg(long, value_name = "TIME")]
+    pub from: Option<crate::render::local_time::LocalTime>,
     /// Only events before this time.
-    #[arg(long, value_name = "TIME", value_parser = local)]
-    pub until: Option<domain::UnixMs>,
+    #[arg(long, value_name = "TIME")]
+    pub until: Option<crate::render::local_time::LocalTime>,
     /// The maximum number of events.
     #[arg(long, default_value_t = 1_000)]
     pub limit: usize,
@@ -117,12 +117,4 @@ pub struct Watch {
     pub count: Option<usize>,
     #[command(flatten)]
     pub connection: Connection,
-}
-
-/// Reads a local time.
-fn local(text: &str) -> Result<domain::UnixMs, String> {
-    let wrong = || format!("\"{text}\" is not a valid time; write it as 2023-06-10 18:00");
-    let (day, time) = text.split_once([' ', 'T']).ok_or_else(wrong)?;
-    let day: domain::schedule::calendar::Day = day.parse().map_err(|_| wrong())?;
-    day.at(time.parse().map_err(|_| wrong())?).ok_or_else(wrong)
 }

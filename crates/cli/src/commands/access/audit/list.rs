@@ -70,8 +70,8 @@ pub(super) const HEADINGS: [&str; 6] = ["ROW", "TIME", "WHAT", "BY", "ABOUT", "D
 pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let filter = AuditFilter {
-        from_time: flags.from.map(wire::timestamp),
-        until_time: flags.until.map(wire::timestamp),
+        from_time: flags.from.map(|at| at.resolve()),
+        until_time: flags.until.map(|at| at.resolve()),
         ..filter(&flags.filter)
     };
     let mut events = Vec::new();

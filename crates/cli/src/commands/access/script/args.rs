@@ -46,7 +46,7 @@ pub struct Grant {
     /// An operation that the script may run. Repeatable.
     #[arg(long = "act", value_enum, required = true)]
     pub acts: Vec<Act>,
-    /// The start of the grant in Hong Kong time, such as `2023-06-10 20:00`.
+    /// The start of the grant in the cluster's time zone, such as `2023-06-10 20:00`.
     #[arg(long, value_name = "TIME")]
     pub from: String,
     /// The end of the grant, at most 31 days ahead.

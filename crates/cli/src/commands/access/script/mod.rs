@@ -194,9 +194,9 @@ fn wanted(change: &Change) -> Result<String, Failure> {
 }
 
 async fn grant(flags: &args::Grant, output: Output) -> Result<(), Failure> {
-    let start_time = Some(moment(&flags.from)?);
-    let end_time = Some(moment(&flags.until)?);
+    let (from, until) = (moment(&flags.from)?, moment(&flags.until)?);
     let node = Operator::connect(&flags.connection).await?;
+    let (start_time, end_time) = (Some(from.resolve()), Some(until.resolve()));
     let entry = entry(&node, &flags.session).await?;
     crate::commands::sessions::session::show(&entry, output);
     let acts: BTreeSet<i32> = flags

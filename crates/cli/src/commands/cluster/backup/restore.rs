@@ -198,6 +198,7 @@ fn plan(
         }),
         timetable: None,
         always_open: false,
+        time_zone: Some(state.calendar().zone.clone()),
         holidays: None,
         simulated_clock: flags.simulated_clock,
     };

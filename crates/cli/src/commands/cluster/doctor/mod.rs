@@ -146,12 +146,17 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
     let current = answers()
         .min_by_key(|(_, status)| (!status.promoted_centre.is_empty(), is_stalled(status)));
     if let Some((node, status)) = current {
+        crate::render::local_time::set_zone(&status.time_zone);
         checks.extend(nodes::facts(&found, status));
         checks.extend(cluster::of_status(status));
         mail::add_delivery_checks(&mut checks, answers().map(|(_, status)| status));
         checks.extend(queries::of(connection, node, status).await);
         checks.push(queries::audit(&found).await);
         checks.push(audit_trails::check(&found).await);
+    }
+    let zone = crate::render::local_time::zone();
+    for check in &mut checks {
+        check.found = zone.localise(&check.found);
     }
     // The worst first; among equals the order stays, so that two runs can be compared by eye.
     checks.sort_by_key(|check| std::cmp::Reverse(check.level));

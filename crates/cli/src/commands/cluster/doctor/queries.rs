@@ -163,6 +163,9 @@ async fn calendar(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure> {
 fn holidays(calendar: &GetCalendarResponse, now: UnixMs) -> Check {
     const NAME: &str = "holidays";
     let next = "load the holidays: tidemark calendar set --holidays FILE";
+    if calendar.always_open {
+        return Check::ok(NAME, "not needed: the service is always open");
+    }
     let Some(last) = calendar.holidays.iter().max() else {
         return Check::problem(Level::Warning, NAME, "no holidays are loaded", next);
     };

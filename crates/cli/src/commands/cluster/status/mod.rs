@@ -226,7 +226,7 @@ fn session_line(status: &GetStatusResponse, session: &Session) -> String {
     let now = wire::unix_ms(status.clock_time.as_ref());
     let until = |word: &str, at: Option<&prost_types::Timestamp>| {
         let left = wire::unix_ms(at).since(now);
-        (left > 0).then(|| {
+        (left > 0 && wire::unix_ms(at) != domain::UnixMs::NEVER).then(|| {
             format!(
                 ", {word} in {}",
                 duration(left.div_ceil(60_000).saturating_mul(60_000))

@@ -72,7 +72,7 @@ pub struct Set {
     pub state: State,
     #[command(flatten)]
     pub whose: Whose,
-    /// When the change takes effect, in Hong Kong time: "2023-06-12 00:00". Default: now.
+    /// When the change takes effect, in the cluster's time zone: "2023-06-12 00:00". Default: now.
     #[arg(long, value_name = "TIME")]
     pub from: Option<String>,
     /// Apply only if the account still has this etag, from `account show --output json`.
@@ -107,7 +107,7 @@ pub enum GoLive {
 /// Flags of `method go-live schedule` and `postpone`.
 #[derive(Debug, Clone, Args)]
 pub struct OnDay {
-    /// The date in Hong Kong, such as 2023-06-12.
+    /// The date in the cluster's time zone, such as 2023-06-12.
     pub day: String,
     #[command(flatten)]
     pub connection: Connection,

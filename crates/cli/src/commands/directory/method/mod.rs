@@ -3,10 +3,9 @@
 
 pub mod args;
 
-use domain::UnixMs;
 use domain::access::approval::Act;
 use domain::auth::migration::{self, Subject};
-use domain::schedule::calendar::{Day, TimeOfDay};
+use domain::schedule::calendar::Day;
 use proto::account::v1 as account;
 use proto::admin::v1::{
     ApproveGoLiveRequest, DisableMethodRequest, GetMigrationRequest, PostponeGoLiveRequest,
@@ -21,6 +20,7 @@ use crate::commands::directory::method::args::{
 };
 use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
+use crate::render::local_time::LocalTime;
 use crate::render::wire;
 use crate::render::{Output, Table};
 
@@ -148,20 +148,8 @@ fn day(text: &str) -> Result<Day, Failure> {
 }
 
 /// A local time, `2023-06-12 00:00`.
-pub(crate) fn moment(text: &str) -> Result<prost_types::Timestamp, Failure> {
-    let wrong = || {
-        Failure::usage(format!(
-            "\"{text}\" is not a valid time; write it as 2023-06-12 00:00"
-        ))
-    };
-    let (date, time) = text.split_once([' ', 'T']).ok_or_else(wrong)?;
-    let date: Day = date.parse().map_err(|_| wrong())?;
-    let time: TimeOfDay = time.parse().map_err(|_| wrong())?;
-    let UnixMs(ms) = date.at(time).ok_or_else(wrong)?;
-    Ok(prost_types::Timestamp {
-        seconds: i64::try_from(ms / 1_000).map_err(|_| wrong())?,
-        nanos: 0,
-    })
+pub(crate) fn moment(text: &str) -> Result<LocalTime, Failure> {
+    text.parse().map_err(|wrong: String| Failure::usage(wrong))
 }
 
 /// The change as it is signed, by the operator's key, as of now.
@@ -216,14 +204,15 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         State::On => account::MethodState::On,
         State::Off => account::MethodState::Off,
     };
-    let effective_time = flags.from.as_deref().map(moment).transpose()?;
+    let from = flags.from.as_deref().map(moment).transpose()?;
+    let node = Operator::connect(&flags.connection).await?;
+    let effective_time = from.map(LocalTime::resolve);
     let what = switch(&account::MethodSwitch {
         method: method.into(),
         state: state.into(),
         effective_time,
     });
     let what = format!("{name}: {what}");
-    let node = Operator::connect(&flags.connection).await?;
     let change = switched(flags, effective_time.as_ref())?;
     let approval = signed(&node, &flags.change, change, output).await?;
     let message = SetLoginMethodsRequest {
@@ -262,7 +251,7 @@ async fn of_account(flags: &Set, account: &str, output: Output) -> Result<(), Fa
             let message = DisableMethodRequest {
                 name: account.to_owned(),
                 method: method.into(),
-                effective_time,
+                effective_time: effective_time.map(LocalTime::resolve),
                 reason: flags.change.reason.clone().unwrap_or_default(),
                 validate_only: flags.change.dry_run,
                 ..Default::default()

@@ -83,7 +83,10 @@ pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
         // The drill sets the timetable itself.
         calendar: Calendar::new(
             Timetable::default(),
-            init::holidays(Some(&beside.join(&drill.data.holidays)))?,
+            init::holidays(
+                Some(&beside.join(&drill.data.holidays)),
+                &Default::default(),
+            )?,
         ),
         now: init::now()?,
         simulated: Some(drill.begins.0),

@@ -72,7 +72,7 @@ async fn by_timetable(node: &Node, main: &Line, state: &State, now: UnixMs) -> R
 
 async fn begin(node: &Node, main: &Line, state: &State, now: UnixMs) -> Result<(), Error> {
     let due = state.primary().and_then(|primary| {
-        let session = state.calendar().session_at(now, &primary.name)?;
+        let session = domain::schedule::calendar::due_session(state, now)?;
         let plan = state.plan(&session.id);
         let is_due = plan.is_none_or(Plan::goes_on_without_its_branch);
         (session.centre == primary.name && is_due).then_some(session)

@@ -381,7 +381,7 @@ fn of_mail(edge: &Edge, now: UnixMs, reasons: &mut Vec<Reason>) {
 
 /// A go-live that has not come to be.
 fn of_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
-    if let Some(date) = state.migration().unapproved(now) {
+    if let Some(date) = state.migration().unapproved(now, &state.calendar().zone) {
         let text = format!(
             "go-live was planned for {} but is not approved, so smartcards still work: postpone \
              or withdraw it with tidemark method go-live",

@@ -41,10 +41,15 @@ pub(super) async fn status(
         .filter(|session| session.open == Open::Served)
         .map(|session| session.centre.as_str());
     let centres = node.centres();
+    let zone = &state.calendar().zone;
     Ok(operator::GetStatusResponse {
         verdict: verdict.into(),
         summary: current::summary(&state, current.as_ref(), superseded.as_ref(), verdict),
-        reasons: reasons.into_iter().map(|(_, text)| text).collect(),
+        reasons: reasons
+            .into_iter()
+            .map(|(_, text)| zone.localise(&text))
+            .collect(),
+        time_zone: zone.name().to_owned(),
         cluster: node.cluster().to_string(),
         node_id: node.id().0,
         node_centre: node
@@ -54,8 +59,8 @@ pub(super) async fn status(
         clock_time: Some(convert::time(now)),
         simulated_clock: founding.simulated_clock,
         business_day: state
-            .header()
-            .business_day
+            .calendar()
+            .business_day(state.header().business_day, now)
             .map(|day| day.to_string())
             .unwrap_or_default(),
         centres: centres

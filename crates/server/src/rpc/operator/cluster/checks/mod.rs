@@ -84,6 +84,7 @@ fn plan(state: &State, to: &CentreName) -> Check {
         Err(Rejection::CentreSwitching { to }) => format!("a switchover to {to} is in progress"),
         Err(Rejection::NoSuchCentre) => format!("there is no centre {to} with nodes"),
         Err(Rejection::Degraded { since }) => {
+            let since = state.calendar().zone.format(since);
             format!("replication is degraded since {since}: {to} lacks the writes since then")
         }
         Err(other) => format!("{to} cannot become the primary: {}", other.code()),
