@@ -1,4 +1,4 @@
-//! Portals, the options on their landing pages, and what each option grants (R20–R24).
+//! The two portals, and landing options as logins and tokens store them (R20–R24).
 
 use std::fmt;
 
@@ -6,13 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::auth::factor::Method;
 use crate::directory::account::Class;
+use crate::primitives::id::{NAME_BYTES_MAX, well_formed};
 
-/// Where a person logs in.
+/// Where a class of accounts logs in. The stored names are those of the preset's applications.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Portal {
-    /// The collateral system's terminal, for users.
+    /// All applications for users.
     Ccms,
-    /// Security management under `/dms`, for delegated administrators (R20).
+    /// The application for delegated administrators, under `/dms` (R20).
     Dms,
 }
 
@@ -36,42 +37,53 @@ impl fmt::Display for Portal {
     }
 }
 
-/// A service that a token opens.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Scope {
-    /// Online functions.
-    OnlineFunctions,
-    /// Overnight report download.
-    OvernightReports,
-    /// Security management functions.
-    SecurityManagement,
+/// The id of a landing option. It is stored inline, so that a login or token needs no allocation.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct OptionId([u8; NAME_BYTES_MAX]);
+
+impl OptionId {
+    /// The text.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        let text = self.0.split(|byte| *byte == 0).next().unwrap_or_default();
+        str::from_utf8(text).unwrap_or_default()
+    }
 }
 
-impl Scope {
-    /// The stable id.
-    #[must_use]
-    pub fn id(self) -> &'static str {
-        match self {
-            Self::OnlineFunctions => "online-functions",
-            Self::OvernightReports => "overnight-report-download",
-            Self::SecurityManagement => "security-management",
+impl TryFrom<String> for OptionId {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        if !well_formed(&text) {
+            return Err(format!(
+                "an option id must be 1 to {NAME_BYTES_MAX} letters, digits, '-', '_' or '.', \
+                 starting with a letter or digit"
+            ));
         }
-    }
-
-    /// The scope with this id.
-    #[must_use]
-    pub fn from_id(id: &str) -> Option<Self> {
-        [
-            Self::OnlineFunctions,
-            Self::OvernightReports,
-            Self::SecurityManagement,
-        ]
-        .into_iter()
-        .find(|scope| scope.id() == id)
+        let mut bytes = [0; NAME_BYTES_MAX];
+        for (slot, byte) in bytes.iter_mut().zip(text.bytes()) {
+            *slot = byte;
+        }
+        Ok(Self(bytes))
     }
 }
 
-/// An entry of a landing page.
+impl From<OptionId> for String {
+    fn from(id: OptionId) -> Self {
+        id.as_str().to_owned()
+    }
+}
+
+impl fmt::Debug for OptionId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// The landing option of a login or token. The [institution](super::institution) defines its scopes.
+///
+/// The preset's options keep the variants of release 0.1.0, so that stored digests do not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LandingOption {
     /// One choice that grants both services of CCMS (R22).
@@ -84,9 +96,18 @@ pub enum LandingOption {
     OtpReports,
     /// Security management by OTP (R24).
     OtpSecurity,
+    /// Any other option (rules 3).
+    Configured {
+        /// Its id.
+        id: OptionId,
+        /// The portal of its application.
+        portal: Portal,
+        /// Its login method.
+        method: Method,
+    },
 }
 
-/// All options, as landing pages show them.
+/// The preset's options.
 pub const LANDING_OPTIONS: [LandingOption; 5] = [
     LandingOption::SmartcardOnlineAndReports,
     LandingOption::OtpOnline,
@@ -96,22 +117,26 @@ pub const LANDING_OPTIONS: [LandingOption; 5] = [
 ];
 
 impl LandingOption {
+    /// Selects the preset's variant if there is one for these values.
+    pub(crate) fn new(id: OptionId, portal: Portal, method: Method) -> Self {
+        let same = |preset: &Self| {
+            (preset.portal(), preset.method()) == (portal, method) && preset.id() == id.as_str()
+        };
+        let preset = LANDING_OPTIONS.into_iter().find(same);
+        preset.unwrap_or(Self::Configured { id, portal, method })
+    }
+
     /// The stable id.
     #[must_use]
-    pub fn id(self) -> &'static str {
+    pub fn id(&self) -> &str {
         match self {
             Self::SmartcardOnlineAndReports => "ccms-smartcard-online-and-reports",
             Self::SmartcardSecurity => "dms-smartcard-security",
             Self::OtpOnline => "ccms-otp-online",
             Self::OtpReports => "ccms-otp-reports",
             Self::OtpSecurity => "dms-otp-security",
+            Self::Configured { id, .. } => id.as_str(),
         }
-    }
-
-    /// The option with this id.
-    #[must_use]
-    pub fn from_id(id: &str) -> Option<Self> {
-        LANDING_OPTIONS.into_iter().find(|option| option.id() == id)
     }
 
     /// The portal it belongs to.
@@ -120,6 +145,7 @@ impl LandingOption {
         match self {
             Self::SmartcardOnlineAndReports | Self::OtpOnline | Self::OtpReports => Portal::Ccms,
             Self::SmartcardSecurity | Self::OtpSecurity => Portal::Dms,
+            Self::Configured { portal, .. } => portal,
         }
     }
 
@@ -129,33 +155,7 @@ impl LandingOption {
         match self {
             Self::SmartcardOnlineAndReports | Self::SmartcardSecurity => Method::Smartcard,
             Self::OtpOnline | Self::OtpReports | Self::OtpSecurity => Method::Otp,
-        }
-    }
-
-    /// What it grants.
-    #[must_use]
-    pub fn scopes(self) -> &'static [Scope] {
-        match self {
-            Self::SmartcardOnlineAndReports => &[Scope::OnlineFunctions, Scope::OvernightReports],
-            Self::OtpOnline => &[Scope::OnlineFunctions],
-            Self::OtpReports => &[Scope::OvernightReports],
-            Self::SmartcardSecurity | Self::OtpSecurity => &[Scope::SecurityManagement],
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_smartcard_option_grants_both_services_and_each_otp_option_one_r22_r23() {
-        assert_eq!(LandingOption::SmartcardOnlineAndReports.scopes().len(), 2);
-        for option in LANDING_OPTIONS {
-            if option.method() == Method::Otp {
-                assert_eq!(option.scopes().len(), 1);
-            }
-            assert_eq!(LandingOption::from_id(option.id()), Some(option));
+            Self::Configured { method, .. } => method,
         }
     }
 }

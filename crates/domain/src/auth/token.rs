@@ -10,7 +10,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::{ChannelKind, Method};
-use crate::auth::portal::{LandingOption, Portal, Scope};
+use crate::auth::portal::{LandingOption, Portal};
 use crate::directory::account::Class;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, FrontEndId, ParticipantId, ProcedureId, SessionId};
@@ -90,10 +90,10 @@ impl Token {
     pub fn method(&self) -> Method {
         self.option.method()
     }
-    /// What it opens.
+    /// The ids of its scopes. `state` is the state that holds the token.
     #[must_use]
-    pub fn scopes(&self) -> &'static [Scope] {
-        self.option.scopes()
+    pub fn scopes<'a>(&self, state: &'a State) -> &'a [String] {
+        state.policy.institution().scopes(self.option)
     }
 }
 
@@ -284,8 +284,12 @@ impl Tokens {
 
     /// Ends all tokens that the front end obtained; says how many there were.
     pub(crate) fn end_at(&mut self, front_end: &FrontEndId) -> u32 {
-        let live = self.live.iter();
-        let own = live.filter(|token| token.front_end == *front_end);
+        self.end_where(|token| token.front_end == *front_end)
+    }
+
+    /// Ends all tokens that match, and returns their number.
+    pub(crate) fn end_where(&mut self, matches: impl Fn(&Token) -> bool) -> u32 {
+        let own = self.live.iter().filter(|token| matches(token));
         let own: Vec<TokenId> = own.map(|token| token.id).collect();
         for id in &own {
             self.end(id);

@@ -7,12 +7,12 @@ pub(crate) mod rehash;
 
 use credential::secret::PASSWORD_LENGTH_MAX;
 use domain::auth::factor::{ChannelKind, Method};
+use domain::auth::institution::Offer;
 use domain::auth::migration;
-use domain::auth::portal::{LANDING_OPTIONS, LandingOption};
 use domain::auth::revocation;
 use domain::auth::token::{Command, Token, Which};
 use domain::schedule::calendar::Session;
-use domain::{Answer, LineId};
+use domain::{Answer, LineId, State};
 use proto::auth::v1 as auth;
 use proto::auth::v1::auth_service_server::AuthService;
 
@@ -53,20 +53,45 @@ service! {
     fn end_own_tokens(auth::EndOwnTokensRequest) -> auth::EndOwnTokensResponse = end_own_tokens;
 }
 
-/// What the option is called. Labels are data, ids are stable (R24).
-fn label(option: LandingOption) -> auth::Text {
-    let (en, zh_hant) = match option {
-        LandingOption::SmartcardOnlineAndReports => (
-            "Online Functions and Overnight Report Download",
-            "網上功能及下載隔夜報表",
-        ),
-        LandingOption::OtpOnline => ("Online Functions", "網上功能"),
-        LandingOption::OtpReports => ("Overnight Report Download", "下載隔夜報表"),
-        LandingOption::SmartcardSecurity | LandingOption::OtpSecurity => {
-            ("Security Management Functions", "保安管理功能")
-        }
-    };
-    text(en, zh_hant)
+/// A configured text, whose Chinese form is optional.
+fn label(en: &str, zh_hant: &str) -> auth::Text {
+    text(en, if zh_hant.is_empty() { en } else { zh_hant })
+}
+
+fn landing_option(offer: Offer<'_>) -> auth::LandingOption {
+    let Offer {
+        application,
+        definition,
+    } = offer;
+    auth::LandingOption {
+        option: definition.id.into(),
+        portal: convert::portal(application.portal()).into(),
+        method: convert::method(definition.method).into(),
+        scopes: definition.scopes.clone(),
+        label: Some(label(&definition.label, &definition.label_zh_hant)),
+        application: application.id.clone(),
+    }
+}
+
+fn institution(state: &State) -> auth::Institution {
+    let settings = state.policy().institution();
+    let scopes = settings.applications.iter().flat_map(|application| {
+        application.scopes.iter().map(move |scope| auth::Scope {
+            scope: scope.id.clone(),
+            application: application.id.clone(),
+            portal: convert::portal(application.portal()).into(),
+            label: Some(label(&scope.label, &scope.label_zh_hant)),
+        })
+    });
+    let languages = settings.languages.iter();
+    auth::Institution {
+        name: (!settings.name.is_empty()).then(|| label(&settings.name, &settings.name_zh_hant)),
+        languages: languages
+            .map(|language| language.tag().to_owned())
+            .collect(),
+        time_zone: state.calendar().zone.name().to_owned(),
+        scopes: scopes.collect(),
+    }
 }
 
 /// A text in both languages (R12).
@@ -89,21 +114,15 @@ async fn landing_options(
     let anchors = edge.parts().anchors.get();
     let mut anchors = anchors.issuers().iter();
     let cards = anchors.any(|anchor| revocation::admit(&state, &anchor.id, now).is_ok());
-    let on = |option: &LandingOption| {
-        let method = option.method();
+    let on = |offer: &Offer<'_>| {
+        let method = offer.definition.method;
         (cards || method != Method::Smartcard) && migration::admit(&state, method, now).is_ok()
     };
-    let options = LANDING_OPTIONS
-        .into_iter()
-        .filter(|option| portal.is_none_or(|portal| option.portal() == portal))
+    let offers = state.policy().institution().offers();
+    let options = offers
+        .filter(|offer| portal.is_none_or(|portal| offer.application.portal() == portal))
         .filter(on)
-        .map(|option| auth::LandingOption {
-            option: option.id().to_owned(),
-            portal: convert::portal(option.portal()).into(),
-            method: convert::method(option.method()).into(),
-            scopes: convert::scopes(option.scopes()),
-            label: Some(label(option)),
-        })
+        .map(landing_option)
         .collect();
     let links = state.calendar().links_released(now, portal);
     let links = links.map(|link| auth::Link {
@@ -136,6 +155,7 @@ async fn landing_options(
             text: Some(text(&support.english, &support.chinese)),
         }),
         links: links.collect(),
+        institution: Some(institution(&state)),
     })
 }
 
@@ -194,13 +214,13 @@ async fn logout(
     Ok(auth::LogoutResponse {})
 }
 
-fn own_token(token: &Token, current: bool) -> auth::OwnToken {
+fn own_token(state: &State, token: &Token, current: bool) -> auth::OwnToken {
     auth::OwnToken {
         token_id: token.id.to_string(),
         portal: convert::portal(token.option.portal()).into(),
         method: convert::method(token.method()).into(),
         channel: convert::channel(token.channel.map(|kind: ChannelKind| kind)).into(),
-        scopes: convert::scopes(token.scopes()),
+        scopes: token.scopes(state).to_vec(),
         create_time: Some(convert::time(token.issued_at)),
         expire_time: Some(convert::time(token.ends_at.min(token.idle_until))),
         current,
@@ -226,7 +246,7 @@ async fn own_tokens(
         .into_iter()
         .filter(|token| after.is_none_or(|after| token.id > after))
         .take(size.saturating_add(1))
-        .map(|token| own_token(token, token.id == shown))
+        .map(|token| own_token(&state, token, token.id == shown))
         .collect();
     let more = page.len() > size;
     page.truncate(size);

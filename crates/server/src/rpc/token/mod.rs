@@ -6,7 +6,7 @@ use consensus::Line;
 use credential::secret;
 use domain::access::registration::Holder;
 use domain::apply::outcome::Functions;
-use domain::auth::portal::{Portal, Scope};
+use domain::auth::portal::Portal;
 use domain::auth::token::{ACTIVITY_MS_MIN, Command, Token};
 use domain::primitives::id::FrontEndId;
 use domain::{Rejection, State, UnixMs};
@@ -112,8 +112,15 @@ async fn introspection<B>(
     request: &wired::IntrospectTokenRequest,
 ) -> Result<wired::Introspection, Refusal> {
     let portal = convert::required_portal(request.portal)?;
-    let scope = Scope::from_id(&request.scope)
-        .ok_or_else(|| Refusal::malformed(Field::Required("scope"), "the id of a scope"))?;
+    let (scope, policy) = (&request.scope, state.policy());
+    // Where operators can remove a scope, a check for it must not fail the rest of its batch.
+    if scope.is_empty() || (policy.institution.is_none() && !policy.institution().has_scope(scope))
+    {
+        return Err(Refusal::malformed(
+            Field::Required("scope"),
+            "the id of a scope",
+        ));
+    }
     let now = edge.now(state);
     let token = secret::Token::parse(&request.access_token)
         .ok()
@@ -123,7 +130,7 @@ async fn introspection<B>(
         .filter(|token| now < token.idle_until)
         // On a branch too: its own copy of who may call is as old as its boundary.
         .filter(|token| registered(edge, &token.front_end))
-        .filter(|token| token.option.portal() == portal && token.scopes().contains(&scope));
+        .filter(|token| token.option.portal() == portal && token.scopes(state).contains(scope));
     let Some(token) = token else {
         return Ok(wired::Introspection::default());
     };
@@ -151,7 +158,7 @@ async fn introspection<B>(
         account: convert::account_name(&token.participant, token.class, &token.account),
         user_id: token.account.to_string(),
         portal: convert::portal(portal).into(),
-        scopes: convert::scopes(token.scopes()),
+        scopes: token.scopes(state).to_vec(),
         method: convert::method(token.method()).into(),
         channel: convert::channel(token.channel).into(),
         expire_time: Some(convert::time(ends_at)),

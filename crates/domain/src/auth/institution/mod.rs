@@ -1,0 +1,263 @@
+//! The institution's name, languages and applications, which are part of the policy.
+//!
+//! A token stores its landing option, and its scopes are looked up here. That is safe because
+//! [`end_changed_logins`] ends a token as soon as its option is removed or grants something else.
+
+mod validate;
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use serde::{Deserialize, Serialize};
+
+use crate::access::policy::Policy;
+use crate::apply::envelope::Command;
+use crate::apply::outcome::Rejection;
+use crate::auth::factor::Method;
+use crate::auth::portal::{LandingOption, OptionId, Portal};
+use crate::primitives::id::LoginId;
+use crate::state::State;
+
+/// The settings that adapt a cluster to one institution (docs/applications.md).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Institution {
+    /// The name in mails, pages and authenticator apps. Empty for none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    /// The name in Traditional Chinese. Empty for the English one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name_zh_hant: String,
+    /// The languages of mails and pages.
+    pub languages: Vec<Language>,
+    /// The applications, in the order of the landing pages.
+    #[serde(rename = "application")]
+    pub applications: Vec<Application>,
+}
+
+/// A language into which mails and pages are translated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Language {
+    /// English.
+    #[serde(rename = "en")]
+    English,
+    /// Traditional Chinese.
+    #[serde(rename = "zh-Hant")]
+    Chinese,
+}
+
+impl Language {
+    /// The BCP 47 tag.
+    #[must_use]
+    pub fn tag(self) -> &'static str {
+        match self {
+            Self::English => "en",
+            Self::Chinese => "zh-Hant",
+        }
+    }
+}
+
+/// A system that people log in to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Application {
+    /// The stable id.
+    pub id: String,
+    /// Who logs in to it.
+    #[serde(rename = "for")]
+    pub audience: Audience,
+    /// The permissions that its back ends check. No other application has them.
+    #[serde(rename = "scope")]
+    pub scopes: Vec<Scope>,
+    /// The ways to log in to it.
+    #[serde(rename = "option")]
+    pub options: Vec<OptionDefinition>,
+}
+
+/// The class of accounts that logs in to an application.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Audience {
+    /// The participants' users.
+    Users,
+    /// The participants' delegated administrators.
+    Administrators,
+}
+
+/// A permission that a token can carry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Scope {
+    /// The stable id.
+    pub id: String,
+    /// Its name on account pages.
+    pub label: String,
+    /// The same in Traditional Chinese. Empty for the English one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub label_zh_hant: String,
+}
+
+/// An entry of a landing page: a login method and the scopes that it grants.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OptionDefinition {
+    /// The stable id.
+    pub id: OptionId,
+    /// How people prove who they are.
+    #[serde(with = "LowercaseMethod")]
+    pub method: Method,
+    /// The ids of the scopes that it grants.
+    pub scopes: Vec<String>,
+    /// Its text on the landing page.
+    pub label: String,
+    /// The same in Traditional Chinese. Empty for the English one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub label_zh_hant: String,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Method", rename_all = "lowercase")]
+enum LowercaseMethod {
+    Smartcard,
+    Otp,
+}
+
+impl Application {
+    /// The portal whose front ends serve it.
+    #[must_use]
+    pub fn portal(&self) -> Portal {
+        match self.audience {
+            Audience::Users => Portal::Ccms,
+            Audience::Administrators => Portal::Dms,
+        }
+    }
+}
+
+/// A landing option together with its application.
+#[derive(Debug, Clone, Copy)]
+pub struct Offer<'a> {
+    /// The application that it logs in to.
+    pub application: &'a Application,
+    /// The option's settings.
+    pub definition: &'a OptionDefinition,
+}
+
+impl Offer<'_> {
+    /// The form in which logins and tokens store the option.
+    #[must_use]
+    pub fn option(self) -> LandingOption {
+        let OptionDefinition { id, method, .. } = *self.definition;
+        LandingOption::new(id, self.application.portal(), method)
+    }
+
+    /// Whether both give the same access. Labels and the order of scopes do not count.
+    fn grants_same_as(self, other: Offer<'_>) -> bool {
+        let scopes: BTreeSet<&String> = self.definition.scopes.iter().collect();
+        self.option() == other.option()
+            && self.application.id == other.application.id
+            && scopes == other.definition.scopes.iter().collect::<BTreeSet<_>>()
+    }
+}
+
+impl Institution {
+    /// CCMS and DMS, in English and Traditional Chinese: the settings of a cluster that has none.
+    #[must_use]
+    pub fn preset() -> &'static Self {
+        // A test proves that the file parses.
+        static PRESET: LazyLock<Institution> =
+            LazyLock::new(|| toml::from_str(include_str!("preset.toml")).unwrap_or_default());
+        &PRESET
+    }
+
+    /// Describes each invalid setting. Empty if the settings may be applied.
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        validate::problems(self)
+    }
+
+    /// All landing options, in the order of the file.
+    pub fn offers(&self) -> impl Iterator<Item = Offer<'_>> {
+        self.applications.iter().flat_map(|application| {
+            application.options.iter().map(move |definition| Offer {
+                application,
+                definition,
+            })
+        })
+    }
+
+    /// The landing option with this id.
+    #[must_use]
+    pub fn offer(&self, id: &str) -> Option<Offer<'_>> {
+        self.offers()
+            .find(|offer| offer.definition.id.as_str() == id)
+    }
+
+    /// The scopes that the option grants. Empty if it is not offered.
+    #[must_use]
+    pub fn scopes(&self, option: LandingOption) -> &[String] {
+        match self.offer(option.id()) {
+            Some(offer) if offer.option() == option => &offer.definition.scopes,
+            Some(_) | None => &[],
+        }
+    }
+
+    /// Whether an application has this scope.
+    #[must_use]
+    pub fn has_scope(&self, id: &str) -> bool {
+        let mut scopes = self.applications.iter().flat_map(|known| &known.scopes);
+        scopes.any(|scope| scope.id == id)
+    }
+
+    /// The options that `next` removes, or that grant something else in it.
+    #[must_use]
+    pub fn options_changed_by(&self, next: &Self) -> Vec<LandingOption> {
+        let changed = self.offers().filter(|old| {
+            let new = next.offer(old.definition.id.as_str());
+            !new.is_some_and(|new| new.grants_same_as(*old))
+        });
+        changed.map(Offer::option).collect()
+    }
+}
+
+/// Whether the command sets an institution, which nodes before rules version 3 cannot decode.
+pub(crate) fn needs_rules_v3(command: &Command) -> bool {
+    matches!(command, Command::SetPolicy { policy, .. } if policy.institution.is_some())
+}
+
+/// Refuses a login whose option was removed after the node had looked it up.
+pub(crate) fn check_offered(state: &State, option: LandingOption) -> Result<(), Rejection> {
+    if state.policy.institution().scopes(option).is_empty() {
+        let problem = format!("the login option {} no longer exists", option.id());
+        return Err(Rejection::BadValues(vec![problem]));
+    }
+    Ok(())
+}
+
+/// Refuses a policy that omits the cluster's institution. A policy file from before the institution
+/// was set would otherwise bring the preset back and lock everybody out.
+pub(crate) fn check_not_dropped(state: &State, next: &Policy) -> Result<(), Rejection> {
+    if state.policy.institution.is_some() && next.institution.is_none() {
+        let problem = "the policy omits this cluster's [institution] table; start from the output \
+                       of `tidemark policy show`";
+        return Err(Rejection::BadValues(vec![problem.to_owned()]));
+    }
+    Ok(())
+}
+
+/// Ends the tokens and the unfinished logins of every option that `next` removes or changes.
+pub(crate) fn end_changed_logins(state: &mut State, next: &Policy) {
+    let current = state.policy.institution();
+    let changed = current.options_changed_by(next.institution());
+    if changed.is_empty() {
+        return;
+    }
+    let short = &mut state.short;
+    short
+        .tokens
+        .end_where(|token| changed.contains(&token.option));
+    let logins = short.logins.iter();
+    let logins = logins.filter(|login| changed.contains(&login.option));
+    for id in logins.map(|login| login.id).collect::<Vec<LoginId>>() {
+        short.logins.remove(&id);
+    }
+}

@@ -1,0 +1,129 @@
+//! Validates an institution's settings.
+
+use std::collections::BTreeSet;
+
+use super::{Application, Audience, Institution, Language};
+use crate::primitives::id::{NAME_BYTES_MAX, well_formed};
+use crate::primitives::text::misleads;
+
+/// The name is in an authenticator's URI twice, which must fit a QR code.
+const INSTITUTION_NAME_BYTES_MAX: usize = 64;
+const LABEL_BYTES_MAX: usize = 128;
+/// The most applications, scopes and options, each.
+const IDS_MAX: usize = 64;
+/// A front end may keep a token's scopes in a cookie.
+const SCOPES_PER_OPTION_MAX: usize = 16;
+
+pub(super) fn problems(institution: &Institution) -> Vec<String> {
+    let Institution {
+        name,
+        name_zh_hant,
+        languages,
+        applications,
+    } = institution;
+    let mut problems = Vec::new();
+    for (key, name) in [("name", name), ("name_zh_hant", name_zh_hant)] {
+        // A colon ends an authenticator's issuer, and mail holds no link (S29).
+        let is_link = name.contains(':') || name.to_ascii_lowercase().contains("www.");
+        if !name.is_empty() && (is_link || !is_line(name, INSTITUTION_NAME_BYTES_MAX)) {
+            problems.push(format!(
+                "{key} must be one line of at most {INSTITUTION_NAME_BYTES_MAX} bytes, without a \
+                 colon or a link"
+            ));
+        }
+    }
+    if name.is_empty() && !name_zh_hant.is_empty() {
+        problems.push("name_zh_hant needs a name as well".to_owned());
+    }
+    if !matches!(
+        languages.as_slice(),
+        [Language::English] | [Language::English, Language::Chinese]
+    ) {
+        problems.push(r#"languages must be ["en"] or ["en", "zh-Hant"]"#.to_owned());
+    }
+
+    let count = |audience: Audience| {
+        let all = applications.iter();
+        all.filter(|known| known.audience == audience).count()
+    };
+    if count(Audience::Users) == 0 {
+        problems.push(r#"at least one application must have for = "users""#.to_owned());
+    }
+    // Any token of an administrator manages users, so a second application could not be confined.
+    if count(Audience::Administrators) != 1 {
+        problems.push(r#"exactly one application must have for = "administrators""#.to_owned());
+    }
+
+    let ids = applications.iter().map(|known| known.id.as_str());
+    check_ids("application", ids.collect(), &mut problems);
+    let scopes = applications.iter().flat_map(|known| &known.scopes);
+    let ids = scopes.map(|scope| scope.id.as_str());
+    check_ids("scope", ids.collect(), &mut problems);
+    let offers = institution.offers();
+    let ids = offers.map(|offer| offer.definition.id.as_str());
+    check_ids("option", ids.collect(), &mut problems);
+    for application in applications {
+        check_application(application, &mut problems);
+    }
+    problems
+}
+
+fn check_ids(kind: &str, ids: Vec<&str>, problems: &mut Vec<String>) {
+    if ids.len() > IDS_MAX {
+        problems.push(format!("there may be at most {IDS_MAX} {kind}s in all"));
+    }
+    let mut seen = BTreeSet::new();
+    for id in ids {
+        if !well_formed(id) {
+            problems.push(format!(
+                "{kind} \"{id}\": the id must be 1 to {NAME_BYTES_MAX} letters, digits, '-', '_' \
+                 or '.', starting with a letter or digit"
+            ));
+        } else if !seen.insert(id) {
+            problems.push(format!("{kind} {id}: the id is used twice"));
+        }
+    }
+}
+
+fn check_application(application: &Application, problems: &mut Vec<String>) {
+    let Application {
+        id,
+        scopes,
+        options,
+        ..
+    } = application;
+    if options.is_empty() {
+        problems.push(format!("application {id}: it needs at least one option"));
+    }
+    for scope in scopes {
+        let owner = format!("scope {}", scope.id);
+        problems.extend(label_problem(&owner, &scope.label, &scope.label_zh_hant));
+    }
+    for option in options {
+        let owner = format!("option {}", option.id.as_str());
+        problems.extend(label_problem(&owner, &option.label, &option.label_zh_hant));
+        let granted: BTreeSet<&String> = option.scopes.iter().collect();
+        if granted.len() != option.scopes.len()
+            || !(1..=SCOPES_PER_OPTION_MAX).contains(&granted.len())
+        {
+            problems.push(format!(
+                "{owner}: scopes must list 1 to {SCOPES_PER_OPTION_MAX} different scopes"
+            ));
+        }
+        for scope in granted {
+            if !scopes.iter().any(|known| known.id == *scope) {
+                problems.push(format!("{owner}: application {id} has no scope {scope}"));
+            }
+        }
+    }
+}
+
+fn label_problem(owner: &str, english: &str, chinese: &str) -> Option<String> {
+    let valid = is_line(english, LABEL_BYTES_MAX)
+        && (chinese.is_empty() || is_line(chinese, LABEL_BYTES_MAX));
+    (!valid).then(|| format!("{owner}: a label must be one line of 1 to {LABEL_BYTES_MAX} bytes"))
+}
+
+fn is_line(text: &str, bytes_max: usize) -> bool {
+    !text.trim().is_empty() && text.len() <= bytes_max && !text.contains(misleads)
+}
