@@ -10,8 +10,8 @@ use zeroize::Zeroizing;
 
 use super::{About, DeliveryError, DeliveryStep, FailureCause, Letter, Mark, address};
 
-const DRILL_WARNING: &str = "DRILL: changes made in this session are discarded afterwards.\n\
-    演習：在本節作出的變更不會保留。\n\n";
+const DRILL_WARNING: &str = "DRILL: changes made in this session are discarded afterwards.\n";
+const DRILL_WARNING_CHINESE: &str = "演習：在本節作出的變更不會保留。\n";
 
 /// How the body is encoded for transfer.
 #[derive(Debug, Clone, Copy)]
@@ -50,17 +50,16 @@ impl<'a> OutgoingMessage<'a> {
         &self,
         encoding: BodyEncoding,
     ) -> Result<Zeroizing<Vec<u8>>, DeliveryError> {
-        let (prefix, warning, drill) = match self.about.mark {
-            Mark::Real => ("", "", "no"),
-            Mark::Drill => ("[DRILL / 演習] ", DRILL_WARNING, "yes"),
+        let drill = match self.about.mark {
+            Mark::Real => "no",
+            Mark::Drill => "yes",
         };
-        let text = Zeroizing::new(format!("{warning}{}", *self.letter.text(self.about)));
-        let text = text.replace('\n', "\r\n");
+        let text = self.body().replace('\n', "\r\n");
         let builder = Message::builder()
             .envelope(self.envelope()?)
             .from(self.from.clone())
             .to(self.to.clone().into())
-            .subject(format!("{prefix}{}", self.letter.subject()))
+            .subject(self.subject())
             .message_id(Some(self.letter.message_id(self.about)))
             .header(MIME_VERSION_1_0)
             .header(ContentType::TEXT_PLAIN)
@@ -79,6 +78,41 @@ impl<'a> OutgoingMessage<'a> {
         };
         let message = message.map_err(|_| invalid_address())?;
         Ok(Zeroizing::new(message.formatted()))
+    }
+
+    fn subject(&self) -> String {
+        let (sender, (english, chinese)) = (&self.about.sender, self.letter.subject());
+        let (drill, subject) = match sender.chinese_name {
+            Some(_) => ("[DRILL / 演習] ", format!("{english} / {chinese}")),
+            None => ("[DRILL] ", english.to_owned()),
+        };
+        let prefix = if self.about.mark == Mark::Drill {
+            drill
+        } else {
+            ""
+        };
+        match sender.name.as_str() {
+            "" => format!("{prefix}{subject}"),
+            name => format!("{prefix}{name}: {subject}"),
+        }
+    }
+
+    /// Each language's part, signed with the institution's name.
+    fn body(&self) -> Zeroizing<String> {
+        let (sender, (english, chinese)) = (&self.about.sender, self.letter.text(self.about));
+        let warning = match (self.about.mark, &sender.chinese_name) {
+            (Mark::Real, _) => String::new(),
+            (Mark::Drill, None) => format!("{DRILL_WARNING}\n"),
+            (Mark::Drill, Some(_)) => format!("{DRILL_WARNING}{DRILL_WARNING_CHINESE}\n"),
+        };
+        let signature = |name: &str| match name {
+            "" => String::new(),
+            name => format!("{name}\n"),
+        };
+        let chinese_name = sender.chinese_name.as_deref();
+        let chinese = chinese_name.map(|name| format!("\n{chinese}{}", signature(name)));
+        let (signed, chinese) = (signature(&sender.name), chinese.unwrap_or_default());
+        Zeroizing::new(format!("{warning}{}{signed}{chinese}", *english))
     }
 
     /// Without this, lettre parses the `To` header again, which fails for quoted local parts.

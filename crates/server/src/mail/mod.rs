@@ -1,7 +1,7 @@
 //! Outgoing mail: one-time codes, activation codes and notices of changes (docs/mail.md).
 //!
 //! A code is sent after its commit and retried in memory for a few seconds. A notice stays in its
-//! line's state until [`post`] has sent it. Every message is in English and Traditional Chinese
+//! line's state until [`post`] has sent it. Every message is in the institution's languages
 //! (R12) and holds no link (S29). Mail from a branch is marked as drill mail.
 
 use std::fmt;
@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use credential::otp::code::{Code, Half};
 use domain::access::policy::Support;
+use domain::auth::institution::{Institution, Language};
 use domain::primitives::encoding;
+use domain::schedule::calendar::Zone;
 use domain::{Carry, Digest, LineRef, LogId, State, UnixMs};
 use lettre::message::Mailbox;
 use tokio::sync::Semaphore;
@@ -105,6 +107,33 @@ pub struct About {
     pub mark: Mark,
     /// Whom to ask.
     pub support: Support,
+    /// The sender's name and languages.
+    pub sender: Sender,
+    /// The time zone of the times in the text.
+    pub zone: Zone,
+}
+
+/// The institution as its mail presents it.
+#[derive(Debug, Clone)]
+pub struct Sender {
+    /// Empty for none.
+    name: String,
+    /// The name in the Chinese part. `None` if mail has no such part.
+    chinese_name: Option<String>,
+}
+
+impl Sender {
+    fn from_institution(institution: &Institution) -> Self {
+        let chinese_name = match institution.name_zh_hant.as_str() {
+            "" => &institution.name,
+            _ => &institution.name_zh_hant,
+        };
+        let has_chinese = institution.languages.contains(&Language::Chinese);
+        Self {
+            name: institution.name.clone(),
+            chinese_name: has_chinese.then(|| chinese_name.clone()),
+        }
+    }
 }
 
 impl About {
@@ -119,6 +148,8 @@ impl About {
                 Carry::DiscardedAtRollover => Mark::Drill,
             },
             support: notice::without_links(state.policy().support()),
+            sender: Sender::from_institution(state.policy().institution()),
+            zone: state.calendar().zone.clone(),
         }
     }
 }
@@ -157,52 +188,73 @@ impl Letter {
         }
     }
 
-    fn subject(&self) -> &'static str {
+    /// The subject in English and Chinese.
+    fn subject(&self) -> (&'static str, &'static str) {
         match self {
-            Self::LoginCode(..) => "One-time password / 一次性密碼",
-            Self::ConfirmationCode(..) => "Confirmation code / 確認碼",
-            Self::ActivationCode(..) => "Activation code / 啟動碼",
+            Self::LoginCode(..) => ("One-time password", "一次性密碼"),
+            Self::ConfirmationCode(..) => ("Confirmation code", "確認碼"),
+            Self::ActivationCode(..) => ("Activation code", "啟動碼"),
             Self::Notice(notice) => notice.subject(),
         }
     }
 
-    fn text(&self, about: &About) -> Zeroizing<String> {
-        let About { entry, support, .. } = about;
-        let [asked, asked_in_chinese] = [
-            format!(
-                "If you did not request it, contact {} immediately.\nReference: {entry}",
-                support.english
-            ),
-            format!(
-                "如你並無提出要求，請立即聯絡：{}。\n參考編號：{entry}",
-                support.chinese
-            ),
-        ];
-        Zeroizing::new(match self {
-            Self::LoginCode(code, ends) => format!(
-                "Your one-time password.\nCode: {code}\nIt can be used once, until {ends}. Never \
-                 share it with anyone.\n{asked}\n\n\
-                 你的一次性密碼已列於上方，\n只可使用一次，有效至 {ends}。切勿向任何人透露。\n{asked_in_chinese}\n",
-                code = code.text(),
-            ),
-            Self::ConfirmationCode(code, ends) => format!(
-                "Your confirmation code.\nCode: {code}\nIt can be used once, until {ends}, and is \
-                 not a login code. Never share it with anyone.\n{asked}\n\n\
-                 你的確認碼已列於上方，\n只可使用一次，有效至 {ends}，不能用作登入。切勿向任何人透露。\n{asked_in_chinese}\n",
-                code = code.text(),
-            ),
-            Self::ActivationCode(half, ends) => {
-                let half = half.text();
-                format!(
-                    "Your activation code.\nCode: {}\nIt can be used once, until {ends}. You also \
-                     need your smartcard, its password, or the code from your \
-                     administrator.\n{asked}\n\n\
-                     你的啟動碼已列於上方，\n只可使用一次，有效至 {ends}，並須配合智能卡、其密碼或管理員提供的代碼。\n{asked_in_chinese}\n",
-                    *half,
-                )
+    /// The body in English and Chinese. Only the English part holds a code.
+    fn text(&self, about: &About) -> (Zeroizing<String>, String) {
+        let About {
+            entry,
+            support,
+            zone,
+            ..
+        } = about;
+        let (english, chinese) = match self {
+            Self::LoginCode(code, ends) => {
+                let (code, ends) = (code.text(), zone.format(*ends));
+                let english = format!(
+                    "Your one-time password.\nCode: {code}\nIt can be used once, until {ends}. \
+                     Never share it with anyone."
+                );
+                let chinese = format!(
+                    "你的一次性密碼已列於上方，\n只可使用一次，有效至 {ends}。切勿向任何人透露。"
+                );
+                (Zeroizing::new(english), chinese)
             }
-            Self::Notice(notice) => notice.text(support),
-        })
+            Self::ConfirmationCode(code, ends) => {
+                let (code, ends) = (code.text(), zone.format(*ends));
+                let english = format!(
+                    "Your confirmation code.\nCode: {code}\nIt can be used once, until {ends}, and \
+                     is not a login code. Never share it with anyone."
+                );
+                let chinese = format!(
+                    "你的確認碼已列於上方，\n只可使用一次，有效至 {ends}，不能用作登入。切勿向任何人透露。"
+                );
+                (Zeroizing::new(english), chinese)
+            }
+            Self::ActivationCode(half, ends) => {
+                let (half, ends) = (half.text(), zone.format(*ends));
+                let english = format!(
+                    "Your activation code.\nCode: {}\nIt can be used once, until {ends}. You also \
+                     need your smartcard, its password, or the code from your administrator.",
+                    *half,
+                );
+                let chinese = format!(
+                    "你的啟動碼已列於上方，\n只可使用一次，有效至 {ends}，並須配合智能卡、其密碼或管理員提供的代碼。"
+                );
+                (Zeroizing::new(english), chinese)
+            }
+            Self::Notice(notice) => {
+                let (english, chinese) = notice.text(support, zone);
+                return (Zeroizing::new(english), chinese);
+            }
+        };
+        let english = format!(
+            "{}\nIf you did not request it, contact {} immediately.\nReference: {entry}\n",
+            *english, support.english
+        );
+        let chinese = format!(
+            "{chinese}\n如你並無提出要求，請立即聯絡：{}。\n參考編號：{entry}\n",
+            support.chinese
+        );
+        (Zeroizing::new(english), chinese)
     }
 
     /// The same for every attempt, so that the recipient's server can drop duplicates.

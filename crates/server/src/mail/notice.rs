@@ -9,6 +9,7 @@ use domain::audit;
 use domain::auth::factor::Method;
 use domain::directory::notice::{self, Kind};
 use domain::primitives::id::SessionId;
+use domain::schedule::calendar::Zone;
 use domain::{LineRef, UnixMs};
 
 /// A notice as it is mailed.
@@ -39,11 +40,13 @@ impl Notice {
         &self.message_id
     }
 
-    pub(super) fn subject(&self) -> &'static str {
+    pub(super) fn subject(&self) -> (&'static str, &'static str) {
         match &self.notice.kind {
-            Kind::SuspiciousAttempts | Kind::Locked => "Failed logins / 登入失敗通知",
-            Kind::NotCarriedForward { .. } => "A change was not carried forward / 變更不獲保留通知",
-            Kind::Reminder => "Set up two-factor authentication / 請設定雙重認證",
+            Kind::SuspiciousAttempts | Kind::Locked => ("Failed logins", "登入失敗通知"),
+            Kind::NotCarriedForward { .. } => {
+                ("A change was not carried forward", "變更不獲保留通知")
+            }
+            Kind::Reminder => ("Set up two-factor authentication", "請設定雙重認證"),
             Kind::Initiated
             | Kind::PasswordChanged(_)
             | Kind::ChannelReplaced
@@ -57,12 +60,12 @@ impl Notice {
             | Kind::CardRegistered
             | Kind::CardRevoked
             | Kind::Unlocked(_)
-            | Kind::MethodsChanged => "Your account was changed / 帳戶變更通知",
+            | Kind::MethodsChanged => ("Your account was changed", "帳戶變更通知"),
         }
     }
 
-    pub(super) fn text(&self, support: &Support) -> String {
-        let (english, chinese) = said(&self.notice.kind);
+    pub(super) fn text(&self, support: &Support, zone: &Zone) -> Both {
+        let (english, chinese) = said(&self.notice.kind, zone);
         let (warning, warned) = match &self.notice.kind {
             Kind::NotCarriedForward { .. } | Kind::Reminder => both(
                 &format!("If you have any questions, contact {}.", support.english),
@@ -94,9 +97,10 @@ impl Notice {
         let notice::Notice {
             account, at, id, ..
         } = &self.notice;
-        format!(
-            "Account {account}, {at}\n{english}\n{warning}\nReference: {id}\n\n\
-             帳戶 {account}，{at}\n{chinese}\n{warned}\n參考編號：{id}\n",
+        let at = zone.format(*at);
+        (
+            format!("Account {account}, {at}\n{english}\n{warning}\nReference: {id}\n"),
+            format!("帳戶 {account}，{at}\n{chinese}\n{warned}\n參考編號：{id}\n"),
         )
     }
 }
@@ -120,7 +124,7 @@ fn message_id(notice: &notice::Notice, line: &LineRef) -> String {
     format!("<notice.{}.{}@tidemark>", notice.id, super::line_tag(line))
 }
 
-fn said(kind: &Kind) -> Both {
+fn said(kind: &Kind, zone: &Zone) -> Both {
     match kind {
         Kind::Initiated => both(
             "Two-factor authentication was set up for your account. The code that confirmed the \
@@ -193,7 +197,7 @@ fn said(kind: &Kind) -> Both {
              Ask your administrator to unlock the password or reset the one-time passwords.",
             "由於登入失敗次數過多，你的密碼或一次性密碼已被鎖定。請聯絡管理員解鎖密碼或重設一次性密碼。",
         ),
-        Kind::NotCarriedForward { session, changes } => not_carried_forward(session, changes),
+        Kind::NotCarriedForward { session, changes } => not_carried_forward(session, changes, zone),
         Kind::Reminder => both(
             "You have not set up two-factor authentication yet. Request an activation code on the \
              login page to start.",
@@ -203,14 +207,18 @@ fn said(kind: &Kind) -> Both {
 }
 
 /// What a rollover forgot, one line a change, the earliest first.
-fn not_carried_forward(session: &SessionId, changes: &BTreeMap<audit::Kind, UnixMs>) -> Both {
+fn not_carried_forward(
+    session: &SessionId,
+    changes: &BTreeMap<audit::Kind, UnixMs>,
+    zone: &Zone,
+) -> Both {
     let mut changes: Vec<(UnixMs, audit::Kind)> =
         changes.iter().map(|(kind, at)| (*at, *kind)).collect();
     changes.sort_unstable();
     let (mut english, mut chinese) = (String::new(), String::new());
     for (at, kind) in &changes {
         let (what, zh) = changed(*kind);
-        let time = time_of_day(*at);
+        let time = time_of_day(*at, zone);
         english.push_str(&format!(
             "Your change at {time} in session {session} was not carried forward: {what}.\n"
         ));
@@ -225,9 +233,9 @@ fn not_carried_forward(session: &SessionId, changes: &BTreeMap<audit::Kind, Unix
     (english, chinese)
 }
 
-/// `22:14`, in Hong Kong (R14).
-fn time_of_day(at: UnixMs) -> String {
-    at.to_string().get(11..16).unwrap_or_default().to_owned()
+/// The local time, such as `22:14` (R14).
+fn time_of_day(at: UnixMs, zone: &Zone) -> String {
+    zone.format(at).get(11..16).unwrap_or_default().to_owned()
 }
 
 fn changed(kind: audit::Kind) -> (&'static str, &'static str) {

@@ -71,6 +71,8 @@ fn about(mark: Mark, support: Support) -> About {
         line: None,
         mark,
         support,
+        sender: Sender::from_institution(Institution::preset()),
+        zone: Zone::default(),
     }
 }
 
@@ -127,6 +129,38 @@ async fn mail_of_a_branch_is_marked_as_drill_mail() {
     assert!(mail.contains("DRILL: changes made"), "{mail}");
     assert!(mail.contains("X-Tidemark-Drill: yes"), "{mail}");
     assert!(!mail.contains("://"), "{mail}");
+}
+
+#[tokio::test]
+async fn mail_has_the_institutions_name_and_only_its_languages() {
+    let mut institution = Institution {
+        name: "Thames Clearing".to_owned(),
+        name_zh_hant: "泰晤士結算".to_owned(),
+        ..Institution::preset().clone()
+    };
+    let about = |institution: &Institution| About {
+        sender: Sender::from_institution(institution),
+        ..about(Mark::Drill, Support::unsaid())
+    };
+    let code = Letter::LoginCode(Code::parse("12345678").ok().unwrap(), AT_2214);
+    let both = sent_about(&code, &about(&institution)).await;
+    assert!(
+        both.contains("1-1-7\r\nThames Clearing\r\n\r\n你的"),
+        "{both}"
+    );
+    assert!(both.contains("1-1-7\r\n泰晤士結算\r\n"), "{both}");
+
+    institution.languages = vec![Language::English];
+    let notices = kinds().into_iter().map(|kind| Letter::Notice(told(kind)));
+    for letter in notices.chain([code]) {
+        let mail = sent_about(&letter, &about(&institution)).await;
+        assert!(mail.is_ascii() && !mail.contains("=?utf-8"), "{mail}");
+        assert!(
+            mail.contains("Subject: [DRILL] Thames Clearing: "),
+            "{mail}"
+        );
+        assert!(mail.trim_end().ends_with("\r\nThames Clearing"), "{mail}");
+    }
 }
 
 /// Each kind of notice.
