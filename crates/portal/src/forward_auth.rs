@@ -31,8 +31,20 @@ async fn check(
     let Some(application) = config.applications.iter().find(|known| known.id == id) else {
         return (StatusCode::NOT_FOUND, "no such [[application]]\n").into_response();
     };
-    let area = Area::from_scope(application.scope);
-    let (status, page) = match active_login(config, application, &headers).await {
+    let info = config.cluster.info().await;
+    let institution = info.as_ref().and_then(|info| info.institution.as_ref());
+    let Some(area) = Area::from_scope(&application.scope, institution) else {
+        let scope = &application.scope;
+        tracing::warn!(
+            "the cluster has no scope {scope}, which [[application]] {id} needs; see `tidemark institution show`"
+        );
+        return (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the cluster has no such scope\n",
+        )
+            .into_response();
+    };
+    let (status, page) = match active_login(config, application, area, &headers).await {
         Ok(Some(login)) if login.functions_open => return identity(&login, &headers),
         Ok(Some(_)) => (StatusCode::FORBIDDEN, format!("{}/account", area.base())),
         Ok(None) => {
@@ -60,14 +72,14 @@ async fn check(
 async fn active_login(
     config: &Config,
     application: &Application,
+    area: Area,
     headers: &HeaderMap,
 ) -> Result<Option<Login>, client::Error> {
-    let area = Area::from_scope(application.scope);
     let jar = CookieJar::from_headers(headers);
     let Some(cookie) = LoginCookie::read(&jar, &config.cookie_keys, area) else {
         return Ok(None);
     };
-    let scope = application.scope.id();
+    let scope = &application.scope;
     let token = config
         .cluster
         .introspect(&cookie.token, area.portal(), scope);

@@ -27,7 +27,7 @@ const INFO_TIMEOUTS: Timeouts = Timeouts {
 };
 const INFO_TTL: Duration = Duration::from_secs(1);
 
-/// Options, session hours, password rules and the support contact.
+/// Options, session hours, password rules, the support contact and the institution's settings.
 pub(crate) type ServiceInfo = Arc<ListLandingOptionsResponse>;
 
 /// Connections to the front-end and back-end listeners of all nodes.
@@ -99,6 +99,15 @@ impl Cluster {
             Ok(response) => Ok(response.introspection.filter(|token| token.active)),
             Err(error) if is_closed(&error) => Ok(None),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the last known service information, and fetches it only if there is none.
+    pub(crate) async fn cached_info(&self) -> Option<ServiceInfo> {
+        let cached = self.info.lock().ok().and_then(|info| info.value.clone());
+        match cached {
+            Some(info) => Some(info),
+            None => self.info().await,
         }
     }
 

@@ -20,38 +20,14 @@ pub struct Application {
     /// Its start page. After login, people may be sent to any URL below it.
     #[serde(deserialize_with = "absolute_url")]
     pub url: Url,
-    /// The scope that a login needs.
-    pub scope: Scope,
+    /// The id of the scope that a login needs. The cluster defines it.
+    pub scope: String,
 }
 
 impl Application {
     /// Whether `url` is the application's start page or below it.
     pub(crate) fn covers(&self, url: &Url) -> bool {
         url.as_str().starts_with(self.url.as_str())
-    }
-}
-
-/// What a login gives access to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Scope {
-    /// The users' online functions.
-    OnlineFunctions,
-    /// The users' overnight reports.
-    OvernightReportDownload,
-    /// The delegated administrators' functions.
-    SecurityManagement,
-}
-
-impl Scope {
-    /// The scope's name in the API.
-    #[must_use]
-    pub fn id(self) -> &'static str {
-        match self {
-            Self::OnlineFunctions => "online-functions",
-            Self::OvernightReportDownload => "overnight-report-download",
-            Self::SecurityManagement => "security-management",
-        }
     }
 }
 

@@ -11,11 +11,12 @@ use crate::i18n::Translated;
 
 /// WCAG AA needs 4.5:1. The margin covers links on the tinted backgrounds of notices.
 const CONTRAST_MIN: f64 = 5.3;
+const DEFAULT_NAME: &str = "tidemark";
 
 /// How the portal presents itself.
 #[derive(Debug, Clone)]
 pub struct Brand {
-    /// Shown in the header and in page titles.
+    /// Shown in the header and in page titles. The default gives way to the institution's name.
     pub name: Translated,
     /// Shown in the header on white, and as the page icon.
     pub logo: Logo,
@@ -29,8 +30,8 @@ impl Default for Brand {
     fn default() -> Self {
         Self {
             name: Translated {
-                en: "tidemark".to_owned(),
-                zh_hant: "tidemark".to_owned(),
+                en: DEFAULT_NAME.to_owned(),
+                zh_hant: DEFAULT_NAME.to_owned(),
             },
             logo: Logo {
                 media_type: "image/svg+xml",
@@ -43,9 +44,13 @@ impl Default for Brand {
 }
 
 impl Brand {
+    pub(crate) fn has_default_name(&self) -> bool {
+        self.name.en == DEFAULT_NAME
+    }
+
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
-        if self.name.en.trim().is_empty() || self.name.zh_hant.trim().is_empty() {
-            return Err(ConfigError::new("brand.name", "needs both en and zh_hant"));
+        if self.name.en.trim().is_empty() {
+            return Err(ConfigError::new("brand.name", "en must not be empty"));
         }
         let (colour, contrast) = (self.colour, self.colour.contrast_with_white());
         if contrast < CONTRAST_MIN {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use url::{Host, Url};
 
-pub use application::{Application, Scope};
+pub use application::Application;
 pub use brand::{Brand, Colour, Logo};
 pub use file::StatusConfig;
 pub use input::ConfigError;

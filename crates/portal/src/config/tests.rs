@@ -24,7 +24,7 @@ fn with_application(url: &str) -> Config {
         id: "reports".to_owned(),
         name: Brand::default().name,
         url: url.parse().unwrap(),
-        scope: Scope::OnlineFunctions,
+        scope: "online-functions".to_owned(),
     });
     config
 }

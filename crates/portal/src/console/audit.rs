@@ -3,6 +3,7 @@
 use askama::Template;
 use jiff::ToSpan as _;
 use jiff::civil::Date;
+use jiff::tz::TimeZone;
 use proto::audit::v1::{AuditEvent, AuditFilter, ListAuditEventsRequest};
 
 use super::accounts::Tag;
@@ -47,7 +48,7 @@ pub(super) async fn list(v: Visit) -> Reply {
     let line = chosen.or(lines.first()).map_or("main", |(id, _)| id);
 
     let from = match v.query("from") {
-        "" => default_start(cluster.request_ids().now_ms()),
+        "" => default_start(v.zone(), cluster.request_ids().now_ms()),
         date => date.to_owned(),
     };
     let bad_date = || Failure::Invalid(t.bad_date);
@@ -57,9 +58,9 @@ pub(super) async fn list(v: Visit) -> Reply {
         page_token: v.query("page").to_owned(),
         filter: Some(AuditFilter {
             account: v.query("user").trim().to_uppercase(),
-            from_time: Some(midnight(&from, 0).ok_or_else(bad_date)?),
+            from_time: Some(midnight(v.zone(), &from, 0).ok_or_else(bad_date)?),
             until_time: until
-                .map(|date| midnight(date, 1).ok_or_else(bad_date))
+                .map(|date| midnight(v.zone(), date, 1).ok_or_else(bad_date))
                 .transpose()?,
             ..Default::default()
         }),
@@ -78,7 +79,7 @@ pub(super) async fn list(v: Visit) -> Reply {
     }
     let rows = events.iter().map(|event| AuditRow {
         event,
-        time: format::time_as("%Y-%m-%d %H:%M:%S", event.time),
+        time: format::time_as("%Y-%m-%d %H:%M:%S", v.zone(), event.time),
         by: format::actor(if event.by.is_empty() {
             &event.actor
         } else {
@@ -110,26 +111,22 @@ pub(super) async fn list(v: Visit) -> Reply {
 }
 
 /// The date a week before the cluster's today.
-fn default_start(now_ms: u64) -> String {
+fn default_start(zone: &TimeZone, now_ms: u64) -> String {
     let now = i64::try_from(now_ms).ok();
     let now = now.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    let today = now.unwrap_or_default().to_zoned(format::hong_kong()).date();
+    let today = now.unwrap_or_default().to_zoned(zone.clone()).date();
     today.saturating_sub(DEFAULT_DAYS.days()).to_string()
 }
 
-/// The start of the day `days_later` after a date, in Hong Kong.
-fn midnight(date: &str, days_later: i32) -> Option<prost_types::Timestamp> {
+/// The start of the day `days_later` after a date.
+fn midnight(zone: &TimeZone, date: &str, days_later: i32) -> Option<prost_types::Timestamp> {
     let date = date
         .trim()
         .parse::<Date>()
         .ok()?
         .checked_add(days_later.days())
         .ok()?;
-    let seconds = date
-        .to_zoned(format::hong_kong())
-        .ok()?
-        .timestamp()
-        .as_second();
+    let seconds = date.to_zoned(zone.clone()).ok()?.timestamp().as_second();
     Some(prost_types::Timestamp {
         seconds: seconds.max(0),
         nanos: 0,

@@ -111,7 +111,7 @@ pub(super) async fn download(v: Visit) -> Reply {
     for _ in 0..EXPORT_PAGES_MAX {
         let page = v.call_as(&login.token, request.clone()).await?;
         for account in &page.accounts {
-            let last_login = account.last_login_time.map(|at| format::time(Some(at)));
+            let last_login = account.last_login_time.map(|at| v.time(Some(at)));
             csv += &csv_row(&[
                 &account.user_id,
                 &account.title,

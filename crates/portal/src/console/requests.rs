@@ -54,12 +54,9 @@ impl<'a> RequestView<'a> {
             ChangeReason::Unspecified => {}
         }
         if request.decider.is_empty() {
-            facts.push((t.expires, format::time(request.expire_time)));
+            facts.push((t.expires, v.time(request.expire_time)));
         } else {
-            let (who, when) = (
-                format::actor(&request.decider),
-                format::time(request.decide_time),
-            );
+            let (who, when) = (format::actor(&request.decider), v.time(request.decide_time));
             facts.push((t.decided_by, format!("{who}, {when}")));
         }
         if !request.rejection_reason.is_empty() {
@@ -70,7 +67,7 @@ impl<'a> RequestView<'a> {
             title,
             user_id: format::last_segment(&request.account),
             maker: format::actor(&request.maker),
-            created: format::time(request.create_time),
+            created: v.time(request.create_time),
             state: match request.state() {
                 ChangeRequestState::Open | ChangeRequestState::Unspecified => {
                     Tag::new(t.waiting, Tone::Warning)

@@ -51,7 +51,7 @@ pub(super) async fn list(v: Visit) -> Reply {
         user_id: format::last_segment(&review.account),
         maker: format::actor(&review.maker),
         reviewer: format::actor(&review.reviewer),
-        time: format::time(review.create_time),
+        time: v.time(review.create_time),
         own: format::actor(&review.maker) == login.user_id(),
     });
     let next = [("show", v.query("show")), ("page", &found.next_page_token)];

@@ -34,13 +34,13 @@ struct UserRow<'a> {
 }
 
 impl<'a> UserRow<'a> {
-    fn new(t: &ConsoleTexts, account: &'a Account) -> Self {
+    fn new(v: &Visit, t: &ConsoleTexts, account: &'a Account) -> Self {
         Self {
             account,
             url: user_url(&account.user_id),
             status: Tag::status(t, account.status()),
             stage: stage(t, account.stage()),
-            last_login: format::time(account.last_login_time),
+            last_login: v.time(account.last_login_time),
         }
     }
 }
@@ -108,7 +108,7 @@ pub(super) async fn list(v: Visit) -> Reply {
         ],
         rows: found
             .iter()
-            .map(|account| UserRow::new(t, account))
+            .map(|account| UserRow::new(&v, t, account))
             .collect(),
         next: (!request.page_token.is_empty()).then(|| format::url("/dms/users", &next)),
     };
@@ -129,7 +129,7 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
     let logins = tokens.iter().map(|token| {
         let method = format::method(v.common(), token.method(), token.channel());
         (
-            format::time(token.create_time),
+            v.time(token.create_time),
             method,
             token.client_address.as_str(),
         )
@@ -145,7 +145,7 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
     };
     let page = UserPage {
         t,
-        user: UserRow::new(t, &account),
+        user: UserRow::new(&v, t, &account),
         facts: facts(&v, t, &account),
         logins: logins.collect(),
         menus: [(t.at_once, menu(false)), (t.with_approval, menu(true))],
@@ -166,10 +166,10 @@ fn facts(v: &Visit, t: &ConsoleTexts, account: &Account) -> Vec<(&'static str, S
         (t.stage, stage(t, account.stage()).to_owned()),
         (t.channel, method(Method::Unspecified, account.channel())),
         (t.card, card.to_owned()),
-        (t.last_login, format::time(account.last_login_time)),
+        (t.last_login, v.time(account.last_login_time)),
     ];
     if account.email_codes_from_time.is_some() {
-        facts.push((t.codes_from, format::time(account.email_codes_from_time)));
+        facts.push((t.codes_from, v.time(account.email_codes_from_time)));
     }
     match account.reset() {
         Reset::Password => facts.push((t.pending_reset, t.reset_password.to_owned())),

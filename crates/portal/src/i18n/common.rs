@@ -11,6 +11,7 @@ crate::texts! {
         log_out: "Log out", "登出";
         support: "For help, contact", "如需協助，請聯絡";
         times_note: "All times are Hong Kong time.", "所有時間均為香港時間。";
+        times_note_other: "All times are in the time zone ZONE.", "所有時間均以 ZONE 時區顯示。";
         banner_title: "Session at the secondary data centre.", "現正使用後備數據中心。";
         banner: "Changes made now, including passwords and 2FA set-up, will not be carried forward to the next business day.", "現時所作的更改（包括密碼及雙重認證設定）不會保留至下一個營業日。";
         error: "Error", "錯誤";

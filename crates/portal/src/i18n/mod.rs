@@ -129,7 +129,8 @@ impl Language {
 pub struct Translated {
     /// English.
     pub en: String,
-    /// Traditional Chinese.
+    /// Traditional Chinese. Empty for the English text.
+    #[serde(default)]
     pub zh_hant: String,
 }
 
@@ -137,7 +138,10 @@ impl Translated {
     /// Returns the text in one language.
     #[must_use]
     pub fn get(&self, language: Language) -> &str {
-        language.pick(&self.en, &self.zh_hant)
+        match self.zh_hant.trim() {
+            "" => &self.en,
+            _ => language.pick(&self.en, &self.zh_hant),
+        }
     }
 }
 

@@ -98,9 +98,6 @@ crate::texts! {
         access: "Access", "可用服務";
         ends: "Ends by", "最遲結束時間";
         started: "Started", "登入時間";
-        scope_online: "Online functions", "網上功能";
-        scope_reports: "Overnight report download", "下載隔夜報表";
-        scope_security: "Security management", "保安管理";
         applications: "Applications", "應用系統";
         security: "Security", "保安設定";
         change_password: "Change password", "更改密碼";

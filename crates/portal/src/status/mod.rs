@@ -110,8 +110,10 @@ async fn show(
     let options = Options::from_request(&query.unwrap_or_default(), &headers);
     let t = StatusTexts::get(options.language);
     let refusal = |status, title, text| (status, Refusal { title, text }.render());
+    let mut zone = None;
     let (status, body) = match Box::pin(Snapshot::fetch(&page.nodes, &key.0)).await {
         Ok(Some(snapshot)) => {
+            zone = Some(snapshot.zone());
             let toggled = Options {
                 refresh: !options.refresh,
                 ..options
@@ -133,6 +135,7 @@ async fn show(
         let mut layout = Layout::new(&page.assets, options.language, t.title, &body);
         layout.subtitle = t.area;
         layout.with_script = false;
+        layout.zone = zone.as_ref();
         let language = options.language.other();
         layout.other_language_url = Options {
             language,

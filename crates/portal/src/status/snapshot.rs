@@ -32,6 +32,11 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
+    /// The cluster's time zone.
+    pub(super) fn zone(&self) -> jiff::tz::TimeZone {
+        crate::web::format::zone(&self.status.time_zone)
+    }
+
     /// Returns `None` unless `key` is the registered key of an active operator.
     pub(super) async fn fetch(nodes: &[Endpoint], key: &str) -> Result<Option<Self>, Error> {
         let (endpoint, status) = newest_status(nodes).await?;

@@ -1,6 +1,7 @@
 //! Turns a snapshot into the rows and tags of the status page.
 
 use askama::Template;
+use jiff::tz::TimeZone;
 use proto::operator::v1::{
     CentreRole, CentreStatus, GetStatusResponse, LineRole, LineStatus, NodeStatus, PlanStage,
     PromotionOutlook, ProtectionMode, ProtectionStatus, Session, Verdict,
@@ -107,14 +108,15 @@ impl<'a> Overview<'a> {
             .sessions
             .iter()
             .skip(past.saturating_sub(PAST_SESSIONS));
-        let session = |session: &'a Session| SessionView::new(t, session, is_past(session));
+        let zone = &snapshot.zone();
+        let session = |session: &'a Session| SessionView::new(t, zone, session, is_past(session));
         Self {
             t,
             status,
             operator: &snapshot.operator,
             refreshing,
             toggle_url,
-            clock: format::time_as("%Y-%m-%d %H:%M:%S", status.clock_time),
+            clock: format::time_as("%Y-%m-%d %H:%M:%S", zone, status.clock_time),
             verdict: match status.verdict() {
                 Verdict::Ok => Tag::new(Tone::Good, t.healthy),
                 Verdict::Warning => Tag::new(Tone::Warning, t.warning),
@@ -200,12 +202,12 @@ impl NodeView {
 }
 
 impl<'a> SessionView<'a> {
-    fn new(t: &StatusTexts, session: &'a Session, is_past: bool) -> Self {
+    fn new(t: &StatusTexts, zone: &TimeZone, session: &'a Session, is_past: bool) -> Self {
         Self {
             id: &session.session,
             centre: &session.centre,
-            opens: format::time(session.open_time),
-            closes: format::time(session.close_time),
+            opens: format::time(zone, session.open_time),
+            closes: format::time(zone, session.close_time),
             stage: match session.stage() {
                 PlanStage::Unspecified if is_past => Tag::new(Tone::Neutral, t.not_held),
                 PlanStage::Unspecified => Tag::new(Tone::Neutral, t.planned),
@@ -240,7 +242,10 @@ impl<'a> BranchView<'a> {
             boundary: number(session.boundary.as_ref()?.log_id.map(|entry| entry.index)),
             changes: number(rollover.and_then(|rollover| rollover.forgotten_count)),
             must_repeat: number(rollover.and_then(|rollover| rollover.must_repeat_count)),
-            due: format::time(rollover.and_then(|rollover| rollover.due_time)),
+            due: format::time(
+                &snapshot.zone(),
+                rollover.and_then(|rollover| rollover.due_time),
+            ),
         })
     }
 }

@@ -20,6 +20,7 @@ struct AccountPage<'a> {
     login: &'a Login,
     method: &'a str,
     access: String,
+    ends: String,
     applications: Vec<Link<'a>>,
 }
 
@@ -54,9 +55,7 @@ pub(super) async fn show(v: Visit) -> Reply {
     let (t, common) = (UserTexts::get(v.language()), v.common());
     let applications = v.config().applications.iter();
     let applications = applications
-        .filter(|known| {
-            login.functions_open && login.scopes.iter().any(|id| id == known.scope.id())
-        })
+        .filter(|known| login.functions_open && login.scopes.contains(&known.scope))
         .map(|known| Link {
             url: known.url.to_string(),
             label: known.name.get(v.language()),
@@ -72,6 +71,7 @@ pub(super) async fn show(v: Visit) -> Reply {
             common.method_otp
         },
         access: scope_names(&v, &login.scopes),
+        ends: v.time(login.ends),
         applications: applications.collect(),
     };
     v.page(t.account, Width::Wide, &page).await
@@ -112,8 +112,8 @@ pub(super) async fn show_logins(v: Visit) -> Reply {
     let tokens = v.call_as(&login.token, request).await?.tokens;
     let rows = tokens.iter().map(|token| LoginRow {
         id: &token.token_id,
-        started: format::time(token.create_time),
-        ends: format::time(token.expire_time),
+        started: v.time(token.create_time),
+        ends: v.time(token.expire_time),
         method: format::method(v.common(), token.method(), token.channel()),
         access: scope_names(&v, &token.scopes),
         current: token.current,
@@ -160,12 +160,10 @@ fn leave(v: &Visit, notice: Notice) -> Response {
 }
 
 fn scope_names(v: &Visit, scopes: &[String]) -> String {
-    let t = UserTexts::get(v.language());
-    let names = scopes.iter().map(|scope| match scope.as_str() {
-        "online-functions" => t.scope_online,
-        "overnight-report-download" => t.scope_reports,
-        "security-management" => t.scope_security,
-        other => other,
+    let names = scopes.iter().map(|id| {
+        let mut known = v.institution().into_iter().flat_map(|all| &all.scopes);
+        let scope = known.find(|scope| scope.scope == *id);
+        scope.map_or(id.as_str(), |scope| v.language().text(scope.label.as_ref()))
     });
     names
         .collect::<Vec<_>>()

@@ -47,9 +47,8 @@ pub(super) async fn show(v: Visit) -> Reply {
         .filter(|known| next.starts_with(known.url.as_str()))
         .max_by_key(|known| known.url.as_str().len());
     if let Some(target) = target {
-        let reaches = |scope: &String| scope == target.scope.id();
         info.options
-            .retain(|option| option.scopes.iter().any(reaches));
+            .retain(|option| option.scopes.contains(&target.scope));
     }
     info.options
         .sort_by_key(|option| option.method() == Method::Smartcard);
@@ -70,8 +69,8 @@ pub(super) async fn show(v: Visit) -> Reply {
         t,
         open: info.session.as_ref().is_some_and(|session| session.open),
         hours: info.session.as_ref().map(|session| Hours {
-            opens: format::time(session.open_time),
-            closes: format::time(session.close_time),
+            opens: v.time(session.open_time),
+            closes: v.time(session.close_time),
             centre: &session.centre,
         }),
         logged_in: login.as_ref().map(|login| login.user_id()),

@@ -1,6 +1,6 @@
 //! Formatting of times, names and URLs for pages.
 
-use jiff::tz::{Offset, TimeZone};
+use jiff::tz::TimeZone;
 use proto::account::v1::{Channel, Method};
 
 use crate::i18n::CommonTexts;
@@ -8,20 +8,30 @@ use crate::i18n::CommonTexts;
 /// Stands in for a missing value.
 pub(crate) const NONE: &str = "–";
 
-/// Hong Kong has no daylight saving time.
-pub(crate) fn hong_kong() -> TimeZone {
-    TimeZone::fixed(Offset::constant(8))
+/// The time zone of a cluster that reports none, as release 0.1.0 does.
+pub(crate) const DEFAULT_ZONE: &str = "Asia/Hong_Kong";
+/// Later times mean "never": an always-open session that no drill follows closes around 9000.
+const YEAR_MAX: i16 = 8000;
+
+/// Looks up the time zone that the cluster reports. UTC stands in for one that is unknown here.
+pub(crate) fn zone(name: &str) -> TimeZone {
+    TimeZone::get(if name.is_empty() { DEFAULT_ZONE } else { name }).unwrap_or(TimeZone::UTC)
 }
 
 /// Formats a time to the minute, in a form that suits both languages.
-pub(crate) fn time(at: Option<prost_types::Timestamp>) -> String {
-    time_as("%Y-%m-%d %H:%M", at)
+pub(crate) fn time(zone: &TimeZone, at: Option<prost_types::Timestamp>) -> String {
+    time_as("%Y-%m-%d %H:%M", zone, at)
 }
 
-pub(crate) fn time_as(pattern: &str, at: Option<prost_types::Timestamp>) -> String {
-    match at.and_then(|at| jiff::Timestamp::from_second(at.seconds).ok()) {
-        Some(at) => at.to_zoned(hong_kong()).strftime(pattern).to_string(),
-        None => NONE.to_owned(),
+pub(crate) fn time_as(
+    pattern: &str,
+    zone: &TimeZone,
+    at: Option<prost_types::Timestamp>,
+) -> String {
+    let at = at.and_then(|at| jiff::Timestamp::from_second(at.seconds).ok());
+    match at.map(|at| at.to_zoned(zone.clone())) {
+        Some(at) if at.year() <= YEAR_MAX => at.strftime(pattern).to_string(),
+        Some(_) | None => NONE.to_owned(),
     }
 }
 

@@ -1,9 +1,11 @@
 //! The frame around every page: header, navigation, banner, notice and footer.
 
 use askama::Template;
+use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
 use super::assets::Assets;
+use super::format::DEFAULT_ZONE;
 use crate::i18n::{CommonTexts, Language};
 
 /// The width of a page's content.
@@ -85,7 +87,7 @@ pub struct Layout<'a> {
     pub subtitle: &'a str,
     /// Where the logo leads.
     pub home: &'a str,
-    /// Where the language switch leads. Default: `?lang=` and the other language's tag.
+    /// Where the language switch leads; empty hides it. Default: `?lang=` and the other tag.
     pub other_language_url: String,
     /// Shows the banner of a session at the secondary centre.
     pub on_branch: bool,
@@ -93,13 +95,15 @@ pub struct Layout<'a> {
     pub support: &'a str,
     /// Loads the script that enhances forms.
     pub with_script: bool,
+    /// The time zone that the footer names.
+    pub(crate) zone: Option<&'a TimeZone>,
     pub(super) narrow: bool,
     pub(super) notice: Option<&'a Notice>,
     pub(super) user: Option<HeaderUser<'a>>,
     pub(super) sections: Vec<Section>,
     language: Language,
     c: &'static CommonTexts,
-    brand: &'a str,
+    pub(super) brand: &'a str,
     asset_version: &'a str,
     title: &'a str,
     body: &'a str,
@@ -116,6 +120,7 @@ impl<'a> Layout<'a> {
             on_branch: false,
             support: "",
             with_script: true,
+            zone: None,
             narrow: false,
             notice: None,
             user: None,
@@ -127,6 +132,13 @@ impl<'a> Layout<'a> {
             title,
             body,
         }
+    }
+
+    fn times_note(&self) -> Option<String> {
+        Some(match self.zone?.iana_name().unwrap_or("UTC") {
+            DEFAULT_ZONE => self.c.times_note.to_owned(),
+            name => self.c.times_note_other.replace("ZONE", name),
+        })
     }
 
     fn has_error(&self) -> bool {

@@ -51,12 +51,13 @@ pub(crate) async fn handle_page(
     let body = body.ok().and_then(Result::ok);
     let is_form = !parts.method.is_safe();
     let form = body.clone().filter(|_| is_form).unwrap_or_default();
+    let info = site.config.cluster.cached_info().await;
     let visit = parts.extensions.get::<PeerAddress>().and_then(|peer| {
         let address = site
             .config
             .trusted_proxies
             .client_address(peer.0, &parts.headers);
-        Visit::new(Arc::clone(&site), &parts, address, &form)
+        Visit::new(Arc::clone(&site), info, &parts, address, &form)
     });
     let Some(visit) = visit else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();

@@ -1,13 +1,13 @@
 //! The two login areas, and the cookie that holds a login.
 
 use proto::account::v1::{Method, Portal};
+use proto::auth::v1::Institution;
 use proto::line::v1::CarryForward;
 use proto::token::v1::Introspection;
 use serde::{Deserialize, Serialize};
 
 use super::cookies::CookieJar;
 use super::format;
-use crate::config::Scope;
 use crate::keys::{CookieKeys, fingerprint};
 
 /// The users' pages at `/`, or the delegated administrators' at `/dms`. Each has its own login.
@@ -26,11 +26,17 @@ impl Area {
         }
     }
 
-    pub(crate) fn from_scope(scope: Scope) -> Self {
-        match scope {
-            Scope::OnlineFunctions | Scope::OvernightReportDownload => Self::Ccms,
-            Scope::SecurityManagement => Self::Dms,
-        }
+    /// Returns the area whose logins can have the scope, or `None` if the cluster has no such scope.
+    pub(crate) fn from_scope(scope: &str, institution: Option<&Institution>) -> Option<Self> {
+        let is_dms = match institution {
+            Some(institution) => {
+                let mut scopes = institution.scopes.iter();
+                scopes.find(|known| known.scope == scope)?.portal() == Portal::Dms
+            }
+            // Release 0.1.0 has only the preset's scopes.
+            None => scope == "security-management",
+        };
+        Some(if is_dms { Self::Dms } else { Self::Ccms })
     }
 
     /// The prefix of the area's paths.
@@ -95,8 +101,8 @@ pub(crate) struct Login {
     /// False after a connectivity-test login.
     pub(crate) functions_open: bool,
     pub(crate) on_branch: bool,
-    /// When the login ends at the latest, formatted for display.
-    pub(crate) ends: String,
+    /// When the login ends at the latest.
+    pub(crate) ends: Option<prost_types::Timestamp>,
 }
 
 impl Login {
@@ -107,7 +113,7 @@ impl Login {
             by_card: token.method() == Method::Smartcard,
             functions_open: token.function_status.is_empty(),
             on_branch: token.carry_forward() == CarryForward::DiscardedAtRollover,
-            ends: format::time(token.expire_time),
+            ends: token.expire_time,
             account: token.account,
             scopes: token.scopes,
         }

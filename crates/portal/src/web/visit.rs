@@ -8,6 +8,8 @@ use axum::extract::FromRequestParts;
 use axum::http::header::ACCEPT_LANGUAGE;
 use axum::http::request::Parts;
 use axum::response::{Html, IntoResponse, Redirect, Response};
+use jiff::tz::TimeZone;
+use proto::auth::v1::Institution;
 use proto::line::v1::CarryForward;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -19,7 +21,7 @@ use super::format;
 use super::layout::{HeaderUser, Layout, Notice, Section, Tone, Width};
 use super::session::{Area, Login, LoginCookie};
 use super::site::Site;
-use crate::cluster::{Rpc, is_closed};
+use crate::cluster::{Rpc, ServiceInfo, is_closed};
 use crate::config::Config;
 use crate::i18n::{CommonTexts, Language};
 use crate::keys::random_id;
@@ -43,8 +45,11 @@ pub struct Visit(Arc<Context>);
 
 struct Context {
     site: Arc<Site>,
+    /// `None` if the cluster has never responded.
+    info: Option<ServiceInfo>,
     area: Area,
     language: Language,
+    zone: TimeZone,
     address: IpAddr,
     /// The path and query, safe to redirect to.
     page: String,
@@ -65,6 +70,7 @@ struct Context {
 impl Visit {
     pub(super) fn new(
         site: Arc<Site>,
+        info: Option<ServiceInfo>,
         request: &Parts,
         address: IpAddr,
         body: &[u8],
@@ -86,9 +92,17 @@ impl Visit {
         let page = page.filter(|page| {
             page.starts_with('/') && !page.starts_with("//") && !page.starts_with("/\\")
         });
+        let institution = info.as_ref().and_then(|info| info.institution.as_ref());
+        let language = match offers_chinese(institution) {
+            true => select_language(request, &query, &jar),
+            false => Language::English,
+        };
+        let zone = format::zone(institution.map_or("", |known| known.time_zone.as_str()));
         Some(Self(Arc::new(Context {
+            info,
             area,
-            language: select_language(request, &query, &jar),
+            language,
+            zone,
             address,
             page: page.unwrap_or("/").to_owned(),
             cookie: LoginCookie::read(&jar, keys, area),
@@ -204,8 +218,15 @@ impl Visit {
         });
         let url = self.url_without_language();
         let separator = if url.contains('?') { '&' } else { '?' };
-        layout.other_language_url =
-            format!("{url}{separator}lang={}", context.language.other().tag());
+        layout.other_language_url = match offers_chinese(self.institution()) {
+            true => format!("{url}{separator}lang={}", context.language.other().tag()),
+            false => String::new(),
+        };
+        layout.zone = context.info.is_some().then_some(&context.zone);
+        let name = self.institution().and_then(|known| known.name.as_ref());
+        if name.is_some() && self.config().brand.has_default_name() {
+            layout.brand = context.language.text(name);
+        }
         if let Some(cookie) = context.cookie.as_ref().filter(|_| confirmed.is_some()) {
             layout.user = Some(HeaderUser {
                 id: format::last_segment(&cookie.account),
@@ -233,6 +254,20 @@ impl Visit {
 
     pub(crate) fn config(&self) -> &Config {
         &self.0.site.config
+    }
+
+    /// The institution's settings, if the cluster has reported them.
+    pub(crate) fn institution(&self) -> Option<&Institution> {
+        self.0.info.as_ref()?.institution.as_ref()
+    }
+
+    pub(crate) fn zone(&self) -> &TimeZone {
+        &self.0.zone
+    }
+
+    /// Formats a time in the cluster's time zone.
+    pub(crate) fn time(&self, at: Option<prost_types::Timestamp>) -> String {
+        format::time(&self.0.zone, at)
     }
 
     pub(crate) fn area(&self) -> Area {
@@ -380,6 +415,13 @@ impl<S: Sync> FromRequestParts<S> for Visit {
         let visit = parts.extensions.get().cloned();
         visit.ok_or(Failure::Internal("a route is outside the page middleware"))
     }
+}
+
+fn offers_chinese(institution: Option<&Institution>) -> bool {
+    institution.is_none_or(|known| {
+        let mut tags = known.languages.iter();
+        tags.any(|tag| tag == Language::Chinese.tag())
+    })
 }
 
 /// The `lang` parameter wins and is remembered. Then come the cookie and `Accept-Language`.

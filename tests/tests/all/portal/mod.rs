@@ -9,7 +9,7 @@ mod users;
 use std::net::SocketAddr;
 
 use client::RequestIds;
-use portal::config::{Application, Brand, Scope};
+use portal::config::{Application, Brand};
 use portal::{Config, CookieKeys, Portal};
 use tests::cast::{APP, OTP};
 use tests::{Cluster, Person};
@@ -40,7 +40,7 @@ impl Instance {
             id: "online".to_owned(),
             name: Brand::default().name,
             url: APPLICATION.parse().unwrap(),
-            scope: Scope::OnlineFunctions,
+            scope: "online-functions".to_owned(),
         });
         let portal = Portal::new(config).unwrap();
         let task = tokio::spawn(portal.serve(listener, std::future::pending()));
