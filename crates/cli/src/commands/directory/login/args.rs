@@ -10,9 +10,15 @@ pub struct Login {
     /// The person's user id. Passwords and codes are read from a hidden prompt, or one per line
     /// from stdin.
     pub user: String,
-    /// The portal to log in to.
+    /// Log in to the first application for users (ccms) or for delegated administrators (dms).
     #[arg(long, value_enum, default_value_t)]
     pub portal: Portal,
+    /// Log in to this application, through its first option with a one-time code.
+    #[arg(long, value_name = "ID", conflicts_with_all = ["portal", "option"])]
+    pub application: Option<String>,
+    /// Log in through this landing option. `tidemark institution show` lists them.
+    #[arg(long, value_name = "ID", conflicts_with = "portal")]
+    pub option: Option<String>,
     /// Set up a password and one-time codes first.
     #[arg(long)]
     pub set_up: bool,

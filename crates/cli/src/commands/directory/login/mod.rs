@@ -1,6 +1,7 @@
 //! `login`: logs a person in with a password and a one-time code, acting as a front end.
 
 pub mod args;
+mod option;
 mod set_up;
 
 use std::io::IsTerminal as _;
@@ -12,8 +13,8 @@ use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{BeginLoginRequest, VerifyFactorRequest, VerifyFactorResponse};
 use zeroize::Zeroizing;
 
+use self::args::Channel;
 pub use self::args::Login;
-use self::args::{Channel, Portal};
 use crate::args::Connection;
 use crate::commands::interrupt;
 use crate::exit::Failure;
@@ -36,8 +37,9 @@ const MAIL_POLLS: u32 = 100;
 /// If input is missing, or the cluster rejects it.
 pub async fn run(flags: &Login, output: Output) -> Result<(), Failure> {
     let mut front_end = FrontEnd::connect(flags, output).await?;
+    let option = Box::pin(option::choose(&front_end)).await?;
     let new_password = if flags.set_up {
-        Box::pin(set_up::run(&mut front_end)).await?
+        Box::pin(set_up::run(&mut front_end, option.portal())).await?
     } else {
         None
     };
@@ -45,7 +47,7 @@ pub async fn run(flags: &Login, output: Output) -> Result<(), Failure> {
         Some(password) => password,
         None => front_end.prompt("Password:").await?,
     };
-    let response = front_end.log_in(&password).await?;
+    let response = front_end.log_in(option.option, &password).await?;
     let expires = wire::local(response.expire_time.as_ref());
     let token = flags.show_token.then_some(&response.access_token);
     let document = serde_json::json!({
@@ -110,7 +112,11 @@ impl<'a> FrontEnd<'a> {
         })
     }
 
-    async fn log_in(&mut self, password: &str) -> Result<VerifyFactorResponse, Failure> {
+    async fn log_in(
+        &mut self,
+        option: String,
+        password: &str,
+    ) -> Result<VerifyFactorResponse, Failure> {
         let next = format!(
             "check the password, and use a code that has not been used before. A delegated \
              administrator needs --portal dms, and a new account needs --set-up. To see whether \
@@ -120,10 +126,7 @@ impl<'a> FrontEnd<'a> {
         let message = BeginLoginRequest {
             request_id: self.ids.mint().to_string(),
             user_id: self.flags.user.clone(),
-            option: match self.flags.portal {
-                Portal::Ccms => "ccms-otp-online".to_owned(),
-                Portal::Dms => "dms-otp-security".to_owned(),
-            },
+            option,
             password: password.to_owned(),
             client_address: CLIENT_ADDRESS.to_owned(),
         };

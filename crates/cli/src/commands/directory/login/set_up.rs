@@ -8,7 +8,7 @@ use proto::auth::v1::{
 };
 use zeroize::Zeroizing;
 
-use super::args::{Channel, Portal, Proof};
+use super::args::{Channel, Proof};
 use super::{CLIENT_ADDRESS, FrontEnd, failure};
 use crate::exit::Failure;
 
@@ -16,14 +16,17 @@ use crate::exit::Failure;
 const PASSWORD_ATTEMPTS: u32 = 3;
 
 /// Sets up 2FA. Returns the new password, unless the account keeps its old one.
-pub(super) async fn run(front: &mut FrontEnd<'_>) -> Result<Option<Zeroizing<String>>, Failure> {
+pub(super) async fn run(
+    front: &mut FrontEnd<'_>,
+    portal: account::Portal,
+) -> Result<Option<Zeroizing<String>>, Failure> {
     let output = front.output;
     let next = format!(
         "check --portal (dms for a delegated administrator) and --proof, and start again. Without \
          a smartcard, first get a new second half: tidemark account issue-code {}",
         front.flags.user
     );
-    let begun = begin(front, &next).await?;
+    let begun = begin(front, portal, &next).await?;
     output.note(&begun.notice);
     let mailed = match &begun.authenticator {
         Some(app) => {
@@ -79,12 +82,12 @@ pub(super) async fn run(front: &mut FrontEnd<'_>) -> Result<Option<Zeroizing<Str
 }
 
 /// Has the activation code mailed, and presents it with the person's proof.
-async fn begin(front: &mut FrontEnd<'_>, next: &str) -> Result<BeginInitiationResponse, Failure> {
+async fn begin(
+    front: &mut FrontEnd<'_>,
+    portal: account::Portal,
+    next: &str,
+) -> Result<BeginInitiationResponse, Failure> {
     let flags = front.flags;
-    let portal = match flags.portal {
-        Portal::Ccms => account::Portal::Ccms,
-        Portal::Dms => account::Portal::Dms,
-    };
     let message = RequestActivationRequest {
         request_id: front.ids.mint().to_string(),
         user_id: flags.user.clone(),

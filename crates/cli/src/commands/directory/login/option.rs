@@ -1,0 +1,61 @@
+//! Chooses the landing option for `login`.
+
+use domain::auth::portal::LandingOption as PresetOption;
+use proto::account::v1::{self as account, Method};
+use proto::auth::v1::auth_service_client::AuthServiceClient;
+use proto::auth::v1::{LandingOption, ListLandingOptionsRequest};
+
+use super::args::Portal;
+use super::{FrontEnd, failure};
+use crate::exit::Failure;
+
+/// Returns the first option with a one-time code that matches the flags.
+pub(super) async fn choose(front: &FrontEnd<'_>) -> Result<LandingOption, Failure> {
+    let call = |channel, request| async move {
+        AuthServiceClient::new(channel)
+            .list_landing_options(request)
+            .await
+    };
+    let message = ListLandingOptionsRequest::default();
+    let listed = front.pool.send(message, call).await;
+    let listed = listed.map_err(|error| failure(&error, ""))?;
+    let mut options = listed.options;
+    options.retain(|option| option.method() == Method::Otp);
+
+    let flags = front.flags;
+    let (portal, preset, application) = match flags.portal {
+        Portal::Ccms => (account::Portal::Ccms, PresetOption::OtpOnline, "ccms"),
+        Portal::Dms => (account::Portal::Dms, PresetOption::OtpSecurity, "dms"),
+    };
+    let scopes = listed.institution.unwrap_or_default().scopes;
+    let is_preset = scopes.is_empty() || scopes.iter().any(|one| one.application == application);
+    if options.is_empty() && is_preset && flags.option.is_none() && flags.application.is_none() {
+        // The method is off. BeginLogin reports since when, and audits the attempt.
+        return Ok(LandingOption {
+            option: preset.id().to_owned(),
+            portal: portal.into(),
+            ..LandingOption::default()
+        });
+    }
+    let chosen = options
+        .iter()
+        .find(|option| match (&flags.option, &flags.application) {
+            (Some(id), _) => option.option == *id,
+            (None, Some(id)) => option.application == *id,
+            (None, None) => option.portal() == portal,
+        });
+    chosen.cloned().ok_or_else(|| not_offered(&options))
+}
+
+fn not_offered(options: &[LandingOption]) -> Failure {
+    if options.is_empty() {
+        return Failure::pre_check("the cluster offers no login with a one-time code")
+            .next("check `tidemark method show` and `tidemark institution show`");
+    }
+    let offered: Vec<String> = options
+        .iter()
+        .map(|option| format!("{} (application {})", option.option, option.application))
+        .collect();
+    Failure::usage("the cluster offers no such login with a one-time code")
+        .next(format!("pass --option with one of: {}", offered.join(", ")))
+}
