@@ -76,7 +76,8 @@ fn check_cli_logins(cluster: &Cluster) {
         ("OLIVIA", "--application statements", "statements"),
         ("MEG", "--portal dms", "manage-users"),
     ] {
-        let typed = [&second_half(cluster, user), PASSWORD];
+        let half = second_half(cluster, user);
+        let typed = [half.as_str(), PASSWORD];
         let (_, text) = login(cluster, &format!("{user} {flags} {set_up}"), &typed);
         assert_has(&text, &format!("scopes   {scopes}\n"));
     }
