@@ -114,6 +114,7 @@ fn plan(timetable: &str) -> Plan {
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
     Plan {
         title: "test".to_owned(),
+        institution: None,
         primary: name(EAST),
         secondary: Some(name(WEST)),
         nodes,

@@ -50,6 +50,8 @@ pub struct PlannedNode {
 pub struct Plan {
     /// Its name, for people.
     pub title: String,
+    /// The institution's name, languages and applications; `None` for the preset.
+    pub institution: Option<Box<domain::auth::institution::Institution>>,
     /// The centre that is primary at first.
     pub primary: CentreName,
     /// The other one; none in a cluster of one.
@@ -341,7 +343,10 @@ fn record(
                 key: one.issued.key,
             })
             .collect(),
-        policy: Policy::for_new_cluster(),
+        policy: Policy {
+            institution: plan.institution.clone(),
+            ..Policy::for_new_cluster()
+        },
         calendar: plan.calendar.clone(),
         simulated_clock: plan.simulated.is_some(),
         clock_offset_ms,

@@ -32,7 +32,7 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
     ),
     (
         "Control access",
-        &["caller", "certificate", "script", "policy"],
+        &["caller", "certificate", "script", "policy", "institution"],
     ),
 ];
 

@@ -2,7 +2,7 @@
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
-use crate::commands::access::{audit, caller, log, policy, script};
+use crate::commands::access::{audit, caller, institution, log, policy, script};
 use crate::commands::cluster::{backup, bench, centre, clock, doctor, key, node, status};
 use crate::commands::directory::{account, login, method, participant, request, revocation, token};
 use crate::commands::sessions::{calendar, drill, session};
@@ -93,6 +93,9 @@ pub enum Command {
     /// Show or set the security policy.
     #[command(subcommand)]
     Policy(policy::args::Policy),
+    /// Show or set the institution's name, languages and applications.
+    #[command(subcommand)]
+    Institution(institution::InstitutionCommand),
     /// List and rotate encryption and signing keys.
     #[command(subcommand)]
     Key(key::args::Key),
@@ -153,6 +156,7 @@ impl Command {
             Self::Account(flags) => account::run(&flags, output).await,
             Self::Request(flags) => request::run(&flags, output).await,
             Self::Policy(flags) => policy::run(&flags, output).await,
+            Self::Institution(flags) => institution::run(&flags, output).await,
             Self::Centre(flags) => centre::run(&flags, output).await,
             Self::Node(flags) => node::run(&flags, output).await,
             Self::Key(flags) => key::run(&flags, output).await,

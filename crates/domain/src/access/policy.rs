@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::auth::institution::Institution;
 use crate::auth::totp;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
@@ -83,6 +84,9 @@ pub struct Policy {
     /// fast (S8). Zero is not stored, so that policies from rules version 1 keep their digests.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub totp_early_ms: u64,
+    /// The name, languages and applications, if they are not the preset's (rules 3).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub institution: Option<Box<Institution>>,
 }
 
 fn is_zero(value: &u64) -> bool {
@@ -141,6 +145,7 @@ impl Default for Policy {
             support_contact: Support::unsaid().english,
             support_contact_zh_hant: String::new(),
             totp_early_ms: 0,
+            institution: None,
         }
     }
 }
@@ -153,6 +158,12 @@ impl Policy {
             totp_early_ms: 5 * SECOND_MS,
             ..Self::default()
         }
+    }
+
+    /// The name, languages and applications: the cluster's own, or else the preset.
+    #[must_use]
+    pub fn institution(&self) -> &Institution {
+        self.institution.as_deref().unwrap_or(Institution::preset())
     }
 
     /// The latest TOTP step that any node can have accepted by `now`.
@@ -267,6 +278,10 @@ impl Policy {
         check(
             self.support_contact_zh_hant.len() <= SUPPORT_BYTES_MAX,
             "support_contact_zh_hant must have at most 256 bytes",
+        );
+        check(
+            self.institution().problems().is_empty(),
+            "the [institution] table is invalid",
         );
         let said = [&self.support_contact, &self.support_contact_zh_hant];
         check(

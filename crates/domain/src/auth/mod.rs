@@ -5,6 +5,7 @@ pub mod card;
 pub mod change;
 pub mod factor;
 pub mod initiation;
+pub mod institution;
 pub mod login;
 pub mod migration;
 pub mod portal;

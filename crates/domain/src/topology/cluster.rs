@@ -13,6 +13,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
+use crate::auth::institution;
 use crate::auth::portal::Portal;
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
@@ -357,6 +358,9 @@ pub(crate) fn set_policy(
         let problems = problems.into_iter().map(str::to_owned).collect();
         return Effect::rejected(Rejection::BadValues(problems), event);
     }
+    if let Err(rejection) = institution::check_not_dropped(state, policy) {
+        return Effect::rejected(rejection, event);
+    }
     // Judged here, where changes stand in a row: at the edge two callers could both be right.
     if seen.is_some_and(|seen| *seen != state.policy.digest()) {
         return Effect::rejected(Rejection::ChangedSince, event);
@@ -374,6 +378,7 @@ pub(crate) fn set_policy(
     let mut effect = Effect::done(approved, Event::new(Kind::ActApproved).detail(detail));
     if counted.have >= counted.need {
         protection::policy_changes(state, context, policy);
+        institution::end_changed_logins(state, policy);
         state.policy = Digested::new(policy.clone());
         let approved = event.approved(counted.act);
         effect.events.push(approved);

@@ -55,7 +55,7 @@ fn a_smartcard_login_opens_both_services_and_completes_the_test_r22_r27_r51() {
         .tokens()
         .get(&world.tokens[0], world.now)
         .unwrap();
-    assert_eq!(token.scopes().len(), 2);
+    assert_eq!(token.scopes(&world.state).len(), 2);
     let last = world.rows.last().unwrap();
     assert_eq!(last.kind, Kind::ConnectivityCompleted);
     assert_eq!(last.session, Some(session("S1")));
@@ -285,7 +285,7 @@ fn a_login_with_another_option_leaves_the_first_token_alive_r23() {
         .state
         .tokens()
         .of(&id("AU1"), world.now)
-        .map(|token| token.scopes())
+        .map(|token| token.scopes(&world.state))
         .collect();
     assert_eq!(live.len(), 2);
     assert!(live.iter().all(|scopes| scopes.len() == 1));

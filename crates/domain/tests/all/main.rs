@@ -23,6 +23,7 @@ mod encoding;
 mod giving;
 mod import;
 mod initiation;
+mod institution;
 mod keys;
 mod login;
 mod migration;

@@ -39,6 +39,15 @@ impl TryFrom<String> for AuthenticatorIssuer {
 }
 
 impl AuthenticatorIssuer {
+    /// Replaces the default issuer with the institution's name, if it has one.
+    #[must_use]
+    pub fn or_institution(&self, name: &str) -> Self {
+        match Self::try_from(name.to_owned()) {
+            Ok(institution) if *self == Self::default() => institution,
+            Ok(_) | Err(_) => self.clone(),
+        }
+    }
+
     /// The provisioning URI of a key that is enrolled on `line`.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use domain::apply::outcome::Functions;
 use domain::auth::change::Reason;
 use domain::auth::factor::{ChannelKind, Method, Reset};
 use domain::auth::migration::{Methods, Switch};
-use domain::auth::portal::{Portal, Scope};
+use domain::auth::portal::Portal;
 use domain::directory::account::{Account, Class, SetUp, Stage, Status};
 use domain::primitives::digest::Digest;
 use domain::primitives::id::{AccountId, ParticipantId};
@@ -301,12 +301,6 @@ pub fn class(class: Class) -> account::AccountClass {
         Class::User => account::AccountClass::User,
         Class::DelegatedAdmin => account::AccountClass::DelegatedAdmin,
     }
-}
-
-/// The ids of scopes.
-#[must_use]
-pub fn scopes(scopes: &[Scope]) -> Vec<String> {
-    scopes.iter().map(|scope| scope.id().to_owned()).collect()
 }
 
 /// What is shown when the business functions are closed; else nothing.

@@ -395,6 +395,7 @@ pub fn enrol(
             let uri = edge
                 .parts()
                 .authenticator_issuer
+                .or_institution(&edge.node().main().state().policy().institution().name)
                 .uri(&secret, account, line)
                 .map_err(|fault| Refusal::Internal(fault.to_string()))?;
             let drawn = qr::svg(&uri).map_err(|fault| Refusal::Internal(fault.to_string()))?;

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use domain::auth::portal::{LandingOption, Scope};
+use domain::auth::portal::LandingOption;
 use domain::directory::account::Class;
 use domain::schedule::calendar::Session;
 use domain::schedule::session::Plan;
@@ -83,10 +83,10 @@ impl Who {
     }
 
     /// What they choose on the landing page, and what their tokens are good for then.
-    fn choice(&self) -> (LandingOption, Scope) {
+    fn choice(&self) -> (LandingOption, &'static str) {
         match self.class {
-            Class::User => (LandingOption::OtpOnline, Scope::OnlineFunctions),
-            Class::DelegatedAdmin => (LandingOption::OtpSecurity, Scope::SecurityManagement),
+            Class::User => (LandingOption::OtpOnline, "online-functions"),
+            Class::DelegatedAdmin => (LandingOption::OtpSecurity, "security-management"),
         }
     }
 

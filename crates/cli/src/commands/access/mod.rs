@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod caller;
+pub mod institution;
 pub mod log;
 pub mod policy;
 pub mod script;

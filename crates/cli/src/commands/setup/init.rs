@@ -10,6 +10,7 @@ use domain::{CentreName, NodeId, UnixMs};
 use server::config::input_file::InputFile;
 
 use crate::bootstrap::{self, Plan, PlannedNode};
+use crate::commands::access::institution;
 use crate::exit::{Failure, file_failure};
 use crate::render::Output;
 
@@ -36,6 +37,9 @@ pub struct Init {
     /// A display name for the cluster.
     #[arg(long, default_value = "tidemark")]
     pub title: String,
+    /// The institution's name, languages and applications. Default: the CCMS and DMS preset.
+    #[arg(long, value_name = "FILE")]
+    pub institution: Option<PathBuf>,
     /// The name of the primary data centre.
     #[arg(long, default_value = "east")]
     pub primary: String,
@@ -97,6 +101,13 @@ pub struct Init {
 pub fn run(flags: &Init, output: Output) -> Result<(), Failure> {
     let plan = plan(flags)?;
     let cluster = bootstrap::found(&plan, &flags.dir)?;
+    if plan.simulated.is_none() && plan.server_name == DEFAULT_SERVER_NAME {
+        output.note(&format!(
+            "warning: the nodes' certificates name {DEFAULT_SERVER_NAME}, the domain of the Hong \
+             Kong clearing house. For anything but a trial, run init again with --server-name and \
+             a name that you own."
+        ));
+    }
     let document = serde_json::json!({
         "cluster": cluster.to_string(),
         "folder": flags.dir,
@@ -141,6 +152,11 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
     }
     Ok(Plan {
         title: flags.title.clone(),
+        institution: flags
+            .institution
+            .as_deref()
+            .map(institution::read)
+            .transpose()?,
         primary,
         secondary,
         nodes,

@@ -409,6 +409,9 @@ fn begin(
     if let Err(rejection) = migration::admit(state, method, context.now) {
         return Effect::rejected(rejection, event);
     }
+    if let Err(rejection) = crate::auth::institution::check_offered(state, login.option) {
+        return Effect::rejected(rejection, event);
+    }
     if state.short.logins.len() >= LOGINS_MAX {
         return Effect::rejected(Rejection::TooMany, event);
     }

@@ -11,7 +11,7 @@ use domain::apply::request::Key;
 use domain::auth::factor::{Channel, CodeProof, Method, Verdict};
 use domain::auth::login::{Command, Login, Proof, wait_until};
 use domain::auth::migration;
-use domain::auth::portal::LandingOption;
+use domain::auth::portal::{LandingOption, OptionId};
 use domain::primitives::id::{FrontEndId, LoginId};
 use domain::{Answer, Rejection, Sealed, State, UnixMs};
 use proto::auth::v1 as auth;
@@ -35,13 +35,14 @@ type Resend = RpcCall<auth::ResendCodeRequest>;
 pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginResponse, Refusal> {
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
-    let option = LandingOption::from_id(&body.option).ok_or_else(|| {
-        Refusal::malformed(Field::Option, "an option returned by ListLandingOptions")
-    })?;
+    let unknown = || Refusal::malformed(Field::Option, "an option returned by ListLandingOptions");
+    let option = OptionId::try_from(body.option.clone()).map_err(|_| unknown())?;
     let address = ask.client_address(&body.client_address)?;
     let password = factor::parse_password(&body.password, Field::Password)?;
     let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
+    let offer = state.policy().institution().offer(option.as_str());
+    let option = offer.ok_or_else(unknown)?.option();
     let claimed = ClaimedUser::look_up(edge, &state, &body.user_id)?;
     let method = option.method();
     // A fact of the whole service, told before anything of the person is looked at. That it was
@@ -244,7 +245,9 @@ pub(super) async fn verify(
     };
     edge.throttle().refund(&ask, address, &issued.account);
     // The login's own: by now the token may have ended, with the session or otherwise.
-    let scopes = login.map_or_else(Vec::new, |login| convert::scopes(login.option.scopes()));
+    let scopes = login.map_or_else(Vec::new, |login| {
+        state.policy().institution().scopes(login.option).to_vec()
+    });
     Ok(issued_token(&line.state(), &token, &issued, scopes))
 }
 

@@ -49,6 +49,10 @@ async fn set(
     };
     let policy: Policy =
         toml::from_str(&body.policy_toml).map_err(|wrong| problems(vec![wrong.to_string()]))?;
+    let wrong = policy.institution().problems();
+    if !wrong.is_empty() {
+        return Err(problems(wrong));
+    }
     let wrong = policy.problems();
     if !wrong.is_empty() {
         return Err(problems(wrong.into_iter().map(str::to_owned).collect()));

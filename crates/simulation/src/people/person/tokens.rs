@@ -137,7 +137,7 @@ impl Person {
         let message = IntrospectTokenRequest {
             access_token: token.text.clone(),
             portal: self.who.portal().into(),
-            scope: self.who.choice().1.id().to_owned(),
+            scope: self.who.choice().1.to_owned(),
             ..IntrospectTokenRequest::default()
         };
         // Known before it is asked.

@@ -35,7 +35,7 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
 }
 
 /// What is different, line by line: the settings are one a line.
-fn differences(before: &str, after: &str) -> Vec<String> {
+pub(super) fn differences(before: &str, after: &str) -> Vec<String> {
     let lines = |text: &str| -> Vec<String> {
         let all = text.lines().map(str::trim);
         all.filter(|line| !line.is_empty() && !line.starts_with('#'))

@@ -175,6 +175,7 @@ fn plan(
     let init = Init {
         dir: flags.init.clone(),
         title: flags.title.clone().unwrap_or(founding.title.clone()),
+        institution: None,
         primary: primary.to_owned(),
         secondary: secondary.map_or("", |name| name).to_owned(),
         single_centre: secondary.is_none(),

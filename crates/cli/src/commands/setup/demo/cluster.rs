@@ -70,6 +70,7 @@ pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
     let parsed = |error: domain::primitives::id::Malformed| Failure::internal(error.to_string());
     Ok(Plan {
         title: "demo".to_owned(),
+        institution: None,
         primary,
         secondary: Some(secondary),
         nodes,

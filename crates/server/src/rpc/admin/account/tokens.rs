@@ -22,7 +22,7 @@ use crate::rpc::token::endings::{Ended, endings};
 pub(in crate::rpc) type Watched =
     Pin<Box<dyn Stream<Item = Result<admin::WatchAccountTokensResponse, Status>> + Send>>;
 
-fn shown(token: &Token) -> admin::AccountToken {
+fn shown(state: &State, token: &Token) -> admin::AccountToken {
     let address = token.address.map(|address| address.to_string());
     admin::AccountToken {
         token_id: token.id.to_string(),
@@ -30,7 +30,7 @@ fn shown(token: &Token) -> admin::AccountToken {
         portal: convert::portal(token.portal()).into(),
         method: convert::method(token.method()).into(),
         channel: convert::channel(token.channel).into(),
-        scopes: convert::scopes(token.scopes()),
+        scopes: token.scopes(state).to_vec(),
         front_end: token.front_end.to_string(),
         client_address: address.unwrap_or_default(),
         create_time: Some(convert::time(token.issued_at)),
@@ -50,7 +50,7 @@ pub(super) async fn list(
         .tokens()
         .of(&account.id, now)
         .filter(|token| now < token.idle_until)
-        .map(shown)
+        .map(|token| shown(&state, token))
         .collect();
     let read = ReadRecord::new(ask.body.name.clone(), tokens.len()).about(Some(account.id));
     edge.reads().record(&ask, &state, read)?;
@@ -77,7 +77,7 @@ pub(super) async fn get(
     let read = ReadRecord::new(id.to_string(), 1).about(Some(token.account.clone()));
     edge.reads().record(&ask, &state, read)?;
     Ok(admin::GetAccountTokenResponse {
-        token: Some(shown(token)),
+        token: Some(shown(&state, token)),
     })
 }
 
