@@ -18,6 +18,7 @@ pub const V3: u32 = 3;
 const NEEDS_V3: &[fn(&Command) -> bool] = &[
     crate::access::canary::needs_rules_v3,
     crate::schedule::calendar::needs_rules_v3,
+    crate::auth::institution::needs_rules_v3,
 ];
 
 impl Command {

@@ -51,12 +51,13 @@ pub(crate) async fn handle_page(
     let body = body.ok().and_then(Result::ok);
     let is_form = !parts.method.is_safe();
     let form = body.clone().filter(|_| is_form).unwrap_or_default();
+    let info = site.config.cluster.cached_info().await;
     let visit = parts.extensions.get::<PeerAddress>().and_then(|peer| {
         let address = site
             .config
             .trusted_proxies
             .client_address(peer.0, &parts.headers);
-        Visit::new(Arc::clone(&site), &parts, address, &form)
+        Visit::new(Arc::clone(&site), info, &parts, address, &form)
     });
     let Some(visit) = visit else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
@@ -79,15 +80,13 @@ pub(crate) async fn handle_page(
     };
     parts.extensions.insert(visit.clone());
     let request = Request::from_parts(parts, Body::from(form));
-    let info = Box::pin(site.config.cluster.info()).await;
-    let zone = info.as_ref().map_or("", |info| info.time_zone.as_str());
-    let handler = Box::pin(super::zone::scope(zone, async move {
+    let handler = Box::pin(async move {
         let mut response = next.run(request).await;
         if let Some(failure) = response.extensions_mut().remove::<Failure>() {
             response = report(&visit, &failure).await;
         }
         with_cookies(&visit, response)
-    }));
+    });
     match key {
         Some(key) => site.duplicates.run_once(key, handler).await,
         None => handler.await,

@@ -17,7 +17,6 @@ use domain::{LineRef, UnixMs};
 pub struct Notice {
     notice: notice::Notice,
     message_id: String,
-    zone: Zone,
 }
 
 /// English and Chinese.
@@ -34,26 +33,20 @@ impl Notice {
         Self {
             message_id: message_id(notice, line),
             notice: notice.clone(),
-            zone: Zone::default(),
         }
-    }
-
-    /// Shows its times in this zone.
-    #[must_use]
-    pub fn in_zone(self, zone: &Zone) -> Self {
-        let zone = zone.clone();
-        Self { zone, ..self }
     }
 
     pub(super) fn message_id(&self) -> &str {
         &self.message_id
     }
 
-    pub(super) fn subject(&self) -> &'static str {
+    pub(super) fn subject(&self) -> (&'static str, &'static str) {
         match &self.notice.kind {
-            Kind::SuspiciousAttempts | Kind::Locked => "Failed logins / 登入失敗通知",
-            Kind::NotCarriedForward { .. } => "A change was not carried forward / 變更不獲保留通知",
-            Kind::Reminder => "Set up two-factor authentication / 請設定雙重認證",
+            Kind::SuspiciousAttempts | Kind::Locked => ("Failed logins", "登入失敗通知"),
+            Kind::NotCarriedForward { .. } => {
+                ("A change was not carried forward", "變更不獲保留通知")
+            }
+            Kind::Reminder => ("Set up two-factor authentication", "請設定雙重認證"),
             Kind::Initiated
             | Kind::PasswordChanged(_)
             | Kind::ChannelReplaced
@@ -67,12 +60,12 @@ impl Notice {
             | Kind::CardRegistered
             | Kind::CardRevoked
             | Kind::Unlocked(_)
-            | Kind::MethodsChanged => "Your account was changed / 帳戶變更通知",
+            | Kind::MethodsChanged => ("Your account was changed", "帳戶變更通知"),
         }
     }
 
-    pub(super) fn text(&self, support: &Support) -> String {
-        let (english, chinese) = said(&self.notice.kind, &self.zone);
+    pub(super) fn text(&self, support: &Support, zone: &Zone) -> Both {
+        let (english, chinese) = said(&self.notice.kind, zone);
         let (warning, warned) = match &self.notice.kind {
             Kind::NotCarriedForward { .. } | Kind::Reminder => both(
                 &format!("If you have any questions, contact {}.", support.english),
@@ -104,10 +97,10 @@ impl Notice {
         let notice::Notice {
             account, at, id, ..
         } = &self.notice;
-        let at = self.zone.format(*at);
-        format!(
-            "Account {account}, {at}\n{english}\n{warning}\nReference: {id}\n\n\
-             帳戶 {account}，{at}\n{chinese}\n{warned}\n參考編號：{id}\n",
+        let at = zone.format(*at);
+        (
+            format!("Account {account}, {at}\n{english}\n{warning}\nReference: {id}\n"),
+            format!("帳戶 {account}，{at}\n{chinese}\n{warned}\n參考編號：{id}\n"),
         )
     }
 }

@@ -3,6 +3,7 @@
 pub mod audit;
 pub mod caller;
 pub mod canary;
+pub mod institution;
 pub mod log;
 pub mod policy;
 pub mod script;
