@@ -152,6 +152,13 @@ pub(crate) async fn settle(
     }
 }
 
+/// Whether a node on this folder has no id yet, and so may wait for its peers when it opens. Blocks.
+#[must_use]
+pub fn needs_id(data: &Path) -> bool {
+    let wiping = identity::read_record::<NodeId>(&data.join(WIPING), WIPING_CONTEXT);
+    matches!(identity::of(data), Ok(None)) || matches!(wiping, Ok(Some(_)))
+}
+
 /// Wipes a folder that was found to be an older copy, once operators have replaced its node.
 async fn wipe_if_replaced(data: &Path, found: RolledBack, peers: &Peers) -> Result<(), Error> {
     let answers = ask(peers, found.node.place()).await;

@@ -15,6 +15,7 @@ use domain::topology::centre::nodes::Change;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub use self::join::needs_id;
 use self::seen::SeenNodes;
 use crate::cluster::{Failover, LocalNode, Node, PeerMonitor};
 use crate::replication::line::Error;

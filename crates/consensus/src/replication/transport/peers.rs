@@ -1,11 +1,13 @@
 //! The directory of nodes, and the gRPC channels to them.
 
 use std::collections::BTreeMap;
+use std::error::Error as _;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use domain::{CentreName, ClusterId, NodeId};
+use proto::peer::v1::JoinRequest;
 use proto::peer::v1::peer_service_client::PeerServiceClient;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
@@ -23,6 +25,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A peer that is silent for the sum of these two is taken for gone.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 /// Requests that may wait for a connection to take them.
@@ -115,14 +118,14 @@ impl Dialer {
         }
     }
 
-    /// Dials these node slots at the given addresses instead of the registered ones. Registered
-    /// addresses are part of the stored state, so a copied data folder needs this to use other ports.
+    /// Dials these node slots at the given addresses instead of the registered ones. Changing a
+    /// registered address takes a quorum, so nodes that have all moved need this to form one.
     #[must_use]
     pub fn with_overrides(self, overrides: BTreeMap<NodeId, String>) -> Self {
         Self { overrides, ..self }
     }
 
-    /// A channel to the peer, not connected yet.
+    /// A channel to the peer, not connected yet. A name is resolved for each new connection.
     ///
     /// # Errors
     /// `BadAddress` when the address is no host and port, or the TLS settings are unusable.
@@ -271,6 +274,31 @@ impl Peers {
         self.write(|directory| *directory = renewed);
         *dialer = next;
         Ok(())
+    }
+
+    /// Checks that a node's peer listener responds at the given address, ignoring any override.
+    ///
+    /// # Errors
+    /// The cause, for an operator.
+    #[crate::boxed]
+    pub async fn probe(&self, peer: &Peer) -> Result<(), String> {
+        let dialer = self.dialer().clone().with_overrides(BTreeMap::new());
+        let channel = dialer.channel(peer).map_err(|error| error.to_string())?;
+        let mut client = self.limited(channel);
+        // `Join` only reads. TLS proves which node responds, and the call proves the listener.
+        let call = client.join(JoinRequest {
+            cluster: self.cluster().0.to_vec().into(),
+            place: self.me().place().0,
+        });
+        match tokio::time::timeout(PROBE_TIMEOUT, call).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(status)) => {
+                let causes = std::iter::successors(status.source(), |&cause| cause.source());
+                let root = causes.last().map(ToString::to_string);
+                Err(root.unwrap_or_else(|| status.message().to_owned()))
+            }
+            Err(_) => Err("the connection timed out".to_owned()),
+        }
     }
 
     fn dialer(&self) -> MutexGuard<'_, Dialer> {

@@ -19,6 +19,7 @@ use crate::schedule::calendar::Which;
 use crate::state::{Digested, State};
 use crate::topology::cluster::{Centre, Founding};
 
+pub(crate) mod address;
 pub mod nodes;
 
 pub use nodes::may_change_nodes;

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Centres, Retired};
+use super::{Centres, Retired, address};
 use crate::access::approval;
 use crate::access::registration::reason_fits;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect};
+use crate::apply::{Context, Effect, rules};
 use crate::audit::{Event, Head, Kind};
 use crate::line::LogId;
 use crate::primitives::id::{CentreName, NodeId};
@@ -59,6 +59,9 @@ pub struct Change {
     pub remove: BTreeSet<NodeId>,
     /// What is given up of an old primary whose nodes come back.
     pub tail: Option<Box<Tail>>,
+    /// A node and its new address. Such a change does nothing else.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved: Option<Node>,
 }
 
 impl Change {
@@ -67,12 +70,19 @@ impl Change {
     pub fn arguments(&self) -> Vec<(&'static str, String)> {
         let tail = self.tail.as_ref();
         let tail = tail.map_or_else(|| "nothing".to_owned(), |tail| tail.told());
-        vec![
+        let mut arguments = vec![
             ("centre", self.centre.to_string()),
             ("add", self.added()),
             ("remove", listed(self.remove.iter())),
             ("dropped", tail),
-        ]
+        ];
+        arguments.extend(self.movement().map(|text| ("move", text)));
+        arguments
+    }
+
+    fn movement(&self) -> Option<String> {
+        let node = self.moved.as_ref()?;
+        Some(format!("{} to {}", node.id, node.address))
     }
 
     fn added(&self) -> String {
@@ -196,6 +206,9 @@ impl Centres {
     }
 
     fn after(&self, change: &Change, index: u64, degraded: bool) -> Self {
+        if let Some(moved) = &change.moved {
+            return address::apply(self, moved);
+        }
         let mut centres = self.clone();
         centres.changed_at = Some(index);
         let secondary = centres.secondary.as_ref();
@@ -249,6 +262,10 @@ pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection>
     if centres.named(&change.centre).is_none() {
         return Err(Rejection::NoSuchCentre);
     }
+    if let Some(moved) = &change.moved {
+        state.require_rules(rules::V3)?;
+        return address::check(centres, change, moved);
+    }
     let problems = centres.problems(change);
     if problems.is_empty() {
         Ok(())
@@ -283,6 +300,7 @@ pub(super) fn change(
     if !change.remove.is_empty() {
         parts.push(format!("remove {}", listed(change.remove.iter())));
     }
+    parts.extend(change.movement().map(|text| format!("move {text}")));
     let detail = format!("{}: {}: {reason}", change.centre, parts.join("; "));
     let event = Event::new(Kind::ActApproved).detail(format!("centre.nodes: {detail}"));
     let judged = cluster::may_set(state, context)

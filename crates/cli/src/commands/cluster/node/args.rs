@@ -1,10 +1,10 @@
 //! Flags of `node`.
 
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use domain::CentreName;
+use server::config::address::{Host, HostPort};
 
 use crate::args::{Change, Confirm, Connection};
 
@@ -24,6 +24,11 @@ pub enum Node {
         after_help = "Example:\n  tidemark node add 7 --centre west --address 10.0.2.7:7446 --reason capacity"
     )]
     Add(Add),
+    /// Register a node's new address. It keeps its id and its data. Needs two operators.
+    #[command(
+        after_help = "Example:\n  tidemark node move 5 --address west-5.example.net:7446 --reason \"new subnet\""
+    )]
+    Move(Move),
     /// Remove a node permanently. Needs two operators.
     #[command(after_help = "Example:\n  tidemark node remove 7 --reason decommissioned")]
     Remove(Remove),
@@ -51,9 +56,9 @@ pub struct Prepare {
     /// The centre that the node joins.
     #[arg(long, value_name = "CENTRE")]
     pub centre: CentreName,
-    /// The node's IP address.
-    #[arg(long, value_name = "IP")]
-    pub host: IpAddr,
+    /// The node's DNS name or IP address.
+    #[arg(long, value_name = "HOST")]
+    pub host: Host,
     /// The first of the node's four consecutive ports.
     #[arg(long, value_name = "PORT", default_value_t = 7443)]
     pub port: u16,
@@ -74,6 +79,21 @@ pub struct Add {
     /// Host and port of its peer listener.
     #[arg(long, value_name = "HOST:PORT")]
     pub address: String,
+    #[command(flatten)]
+    pub connection: Connection,
+    #[command(flatten)]
+    pub change: Change,
+}
+
+/// Flags of `node move`.
+#[derive(Debug, Clone, Args)]
+pub struct Move {
+    /// The node's number, as shown by `node list`.
+    #[arg(value_name = "NODE")]
+    pub number: u64,
+    /// Host and port of its peer listener. The node must already be running there.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub address: HostPort,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]

@@ -6,7 +6,7 @@ use domain::audit::Head;
 use domain::topology::centre::nodes::{Change, Tail};
 use domain::topology::cluster;
 use proto::line::v1 as line;
-use proto::operator::v1::{ChangeNodesRequest, DroppedTail, NodesChange};
+use proto::operator::v1::{ChangeNodesRequest, DroppedTail, NodePlace, NodesChange};
 
 use crate::args;
 use crate::exit::Failure;
@@ -23,20 +23,21 @@ fn read(change: &NodesChange) -> Result<Change, Failure> {
                 change.centre
             ))
         })?,
-        add: change
-            .add
-            .iter()
-            .map(|node| cluster::Node {
-                id: NodeId(node.node_id),
-                address: node.address.clone(),
-            })
-            .collect(),
+        add: change.add.iter().map(read_node).collect(),
+        moved: change.moved_node.as_ref().map(read_node),
         remove: change.remove_node_ids.iter().copied().map(NodeId).collect(),
         tail: match &change.tail {
             Some(tail) => Some(Box::new(read_tail(tail)?)),
             None => None,
         },
     })
+}
+
+fn read_node(node: &NodePlace) -> cluster::Node {
+    cluster::Node {
+        id: NodeId(node.node_id),
+        address: node.address.clone(),
+    }
 }
 
 fn read_tail(tail: &DroppedTail) -> Result<Tail, Failure> {

@@ -1,8 +1,9 @@
-//! `node`: lists, adds, removes and replaces nodes.
+//! `node`: lists, adds, moves, removes and replaces nodes.
 
 use proto::operator::v1::{ListNodesRequest, ListNodesResponse, NodePlace, NodesChange};
+use server::config::address::HostPort;
 
-use self::args::{Add, List, Node, Remove, Replace};
+use self::args::{Add, List, Move, Node, Remove, Replace};
 use crate::commands::{already, confirmed};
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
@@ -21,6 +22,7 @@ pub async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         Node::List(flags) => list(flags, output).await,
         Node::Prepare(flags) => prepare::run(flags, output),
         Node::Add(flags) => already(&flags.change, add(flags, output).await, output),
+        Node::Move(flags) => already(&flags.change, move_node(flags, output).await, output),
         Node::Remove(flags) => already(&flags.change, remove(flags, output).await, output),
         Node::Replace(flags) => already(&flags.change, replace(flags, output).await, output),
     }
@@ -72,13 +74,20 @@ async fn member(node: &Operator, id: u64) -> Result<NodePlace, Failure> {
     })
 }
 
+/// Refuses an address that could be registered, but that no node could connect to.
+fn validated(address: &str) -> Result<String, Failure> {
+    let parsed = address.parse::<HostPort>();
+    parsed.map_err(|problem| Failure::pre_check(format!("--address: {problem}")))?;
+    Ok(address.to_owned())
+}
+
 async fn add(flags: &Add, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let wanted = NodesChange {
         centre: flags.centre.clone(),
         add: vec![NodePlace {
             node_id: flags.number,
-            address: flags.address.clone(),
+            address: validated(&flags.address)?,
             ..NodePlace::default()
         }],
         ..NodesChange::default()
@@ -86,6 +95,24 @@ async fn add(flags: &Add, output: Output) -> Result<(), Failure> {
     change::submit(&node, wanted, &flags.change, output)
         .await
         .map(drop)
+}
+
+async fn move_node(flags: &Move, output: Output) -> Result<(), Failure> {
+    let node = Operator::connect(&flags.connection).await?;
+    let moved = member(&node, flags.number).await?;
+    let wanted = NodesChange {
+        centre: moved.centre,
+        moved_node: Some(NodePlace {
+            node_id: moved.node_id,
+            address: flags.address.to_string(),
+            ..NodePlace::default()
+        }),
+        ..NodesChange::default()
+    };
+    if change::submit(&node, wanted, &flags.change, output).await? {
+        output.note("next: update the node's addresses in profiles and load balancers");
+    }
+    Ok(())
 }
 
 async fn remove(flags: &Remove, output: Output) -> Result<(), Failure> {
@@ -115,7 +142,10 @@ async fn replace(flags: &Replace, output: Output) -> Result<(), Failure> {
         centre: gone.centre.clone(),
         add: vec![NodePlace {
             node_id: gone.next_node_id,
-            address: flags.address.clone().unwrap_or(gone.address),
+            address: flags
+                .address
+                .as_deref()
+                .map_or(Ok(gone.address), validated)?,
             ..NodePlace::default()
         }],
         remove_node_ids: vec![gone.node_id],

@@ -2,12 +2,12 @@
 //! the node.
 
 use std::fs;
-use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use credential::pki::authority::{Issued, Validity};
 use domain::NodeId;
 use domain::primitives::id::PLACES;
+use server::config::address::{Host, HostPort};
 use server::config::input_file::InputFile;
 
 use super::args::Prepare;
@@ -44,13 +44,13 @@ fn read(path: &Path) -> Result<zeroize::Zeroizing<String>, Failure> {
 }
 
 /// The four listeners, one port after the other.
-fn listen(host: IpAddr, first: u16) -> Result<[SocketAddr; 4], Failure> {
+fn listen(host: &Host, first: u16) -> Result<[HostPort; 4], Failure> {
     let port = |offset: u16| {
         let port = first.checked_add(offset);
         let port = port.ok_or_else(|| {
             Failure::usage("the node's ports would exceed 65535; choose a lower --port")
         })?;
-        Ok::<_, Failure>(SocketAddr::new(host, port))
+        Ok::<_, Failure>(host.with_port(port))
     };
     Ok([port(0)?, port(1)?, port(2)?, port(3)?])
 }
@@ -87,25 +87,27 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
     };
     // The new node gets the plain HTTP listeners that the others have, at the same offsets.
     let others = server::Config::read(&like.join("node.toml")).ok();
-    let others = others.map(|config| config.listen);
-    let like_others = |other: Option<SocketAddr>, offset: u16| {
+    let others = others.as_ref().map(|config| &config.listen);
+    let like_others = |other: Option<&HostPort>, offset: u16| {
         let port = other.and(flags.port.checked_add(offset))?;
-        Some(SocketAddr::new(flags.host, port))
+        Some(flags.host.with_port(port))
     };
     let node = PlannedNode {
         id: NodeId(flags.node),
         centre: flags.centre.clone(),
-        listen: listen(flags.host, flags.port)?,
-        health: like_others(others.and_then(|listen| listen.health), 4),
-        metrics: like_others(others.and_then(|listen| listen.metrics), 5),
+        listen: listen(&flags.host, flags.port)?,
+        health: like_others(others.and_then(|listen| listen.health.as_ref()), 4),
+        metrics: like_others(others.and_then(|listen| listen.metrics.as_ref()), 5),
     };
     let peer_name = server::peer_name(node.id);
+    let mut names = vec![profile.file().server_name.as_str(), &peer_name];
+    names.extend(flags.host.name());
     let issued = authority
         .issue_node(
             profile.cluster(),
             node.id,
-            &[&profile.file().server_name, &peer_name],
-            &[flags.host],
+            &names,
+            flags.host.ip().as_slice(),
             validity,
         )
         .map_err(certificate::not_made)?;

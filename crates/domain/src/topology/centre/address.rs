@@ -1,0 +1,60 @@
+//! Moves a node to another peer address. It keeps its id, its data and its vote.
+
+use std::net::SocketAddr;
+
+use super::nodes::{ADDRESS_BYTES_MAX, Change};
+use super::{Centres, Command};
+use crate::apply::envelope;
+use crate::apply::outcome::Rejection;
+use crate::topology::cluster::Node;
+
+/// Whether the command moves a node, which nodes before rules version 3 would ignore.
+pub(crate) fn needs_rules_v3(command: &envelope::Command) -> bool {
+    matches!(
+        command,
+        envelope::Command::Centre(Command::ChangeNodes { change, .. }) if change.moved.is_some()
+    )
+}
+
+/// Validates a change that moves `moved`.
+pub(super) fn check(centres: &Centres, change: &Change, moved: &Node) -> Result<(), Rejection> {
+    let (id, address) = (moved.id, &moved.address);
+    let mut members = centres.all().flat_map(|centre| &centre.nodes);
+    let problem = if !change.add.is_empty() || !change.remove.is_empty() || change.tail.is_some() {
+        "a move cannot be combined with another change".to_owned()
+    } else if centres.of_node(id).map(|centre| &centre.name) != Some(&change.centre) {
+        format!("{} has no node {id}", change.centre)
+    } else if !can_be_dialled(address) {
+        format!("\"{address}\" is not a host and port that peers can connect to")
+    } else {
+        match members.find(|node| node.address == *address) {
+            Some(node) if node.id == id => return Err(Rejection::AlreadySo),
+            Some(node) => format!("{address} is the address of node {}", node.id),
+            None => return Ok(()),
+        }
+    };
+    Err(Rejection::BadValues(vec![problem]))
+}
+
+fn can_be_dialled(address: &str) -> bool {
+    if let Ok(socket) = address.parse::<SocketAddr>() {
+        return socket.port() != 0 && !socket.ip().is_unspecified();
+    }
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    address.len() <= ADDRESS_BYTES_MAX
+        && address.split_once(':').is_some_and(|(name, port)| {
+            !name.is_empty() && name.bytes().all(is_plain) && matches!(port.parse(), Ok(1u16..))
+        })
+}
+
+/// The centres after the move. Voters and protecting nodes are the same, so nothing has to settle.
+pub(super) fn apply(centres: &Centres, moved: &Node) -> Centres {
+    let mut centres = centres.clone();
+    let all = std::iter::once(&mut centres.primary).chain(&mut centres.secondary);
+    for node in all.flat_map(|centre| &mut centre.nodes) {
+        if node.id == moved.id {
+            node.address.clone_from(&moved.address);
+        }
+    }
+    centres
+}
