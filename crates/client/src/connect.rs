@@ -7,6 +7,10 @@ use tonic::transport::{self, Certificate, Channel, ClientTlsConfig, Identity};
 
 /// How long a node may take to accept a TCP connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A machine that has moved or failed sends no error. A connection that is in use and silent for
+/// the sum of these two is closed, and the next call resolves the node's name again.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection to one listener of one node.
 #[derive(Debug, Clone)]
@@ -55,10 +59,16 @@ impl Tls {
                 cause: std::error::Error::source(&error)
                     .map_or_else(|| error.to_string(), ToString::to_string),
             })?;
-        Ok(builder.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true))
+        Ok(builder
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+            .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+            .tcp_nodelay(true))
     }
 
     /// Returns a channel to `host:port` that connects on first use. Needs a Tokio runtime.
+    ///
+    /// The host is an IP address or a DNS name. A name is resolved for each new connection.
     ///
     /// # Errors
     /// If the address or a PEM text is invalid.

@@ -3,15 +3,18 @@
 //! Unknown keys are refused, so that a misspelt key cannot silently keep its default. Cluster-wide
 //! settings (policy, calendar, registrations) are in the replicated state.
 
+pub mod address;
 pub mod authenticator;
 pub mod card_login;
 pub mod deployment;
 pub mod input_file;
+mod key_permissions;
 pub mod reloadable;
+pub mod revocation_lists;
 pub mod web;
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use consensus::replication::transport::peers::Peer;
@@ -20,9 +23,11 @@ use domain::primitives::id::PLACES;
 use domain::{CentreName, NodeId};
 use serde::Deserialize;
 
+use crate::config::address::HostPort;
 use crate::config::authenticator::AuthenticatorIssuer;
 use crate::config::card_login::CardLoginConfig;
 use crate::config::input_file::InputFile;
+use crate::config::revocation_lists::RevocationLists;
 use crate::config::web::WebOrigins;
 
 /// Largest request message that a listener accepts, in bytes.
@@ -74,6 +79,10 @@ pub struct Config {
     pub node: u64,
     /// Nodes that came after the founding, whom a node without anything on its disk asks too.
     pub others: Vec<Peer>,
+    /// Peer addresses to dial instead of the registered ones, by node slot.
+    pub peer_addresses: BTreeMap<NodeId, String>,
+    /// Where revocation lists are fetched.
+    pub revocation_lists: RevocationLists,
     /// Where everything is kept. One process at a time.
     pub data: PathBuf,
     /// A program that stops the other centre for good and exits with 0 once it has: asked in a
@@ -108,22 +117,22 @@ pub struct Config {
     pub mail: Mail,
 }
 
-/// The addresses; port 0 takes any that is free.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+/// The addresses to bind. Port 0 takes any free port, and a name is resolved at start.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Listen {
     /// For front ends.
-    pub front: SocketAddr,
+    pub front: HostPort,
     /// For back ends.
-    pub back: SocketAddr,
+    pub back: HostPort,
     /// For operators.
-    pub operator: SocketAddr,
+    pub operator: HostPort,
     /// For the other nodes.
-    pub peer: SocketAddr,
+    pub peer: HostPort,
     /// For load balancers, in plain HTTP; not served unless it is named.
-    pub health: Option<SocketAddr>,
+    pub health: Option<HostPort>,
     /// Figures for a monitoring system, in plain HTTP; not served unless it is named.
-    pub metrics: Option<SocketAddr>,
+    pub metrics: Option<HostPort>,
 }
 
 /// Trust anchors, one file (PEM) for each listener, and for smartcards.
@@ -237,6 +246,10 @@ struct File {
     card_login: Option<CardLoginConfig>,
     #[serde(default)]
     peer: Vec<OtherNode>,
+    #[serde(default)]
+    peer_addresses: BTreeMap<String, HostPort>,
+    #[serde(default)]
+    revocation_lists: RevocationLists,
     listen: Listen,
     anchors: Anchors,
     #[serde(default)]
@@ -350,6 +363,8 @@ impl Config {
             authenticator_issuer: file.authenticator_issuer,
             breached_passwords: file.breached_passwords.map(|path| base.join(path)),
             fence_hook: file.fence_hook.map(|path| base.join(path)),
+            peer_addresses: by_slot(&file.peer_addresses).map_err(|what| wrong(&what))?,
+            revocation_lists: (file.revocation_lists.resolve(base)).map_err(|what| wrong(&what))?,
             others: file
                 .peer
                 .into_iter()
@@ -368,6 +383,29 @@ impl Config {
             },
         })
     }
+}
+
+/// Validates `[peer_addresses]`.
+fn by_slot(addresses: &BTreeMap<String, HostPort>) -> Result<BTreeMap<NodeId, String>, String> {
+    let entries = addresses.iter().map(|(key, address)| {
+        let slot = key
+            .parse::<u64>()
+            .ok()
+            .filter(|slot| (1..PLACES).contains(slot));
+        let slot = slot.ok_or_else(|| {
+            format!(
+                "peer_addresses.{key}: use the number in that node's node.toml, from 1 to {}",
+                PLACES - 1
+            )
+        })?;
+        if address.port() == 0 || address.host().ip().is_some_and(|ip| ip.is_unspecified()) {
+            return Err(format!(
+                "peer_addresses.{key}: nodes cannot connect to {address}"
+            ));
+        }
+        Ok((NodeId(slot), address.to_string()))
+    });
+    entries.collect()
 }
 
 #[cfg(test)]
@@ -447,6 +485,14 @@ cards = "cards.pem"
             (NODE.replace("node = 1", "node = 0"), "node"),
             (format!("web_origins = [\"*\"]\n{NODE}"), "web_origins"),
             (format!("{NODE}[hashing]\nqueue = 0"), "hashing.queue"),
+            (
+                format!("{NODE}[peer_addresses]\n1005 = 'a:1'"),
+                "peer_addresses.1005",
+            ),
+            (
+                format!("{NODE}[peer_addresses]\n5 = '0.0.0.0:1'"),
+                "peer_addresses.5",
+            ),
             (
                 format!("{NODE}[hashing]\nthreads = 1000"),
                 "hashing.threads",
