@@ -9,6 +9,7 @@ use domain::auth::login::Proof;
 use domain::auth::portal::LandingOption;
 use domain::auth::revocation::{BRANCH_BYTES_MAX, LISTS_MAX, LISTS_MAX_V1, List, Serial};
 use domain::schedule::session::Reply;
+use domain::topology::cluster;
 use domain::{Answer, Command, Outcome, Rejection};
 
 const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;
@@ -209,4 +210,24 @@ fn each_list_that_was_set_on_a_branch_is_repeated_after_it() {
     main.done(&ann, set(&lists[1]));
     let done = main.roll_over(evidence, repeated).result;
     assert!(matches!(done, Came::Done(_)), "{done:?}");
+}
+
+#[test]
+fn a_node_sets_a_list_only_under_rules_3_and_never_an_older_one() {
+    let mut world = World::in_session_1();
+    let seventh = revoking(1, 7, world.now, &[1]);
+    world.done(&node(), set(&seventh));
+    let older = world.rejected(&node(), set(&revoking(1, 6, world.now, &[])));
+    assert_eq!(older, Rejection::RevocationListOlder { number: 7 });
+    assert!(world.state.revocations().eq([&seventh]));
+
+    let mut world = World::empty();
+    let founding = Box::new(cluster::Founding {
+        rules_version: Some(domain::apply::rules::V2),
+        ..founding()
+    });
+    world.done(&node(), Command::Cluster(cluster::Command::Found(founding)));
+    let list = revoking(1, 7, world.now, &[1]);
+    assert_eq!(world.rejected(&node(), set(&list)), Rejection::NotAllowed);
+    assert_eq!(world.state.revocations().count(), 0);
 }

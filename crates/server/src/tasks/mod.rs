@@ -4,3 +4,4 @@ pub mod checkpoints;
 pub(crate) mod key_watcher;
 pub(crate) mod node_facts;
 pub(crate) mod refused_attempts;
+pub(crate) mod revocation_lists;

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use partition::{
     CertificateScope, Coverage, DistributionPoint, POINT_NAMES_MAX, Partition, ReasonSet,
 };
+pub use update::check_update;
 pub(crate) use update::set;
 
 use crate::access::policy::Policy;
@@ -212,7 +213,8 @@ impl List {
     }
 
     /// The line's list of the same issuer and partition.
-    pub(crate) fn counterpart<'a>(&self, state: &'a State) -> Option<&'a Self> {
+    #[must_use]
+    pub fn counterpart<'a>(&self, state: &'a State) -> Option<&'a Self> {
         state.revocations.get(&self.key()).map(|kept| &kept.list)
     }
 

@@ -38,9 +38,23 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, list: &List) -> Effe
 }
 
 fn may_set(state: &State, context: &Context<'_>, list: &List) -> Result<(), Rejection> {
-    if !matches!(context.actor, Actor::Operator(_)) {
+    let is_allowed = match context.actor {
+        Actor::Operator(_) => true,
+        // A node that fetched the list.
+        Actor::Node(_) => state.has_rules(rules::V3),
+        Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Script(_) => false,
+    };
+    if !is_allowed {
         return Err(Rejection::NotAllowed);
     }
+    check_update(state, context.now, list)
+}
+
+/// Checks that the line would accept this list at `now`.
+///
+/// # Errors
+/// `AlreadySo`, `RevocationListOlder`, or `BadValues` for its dates or its size.
+pub fn check_update(state: &State, now: UnixMs, list: &List) -> Result<(), Rejection> {
     match list.counterpart(state) {
         Some(held) if held == list => return Err(Rejection::AlreadySo),
         Some(held) if !list.is_newer_than(held) => {
@@ -50,7 +64,7 @@ fn may_set(state: &State, context: &Context<'_>, list: &List) -> Result<(), Reje
         }
         Some(_) | None => {}
     }
-    let problems = problems(state, context.now, list);
+    let problems = problems(state, now, list);
     if problems.is_empty() {
         return Ok(());
     }

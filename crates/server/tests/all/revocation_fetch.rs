@@ -1,0 +1,245 @@
+//! Nodes fetch revocation lists from a server on loopback. The unit tests of the downloader cover
+//! slow and endless responses.
+
+use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use consensus::Line;
+use credential::pki::authority::{Authority, Issued, Validity};
+use credential::pki::certificate;
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateRevocationListDer, PrivateKeyDer};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio_rustls::TlsAcceptor;
+
+use crate::world::drill::{EAST, WEST, branch_runs, open};
+use crate::world::{BEGINS, Shape, VALID, World, prepared, until};
+
+const DAY_MS: u64 = 86_400_000;
+
+/// Returns the same response to every request, until the test replaces it.
+struct ListServer {
+    url: String,
+    response: watch::Sender<Vec<u8>>,
+    requests: Arc<AtomicUsize>,
+}
+
+impl ListServer {
+    async fn start(tls: Option<Issued>, body: &[u8]) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let tls = tls.map(|issued| {
+            let chain = certificate::from_pem(&issued.certificate_pem).unwrap();
+            let key = PrivateKeyDer::from_pem_slice(issued.key_pem.as_bytes()).unwrap();
+            let config = rustls::ServerConfig::builder().with_no_client_auth();
+            TlsAcceptor::from(Arc::new(config.with_single_cert(chain, key).unwrap()))
+        });
+        let server = Self {
+            url: format!("{scheme}://localhost:{port}/cards.crl"),
+            response: watch::Sender::default(),
+            requests: Arc::default(),
+        };
+        server.publish(body);
+        let (response, requests) = (server.response.subscribe(), Arc::clone(&server.requests));
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                let response = response.borrow().clone();
+                requests.fetch_add(1, Ordering::SeqCst);
+                let _client_left = match &tls {
+                    Some(tls) => match tls.accept(socket).await {
+                        Ok(socket) => respond(socket, &response).await,
+                        Err(error) => Err(error),
+                    },
+                    None => respond(socket, &response).await,
+                };
+            }
+        });
+        server
+    }
+
+    fn publish(&self, body: &[u8]) {
+        let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len());
+        self.response.send_replace([head.as_bytes(), body].concat());
+    }
+
+    /// Waits until a single node has finished an attempt that began after this call.
+    async fn polled(&self) {
+        let before = self.requests.load(Ordering::SeqCst);
+        until("the node polls", async || {
+            (self.requests.load(Ordering::SeqCst) > before + 1).then_some(())
+        })
+        .await;
+    }
+}
+
+async fn respond(
+    socket: impl AsyncRead + AsyncWrite + Unpin,
+    response: &[u8],
+) -> std::io::Result<()> {
+    let (mut socket, mut line) = (BufReader::new(socket), String::new());
+    while socket.read_line(&mut line).await? > 2 {
+        line.clear();
+    }
+    socket.write_all(response).await?;
+    socket.shutdown().await
+}
+
+/// Starts the first `count` nodes, which fetch these URLs every second.
+async fn start(world: &mut World, count: usize, urls: &[&str], more: &str) {
+    for node in 0..count {
+        let path = world.folder().join(format!("node-{}.toml", node + 1));
+        let config = fs::read_to_string(&path).unwrap();
+        let config = config.replace("[listen]\n", "[listen]\nmetrics = \"localhost:0\"\n");
+        let table = format!("[revocation_lists]\nurls = {urls:?}\ninterval_seconds = 1\n{more}");
+        fs::write(&path, config + &table).unwrap();
+        let started = world.start(node).await.unwrap();
+        world.nodes.push(started);
+    }
+    world.founded().await;
+}
+
+/// Waits until the first node's metric `tidemark_revocation_fetch_<name>` passes the test.
+async fn metric(world: &World, name: &str, url: &str, holds: impl Fn(u64) -> bool) {
+    let series = format!("tidemark_revocation_fetch_{name}{{url=\"{url}\"}} ");
+    until(&series, async || {
+        let address = world.nodes[0].addresses().metrics.unwrap();
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        let request = b"GET /metrics HTTP/1.0\r\n\r\n";
+        stream.write_all(request).await.unwrap();
+        let mut page = String::new();
+        stream.read_to_string(&mut page).await.unwrap();
+        let value = page.lines().find_map(|line| line.strip_prefix(&series))?;
+        holds(value.parse().unwrap()).then_some(())
+    })
+    .await;
+}
+
+fn numbers(line: &Line) -> Vec<u64> {
+    line.state().revocations().map(|list| list.number).collect()
+}
+
+async fn stored(line: &Line, number: u64) {
+    until(&format!("list {number} is stored"), async || {
+        (numbers(line) == [number]).then_some(())
+    })
+    .await;
+}
+
+fn list(authority: &Authority, number: u64) -> Vec<u8> {
+    authority.revoke(number, &[], VALID).unwrap().into_bytes()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_newer_list_is_stored_once_and_a_failure_is_counted_until_the_server_recovers() {
+    let mut world = prepared(Shape::OneNode);
+    let server = ListServer::start(None, &list(world.card_authority(), 7)).await;
+    start(&mut world, 1, &[&server.url], "").await;
+    let main = world.nodes[0].lines().main();
+    stored(&main, 7).await;
+    let records = main.state().header().audit.sequence;
+    server.polled().await;
+    metric(&world, "failures_total", &server.url, |count| count == 0).await;
+
+    server.publish(&list(world.card_authority(), 6));
+    metric(&world, "failing", &server.url, |failing| failing == 1).await;
+    assert_eq!(numbers(&main), [7]);
+    assert_eq!(main.state().header().audit.sequence, records);
+
+    server.publish(&list(world.card_authority(), 8));
+    stored(&main, 8).await;
+    metric(&world, "failing", &server.url, |failing| failing == 0).await;
+    metric(&world, "failures_total", &server.url, |count| count > 0).await;
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unacceptable_responses_are_counted_and_store_nothing() {
+    let mut world = prepared(Shape::OneNode);
+    let cards = world.card_authority();
+    let dated = |not_before, not_after| {
+        let validity = Validity {
+            not_before,
+            not_after,
+        };
+        cards.revoke(9, &[], validity).unwrap().into_bytes()
+    };
+    let impostor = Authority::create("test card CA", VALID).unwrap();
+    let mut servers = Vec::new();
+    for body in [
+        list(&impostor, 9),
+        dated(BEGINS, BEGINS.plus(DAY_MS)),
+        dated(VALID.not_after.minus(DAY_MS), VALID.not_after),
+        b"<html>Please sign in</html>".to_vec(),
+    ] {
+        servers.push(ListServer::start(None, &body).await);
+    }
+    // The list is good, but the server's certificate is from no public authority.
+    servers.push(ListServer::start(Some(world.server()), &list(cards, 9)).await);
+    let target = ListServer::start(None, &list(cards, 9)).await;
+    for head in [
+        format!("302 Found\r\nLocation: {}", target.url),
+        "200 OK\r\nContent-Length: 99999999".to_owned(),
+    ] {
+        let server = ListServer::start(None, b"").await;
+        let response = format!("HTTP/1.1 {head}\r\n\r\n");
+        server.response.send_replace(response.into_bytes());
+        servers.push(server);
+    }
+    // Connections to it complete in the kernel, and get no response.
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let silent_url = format!("http://{}/", silent.local_addr().unwrap());
+    let mut urls: Vec<&str> = servers.iter().map(|server| server.url.as_str()).collect();
+    urls.push(&silent_url);
+
+    start(&mut world, 1, &urls, "timeout_seconds = 1").await;
+    for url in urls {
+        metric(&world, "failures_total", url, |count| count > 0).await;
+    }
+    assert!(numbers(&world.nodes[0].lines().main()).is_empty());
+    assert_eq!(target.requests.load(Ordering::SeqCst), 0);
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_intermediate_s_list_in_der_is_fetched_over_https() {
+    let mut world = prepared(Shape::OneNode);
+    let root = Authority::create_root("root", VALID).unwrap();
+    let issuing = root.create_below("issuing", VALID).unwrap();
+    fs::write(world.folder().join("cards.pem"), root.certificate_pem()).unwrap();
+    fs::write(world.folder().join("issuing.pem"), issuing.chain_pem()).unwrap();
+    let der = CertificateRevocationListDer::from_pem_slice(&list(&issuing, 3)).unwrap();
+    let server = ListServer::start(Some(world.server()), &der).await;
+    let files = "anchors = 'peer.pem'\nintermediates = 'issuing.pem'";
+    start(&mut world, 1, &[&server.url], files).await;
+    stored(&world.nodes[0].lines().main(), 3).await;
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_branch_gets_a_list_only_when_the_main_line_is_unreachable() {
+    let mut world = prepared(Shape::TwoCentres);
+    let server = ListServer::start(None, &list(world.card_authority(), 1)).await;
+    start(&mut world, 2, &[&server.url], "").await;
+    let main = world.nodes[WEST].lines().main();
+    stored(&main, 1).await;
+    open(&world).await;
+    branch_runs(&world).await;
+    let branch = world.nodes[WEST].lines().branch().unwrap();
+
+    server.publish(&list(world.card_authority(), 2));
+    stored(&main, 2).await;
+    world.nodes.remove(EAST).stop().await;
+    server.polled().await;
+    assert_eq!(numbers(&branch), [1]);
+
+    server.publish(&list(world.card_authority(), 3));
+    stored(&branch, 3).await;
+    assert_eq!(numbers(&main), [2]);
+    world.stop().await;
+}
