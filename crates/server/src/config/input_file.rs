@@ -9,6 +9,8 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
+use crate::config::key_permissions;
+
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 
@@ -60,14 +62,16 @@ impl InputFile {
         }
     }
 
-    /// Reads a whole file. Pipes and devices are read up to the limit.
+    /// Reads a whole file. Pipes and devices are read up to the limit. Logs a warning if the file
+    /// holds a key that other users can read.
     ///
     /// # Errors
     /// The file system's, or `FileTooLarge` with the limit.
     pub fn read_bytes(self, path: &Path) -> io::Result<Vec<u8>> {
         let (limit, _) = self.limit();
         let file = File::open(path)?;
-        let length = file.metadata()?.len();
+        let metadata = file.metadata()?;
+        let length = metadata.len();
         if length > limit {
             return Err(self.too_large());
         }
@@ -77,7 +81,14 @@ impl InputFile {
         if bytes.len() as u64 > limit {
             return Err(self.too_large());
         }
+        key_permissions::warn_if_exposed(path, &metadata, || self.holds_key(&bytes));
         Ok(bytes)
+    }
+
+    fn holds_key(self, bytes: &[u8]) -> bool {
+        const LABEL: &[u8] = b"PRIVATE KEY-----";
+        self == Self::Keys
+            || (self == Self::Pem && bytes.windows(LABEL.len()).any(|part| part == LABEL))
     }
 
     /// Reads a text file: UTF-8 with or without a byte-order mark, or UTF-16 with one.

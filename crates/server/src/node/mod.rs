@@ -1,7 +1,6 @@
 //! Starts and supervises a node: its lines, handlers, listeners and background tasks.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,26 +37,31 @@ use crate::tasks::checkpoints;
 use crate::tasks::key_watcher;
 use crate::tasks::node_facts;
 use crate::tasks::refused_attempts;
+use crate::tasks::revocation_lists::ListFetcher;
 use crate::transport::caller_certificates::CallerCertificates;
 use crate::transport::gate::{Gate, StateSource};
-use crate::transport::listener::{self, Addresses, Bound, DescriptorBudget, ListenerSet};
+use crate::transport::listener::{Addresses, DescriptorBudget, ListenerSet};
 use crate::transport::method_table::MethodTable;
 use crate::transport::plain_http;
 use crate::transport::rpc_metrics::RpcMetrics;
 
 mod card_login;
 mod certificates;
+mod check;
 mod error;
+mod listen;
 mod shutdown;
 
 use card_login::BoundCardListener;
 use certificates::{CertificateFiles, CertificateReloader};
+pub use check::check;
 pub use error::{Error, Fault};
+use listen::AllBound;
 
 /// How often a node looks whether its engines run.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// What is not in the configuration, and differs in tests alone.
+/// What a node takes from its process or test, and not from its configuration.
 pub struct Environment {
     /// The machine's clock.
     pub clock: Arc<dyn Clock>,
@@ -69,6 +73,8 @@ pub struct Environment {
     pub mail_pace: post::Pace,
     /// Peer addresses to dial instead of the registered ones, by node slot.
     pub peer_overrides: BTreeMap<NodeId, String>,
+    /// Called once the listeners are bound, if the start may then wait for peers without a limit.
+    pub on_joining: fn(),
 }
 
 impl Default for Environment {
@@ -79,6 +85,7 @@ impl Default for Environment {
             params: Params::STANDARD,
             mail_pace: post::Pace::default(),
             peer_overrides: BTreeMap::new(),
+            on_joining: || (),
         }
     }
 }
@@ -122,7 +129,8 @@ impl Node {
             None => None,
         };
         let table = MethodTable::read()?;
-        let bound = bind(&config).await?;
+        let fetcher = ListFetcher::from_config(&config.revocation_lists)?;
+        let bound = listen::bind(&config.listen).await?;
         let card = match config.card_login.as_ref().zip(files.card_tls) {
             Some((settings, tls)) => Some(BoundCardListener::bind(settings, tls).await?),
             None => None,
@@ -143,14 +151,17 @@ impl Node {
             environment.params,
             Arc::clone(&environment.entropy),
         )?;
+        let overrides = peer_overrides(&config, environment.peer_overrides);
+        if consensus::cluster::membership::needs_id(&config.data) {
+            (environment.on_joining)();
+        }
         let node = consensus::Node::open(consensus::cluster::node::Config {
             data: config.data.clone(),
             node: NodeId(config.node),
             others: config.others.clone(),
             base: read_base(&config.founding, &founding).await?,
             founding: founding.clone(),
-            dialer: Dialer::tls(files.credentials.client(), peer_name)
-                .with_overrides(environment.peer_overrides),
+            dialer: Dialer::tls(files.credentials.client(), peer_name).with_overrides(overrides),
             base_clock: environment.clock,
             judge: Arc::new(crate::failover::verify::signatures_hold),
             mails_notices: true,
@@ -214,6 +225,9 @@ impl Node {
             "progress",
             crate::edge::monitor::progress::track(edge.clone()),
         );
+        if let Some(fetcher) = fetcher {
+            tasks.spawn("revocation lists", fetcher.run(edge.clone()));
+        }
         if let Some(BoundCardListener { socket, tls, .. }) = card {
             let serve = crate::card_listener::serve(socket, tls, edge.clone());
             tasks.spawn("card listener", serve);
@@ -347,6 +361,20 @@ impl Node {
     }
 }
 
+/// Adds `[peer_addresses]`, and warns about it: a forgotten entry would hide a later `node move`.
+fn peer_overrides(
+    config: &Config,
+    mut overrides: BTreeMap<NodeId, String>,
+) -> BTreeMap<NodeId, String> {
+    if !config.peer_addresses.is_empty() {
+        tracing::warn!(
+            "[peer_addresses] overrides registered addresses; register them with tidemark node move, then remove the table"
+        );
+    }
+    overrides.extend(config.peer_addresses.clone());
+    overrides
+}
+
 fn is_over(node: &consensus::Node, branch: &consensus::Line) -> bool {
     match branch.reference().line {
         LineId::Main => false,
@@ -365,33 +393,6 @@ async fn open_reads(node: &consensus::Node) -> Result<ReadLog, Error> {
         source: std::io::Error::other(error),
     })?;
     Ok(opened?)
-}
-
-struct AllBound {
-    front: Bound,
-    back: Bound,
-    operator: Bound,
-    peer: Bound,
-    health: Option<plain_http::Bound>,
-    metrics: Option<plain_http::Bound>,
-}
-
-async fn bind(config: &Config) -> Result<AllBound, listener::Error> {
-    Ok(AllBound {
-        front: Bound::at(Listener::Front, config.listen.front).await?,
-        back: Bound::at(Listener::Back, config.listen.back).await?,
-        operator: Bound::at(Listener::Operator, config.listen.operator).await?,
-        peer: Bound::at(Listener::Peer, config.listen.peer).await?,
-        health: bind_page(config.listen.health).await?,
-        metrics: bind_page(config.listen.metrics).await?,
-    })
-}
-
-async fn bind_page(at: Option<SocketAddr>) -> Result<Option<plain_http::Bound>, listener::Error> {
-    match at {
-        Some(address) => Ok(Some(plain_http::Bound::at(address).await?)),
-        None => Ok(None),
-    }
 }
 
 fn read(kind: InputFile, path: &Path) -> Result<Zeroizing<String>, Error> {

@@ -56,7 +56,7 @@ fn room(data: PathBuf) -> Option<DiskSpace> {
 }
 
 /// What would keep a promotion from running the hook. What it does once it runs is not tried.
-fn fence_hook(path: Option<&Path>) -> FenceHook {
+pub(crate) fn fence_hook(path: Option<&Path>) -> FenceHook {
     let Some(path) = path else {
         return FenceHook::None;
     };

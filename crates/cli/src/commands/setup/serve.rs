@@ -1,14 +1,16 @@
 //! `serve`: runs one node until it receives a stop signal.
 
 use std::path::{Path, PathBuf};
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use clap::Args;
 use server::Config;
-use server::node::{Fault, Node};
+use server::node::{Environment, Fault, Node};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
+use super::notify::{ServiceState, notify};
 use crate::exit::Failure;
 use crate::logging;
 use crate::render::Output;
@@ -25,6 +27,9 @@ pub struct Serve {
     /// The node's configuration file, `node.toml`.
     #[arg(long, value_name = "FILE")]
     pub config: PathBuf,
+    /// Validate the configuration and its files, then exit. Safe while the node is running.
+    #[arg(long)]
+    pub check: bool,
 }
 
 /// Runs a node.
@@ -32,14 +37,39 @@ pub struct Serve {
 /// # Errors
 /// If it cannot start: the file or address that is at fault.
 pub async fn run(flags: &Serve, output: Output) -> Result<(), Failure> {
+    if flags.check {
+        return check(&flags.config, output).await;
+    }
     logging::enter_daemon_mode();
     // Before the start, which can take long: by default SIGHUP ends the process.
     let mut hangups = listen_for(SignalKind::hangup())?;
-    let mut node = start(&flags.config).await?;
-    while let Next::Again = Box::pin(serve(node, &mut hangups, output)).await? {
-        node = start_again(&flags.config).await?;
+    let mut stop = pin!(stopped());
+    let mut patience = Duration::ZERO;
+    loop {
+        let node = tokio::select! {
+            // The first poll installs the signal handlers, before anything reports readiness.
+            biased;
+            asked = &mut stop => {
+                notify(ServiceState::Stopping);
+                return asked;
+            }
+            node = start_service(&flags.config, patience) => node?,
+        };
+        match Box::pin(serve(node, stop.as_mut(), &mut hangups, output)).await? {
+            Next::Nothing => return Ok(()),
+            Next::Again => patience = FREED_WITHIN,
+        }
     }
-    Ok(())
+}
+
+async fn check(path: &Path, output: Output) -> Result<(), Failure> {
+    let config = read(path)?;
+    let checked = server::node::check(&config).await;
+    checked.map_err(|error| Failure::pre_check(error.to_string()))?;
+    let document = serde_json::json!({ "valid": true, "node": config.node });
+    output.data(&document, || {
+        format!("{} is valid for node {}", path.display(), config.node)
+    })
 }
 
 /// What follows once a node has stopped.
@@ -49,7 +79,12 @@ enum Next {
     Again,
 }
 
-async fn serve(node: Node, hangups: &mut Signal, output: Output) -> Result<Next, Failure> {
+async fn serve(
+    node: Node,
+    stop: Pin<&mut impl Future<Output = Result<(), Failure>>>,
+    hangups: &mut Signal,
+    output: Output,
+) -> Result<Next, Failure> {
     let addresses = node.addresses();
     let pages = [("health", addresses.health), ("metrics", addresses.metrics)];
     let pages = pages.iter().filter_map(|(name, at)| Some((name, (*at)?)));
@@ -62,8 +97,9 @@ async fn serve(node: Node, hangups: &mut Signal, output: Output) -> Result<Next,
         addresses.peer,
         pages.concat()
     ));
+    notify(ServiceState::Ready);
     let ended = tokio::select! {
-        asked = stopped() => asked.map(|()| Next::Nothing),
+        asked = stop => asked.map(|()| Next::Nothing),
         () = reload_on_hangup(&node, hangups, output) => Ok(Next::Nothing),
         fault = node.failed() => match fault {
             Fault::AnotherLife(_) => {
@@ -76,6 +112,9 @@ async fn serve(node: Node, hangups: &mut Signal, output: Output) -> Result<Next,
             }
         },
     };
+    if !matches!(ended, Ok(Next::Again)) {
+        notify(ServiceState::Stopping);
+    }
     output.note("stopping");
     if tokio::time::timeout(STOP_TIMEOUT, node.stop())
         .await
@@ -91,12 +130,14 @@ async fn serve(node: Node, hangups: &mut Signal, output: Output) -> Result<Next,
 /// Reloads certificates at each SIGHUP, for as long as the runtime delivers signals.
 async fn reload_on_hangup(node: &Node, hangups: &mut Signal, output: Output) {
     while hangups.recv().await.is_some() {
+        notify(ServiceState::Reloading);
         match node.reload_certificates().await {
             Ok(()) => output.note("reloaded the certificate and the trust anchors"),
             Err(error) => tracing::error!(
                 "reload failed, the previous certificate and trust anchors stay in use: {error}"
             ),
         }
+        notify(ServiceState::Ready);
     }
 }
 
@@ -120,11 +161,17 @@ pub(crate) async fn start(path: &Path) -> Result<Node, Failure> {
     Box::pin(Node::start(config)).await.map_err(not_started)
 }
 
-/// Starts it once more in this process, in which tasks of the former one may still hold the folder.
-async fn start_again(path: &Path) -> Result<Node, Failure> {
-    let deadline = Instant::now() + FREED_WITHIN;
+/// Starts this process's node. After a restart under a new id, tasks of the former node may still
+/// hold the folder; `patience` is how long to wait for them.
+async fn start_service(path: &Path, patience: Duration) -> Result<Node, Failure> {
+    let deadline = Instant::now() + patience;
     loop {
-        match Box::pin(Node::start(read(path)?)).await {
+        let environment = Environment {
+            // A new node may wait for operators to register it, and systemd must not time out.
+            on_joining: || notify(ServiceState::Ready),
+            ..Environment::default()
+        };
+        match Box::pin(Node::start_in(read(path)?, environment)).await {
             Err(error) if error.is_in_use() && Instant::now() < deadline => {
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }

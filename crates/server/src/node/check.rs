@@ -1,0 +1,113 @@
+//! Validates a configuration and its files without binding, locking or writing anything.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use consensus::cluster::monitor::facts::FenceHook;
+use consensus::cluster::node::Error as OpenError;
+use consensus::storage::identity;
+use credential::password::breached::Breached;
+use domain::NodeId;
+use rustix::fs::{Access, AtFlags, CWD};
+
+use super::certificates::CertificateFiles;
+use super::{Error, check_keys, listen, read_base, read_founding, read_keys};
+use crate::config::{Config, MailTransport};
+use crate::mail::Outbox;
+use crate::tasks::node_facts;
+use crate::tasks::revocation_lists::ListFetcher;
+
+/// Reads every file that a start reads, except the stored lines. Warnings go to the log.
+///
+/// # Errors
+/// The first problem that would stop a start, or make peers reject the node.
+#[consensus::boxed]
+pub async fn check(config: &Config) -> Result<(), Error> {
+    let founding = read_founding(&config.founding)?;
+    let problems = founding.problems();
+    if !problems.is_empty() {
+        return Err(OpenError::Founding(problems.join("; ")).into());
+    }
+    read_base(&config.founding, &founding).await?;
+    check_data(config)?;
+    check_keys(config, &founding, &read_keys(&config.keys)?)?;
+    let credentials = CertificateFiles::read(config)?.credentials;
+    credentials.check_replacement(config, founding.cluster)?;
+    if let Some(path) = &config.breached_passwords {
+        Breached::open(path)?;
+    }
+    ListFetcher::from_config(&config.revocation_lists)?;
+    let mut mail = config.mail.clone();
+    if let MailTransport::Folder(folder) = &mut mail.way {
+        // Opening an outbox creates a missing folder.
+        *folder = writable_ancestor("mail.folder", folder)?.to_owned();
+    }
+    Outbox::open(&mail)?;
+    if let FenceHook::Problem(problem) = node_facts::fence_hook(config.fence_hook.as_deref()) {
+        tracing::warn!("{problem}");
+    }
+    check_listeners(config).await
+}
+
+fn invalid(key: &str, problem: String) -> Error {
+    let key = key.to_owned();
+    Error::Setting { key, problem }
+}
+
+fn check_data(config: &Config) -> Result<(), Error> {
+    writable_ancestor("data", &config.data)?;
+    match identity::of(&config.data).map_err(OpenError::from)? {
+        Some(owner) if owner.place() != NodeId(config.node) => {
+            let (data, node) = (config.data.display(), config.node);
+            let problem = format!("{data} belongs to node {owner}, not to node {node}");
+            Err(invalid("data", problem))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// The folder itself, or the existing folder in which a start would create it.
+fn writable_ancestor<'a>(key: &str, folder: &'a Path) -> Result<&'a Path, Error> {
+    let existing = folder.ancestors().find(|path| path.exists());
+    let existing = existing.unwrap_or(Path::new("."));
+    let access = Access::WRITE_OK | Access::EXEC_OK;
+    if existing.is_dir() && rustix::fs::accessat(CWD, existing, access, AtFlags::EACCESS).is_ok() {
+        return Ok(existing);
+    }
+    let existing = existing.display();
+    let problem = format!("{existing} is not a folder that this user can write to");
+    Err(invalid(key, problem))
+}
+
+/// Resolves the names, and refuses two listeners on one socket.
+async fn check_listeners(config: &Config) -> Result<(), Error> {
+    let mut taken: Vec<(String, SocketAddr)> = Vec::new();
+    if let Some(card_login) = &config.card_login {
+        taken.push(("card_login.listen".to_owned(), card_login.listen));
+    }
+    let all = &config.listen;
+    for (name, address) in [
+        ("front", Some(&all.front)),
+        ("back", Some(&all.back)),
+        ("operator", Some(&all.operator)),
+        ("peer", Some(&all.peer)),
+        ("health", all.health.as_ref()),
+        ("metrics", all.metrics.as_ref()),
+    ] {
+        let Some(address) = address else { continue };
+        let address = listen::resolve(name, address).await?;
+        let key = format!("listen.{name}");
+        if let Some((other, _)) = taken.iter().find(|(_, other)| overlap(address, *other)) {
+            let problem = format!("{other} also uses port {}", address.port());
+            return Err(invalid(&key, problem));
+        }
+        taken.push((key, address));
+    }
+    Ok(())
+}
+
+fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+    let is_wildcard = one.ip().is_unspecified() || other.ip().is_unspecified();
+    let same_host = one.ip() == other.ip() || (is_wildcard && one.is_ipv4() == other.is_ipv4());
+    one.port() != 0 && one.port() == other.port() && same_host
+}
