@@ -98,9 +98,9 @@ fn plan(timetable: &str) -> Plan {
     let node = |id, centre, first: u16| PlannedNode {
         id: NodeId(id),
         centre: name(centre),
-        listen: [0, 1, 2, 3].map(|kind| SocketAddr::new(loopback(centre), first + kind)),
-        health: Some(SocketAddr::new(loopback(centre), first + 4)),
-        metrics: Some(SocketAddr::new(loopback(centre), first + 5)),
+        listen: [0, 1, 2, 3].map(|kind| SocketAddr::new(loopback(centre), first + kind).into()),
+        health: Some(SocketAddr::new(loopback(centre), first + 4).into()),
+        metrics: Some(SocketAddr::new(loopback(centre), first + 5).into()),
     };
     let ports = (PORT_BASE + 100 * cluster..).step_by(6);
     let east = (1..=3).zip(ports.clone());

@@ -126,6 +126,7 @@ async fn remove(
         add: Vec::new(),
         remove: [NodeId(6)].into(),
         tail: None,
+        moved: None,
     };
     let message = ChangeNodesRequest {
         request_id: cluster.id(),

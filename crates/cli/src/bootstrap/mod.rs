@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::io::Write as _;
-use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use credential::SystemEntropy;
@@ -18,6 +17,7 @@ use domain::schedule::calendar::Calendar;
 use domain::topology::backup::{self, Backup, Restored};
 use domain::topology::cluster::{BackEnd, Centre, Founding, FrontEnd, KeyPin, Node, Operator};
 use domain::{BackEndId, CentreName, ClusterId, FrontEndId, NodeId, OperatorId, State, UnixMs};
+use server::config::address::HostPort;
 use zeroize::Zeroizing;
 
 use crate::exit::{Failure, file_failure};
@@ -38,11 +38,11 @@ pub struct PlannedNode {
     /// Its centre.
     pub centre: CentreName,
     /// Its listeners: front, back, operator, peer.
-    pub listen: [SocketAddr; 4],
+    pub listen: [HostPort; 4],
     /// Its health check listener, if any.
-    pub health: Option<SocketAddr>,
+    pub health: Option<HostPort>,
     /// Its metrics listener, if any.
-    pub metrics: Option<SocketAddr>,
+    pub metrics: Option<HostPort>,
 }
 
 /// The settings of a new cluster.
@@ -413,8 +413,8 @@ impl Writer<'_> {
         validity: Validity,
     ) -> Result<(), Failure> {
         let peer_name = server::peer_name(node.id);
-        let mut addresses: Vec<IpAddr> = node.listen.iter().map(SocketAddr::ip).collect();
-        addresses.dedup();
+        let host = node.listen[0].host();
+        let addresses = Vec::from_iter(host.ip());
         let issued = all
             .peer
             .issue_node(
@@ -528,11 +528,11 @@ impl Writer<'_> {
 
 /// A node's configuration; its relative paths begin at its own folder.
 pub(crate) fn configuration(node: &PlannedNode) -> String {
-    let [front, back, operator, peer] = node.listen;
-    let health = node.health.map_or_else(String::new, |address| {
+    let [front, back, operator, peer] = &node.listen;
+    let health = node.health.as_ref().map_or_else(String::new, |address| {
         format!("# Plain HTTP, for load balancers only: GET /serving.\nhealth = \"{address}\"\n")
     });
-    let metrics = node.metrics.map_or_else(String::new, |address| {
+    let metrics = node.metrics.as_ref().map_or_else(String::new, |address| {
         format!("# Plain HTTP, for monitoring only: GET /metrics.\nmetrics = \"{address}\"\n")
     });
     format!(

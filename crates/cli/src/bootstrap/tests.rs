@@ -13,7 +13,7 @@ fn plan() -> Plan {
     let node = |id: u64, centre: &str| {
         let port = |offset| {
             let port = u16::try_from(7000 + 10 * id).unwrap() + offset;
-            SocketAddr::from(([127, 0, 0, 1], port))
+            HostPort::Socket(([127, 0, 0, 1], port).into())
         };
         PlannedNode {
             id: NodeId(id),

@@ -193,6 +193,7 @@ mod tests {
             add: Vec::new(),
             remove: BTreeSet::new(),
             tail: None,
+            moved: None,
         }));
         assert_eq!(
             shown(&act, "dropped"),

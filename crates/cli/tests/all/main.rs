@@ -7,6 +7,7 @@
     reason = "a test may fail loudly"
 )]
 
+mod addresses;
 mod annex;
 mod audit;
 mod backup;
@@ -39,6 +40,7 @@ mod protection;
 mod reference;
 mod refusals;
 mod rollback;
+mod service;
 mod sizes;
 mod true_status;
 mod unix;

@@ -140,7 +140,7 @@ fn idle_connections_beyond_the_descriptor_limit_lock_nobody_out() {
     let listen = config.unwrap().listen;
     let idle: Vec<TcpStream> = [listen.front, listen.back, listen.peer, listen.operator]
         .iter()
-        .flat_map(|address| (0..100).map(move |_| TcpStream::connect(address).unwrap()))
+        .flat_map(|address| (0..100).map(move |_| TcpStream::connect(address.to_string()).unwrap()))
         .collect();
     // Shorter than the handshake timeout, which would make room by itself.
     cluster.expect(&["status", "--timeout", "4s"], DONE, &[]);

@@ -33,6 +33,7 @@ pub(crate) fn change(centre: &str, add: &[(u64, String)], remove: &[u64]) -> Cha
             .collect(),
         remove: ids(remove),
         tail: None,
+        moved: None,
     }
 }
 

@@ -391,6 +391,7 @@ fn nodes(add: &[u64], remove: &[u64]) -> Change {
         add: add.iter().copied().map(at).collect(),
         remove: remove.iter().copied().map(NodeId).collect(),
         tail: None,
+        moved: None,
     }
 }
 

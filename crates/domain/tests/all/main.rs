@@ -27,6 +27,7 @@ mod keys;
 mod login;
 mod migration;
 mod must_repeat;
+mod node_move;
 mod notice;
 mod outdated;
 mod participant;

@@ -28,6 +28,7 @@ use crate::config::authenticator::AuthenticatorIssuer;
 use crate::config::reloadable::Reloadable;
 use crate::convert::status::{self, Refusal};
 use crate::edge::monitor::progress::ProgressTracker;
+use crate::edge::monitor::revocation_fetches::RevocationFetches;
 use crate::edge::monitor::tally::Tally;
 use crate::edge::read_log::{ReadLog, ReadRecord};
 use crate::edge::request::RpcCall;
@@ -95,6 +96,7 @@ struct Inner {
     throttle: Throttle,
     keys: KeyStatus,
     progress: ProgressTracker,
+    revocation_fetches: RevocationFetches,
     tally: Mutex<Option<Tally>>,
     waiting: PendingPromotion,
 }
@@ -132,6 +134,7 @@ impl Edge {
                 throttle: Throttle::new(parts.node.clone()),
                 keys: KeyStatus::default(),
                 progress: ProgressTracker::default(),
+                revocation_fetches: RevocationFetches::default(),
                 tally: Mutex::default(),
                 waiting: PendingPromotion::default(),
                 parts,
@@ -199,6 +202,11 @@ impl Edge {
     /// Which nodes are behind or stalled.
     pub(crate) fn progress(&self) -> &ProgressTracker {
         &self.inner.progress
+    }
+
+    /// The results of the scheduled downloads of revocation lists.
+    pub(crate) fn revocation_fetches(&self) -> &RevocationFetches {
+        &self.inner.revocation_fetches
     }
 
     /// What the open branch was counted to hold, so far.

@@ -50,6 +50,29 @@ pub fn check_quorum(node: &Node, state: &State, change: &Change) -> Result<(), R
     Err(rejected(node, state, invalid.unwrap_or(Rejection::TooMany)))
 }
 
+/// Refuses a move to an address at which the node does not respond: a typo could cost the quorum.
+///
+/// # Errors
+/// The cause. A move that the state rejects anyway is not tried, and gets that rejection later.
+pub async fn check_new_address(node: &Node, state: &State, change: &Change) -> Result<(), Refusal> {
+    let is_valid = |_: &_| domain::topology::centre::may_change_nodes(state, change).is_ok();
+    let Some(moved) = change.moved.as_ref().filter(is_valid) else {
+        return Ok(());
+    };
+    let peer = consensus::replication::transport::peers::Peer {
+        node: moved.id,
+        centre: change.centre.clone(),
+        address: moved.address.clone(),
+    };
+    node.peers().probe(&peer).await.map_err(|cause| {
+        let problem = format!(
+            "the peer listener of node {} does not respond at {}: {cause}; start the node there first",
+            peer.node, peer.address
+        );
+        rejected(node, state, Rejection::BadValues(vec![problem]))
+    })
+}
+
 /// Copies the tail to the primary's nodes, and returns those that hold it.
 ///
 /// # Errors

@@ -107,6 +107,7 @@ fn registry(edge: &Edge, answers: &RpcMetrics) -> Registry {
         ConstCounter::new(edge.parts().pool.hashed()),
     );
     answers.register(&mut figures);
+    edge.revocation_fetches().register(&mut figures);
     figures
 }
 

@@ -21,6 +21,14 @@ pub enum Error {
         /// Why.
         source: std::io::Error,
     },
+    /// A setting cannot be used on this machine.
+    #[error("{key}: {problem}")]
+    Setting {
+        /// Its key in `node.toml`.
+        key: String,
+        /// Why.
+        problem: String,
+    },
     /// The founding file is none.
     #[error(
         "{path} is not a valid founding file: {source}; use the founding.json that tidemark init wrote"

@@ -19,6 +19,7 @@ mod policy;
 mod probes;
 mod reload;
 mod revocation;
+mod revocation_fetch;
 mod rollover;
 mod session;
 mod smtp;

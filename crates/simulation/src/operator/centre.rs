@@ -100,6 +100,7 @@ pub(super) async fn replace(node: &Node, gone: NodeId) -> Acted {
         add: vec![comes],
         remove: BTreeSet::from([gone]),
         tail: None,
+        moved: None,
     };
     membership::check_quorum(node, &state, &change).map_err(refused)?;
     let (change, reason) = (Box::new(change), "chance".to_owned());

@@ -46,6 +46,7 @@ pub(super) async fn reinstate(node: &Node, shared: &Shared, state: &State) -> Ac
         add: plan.add,
         remove: BTreeSet::new(),
         tail: Some(Box::new(tail)),
+        moved: None,
     };
     membership::check_quorum(node, state, &change).map_err(refused)?;
     let reason = "chance".to_owned();

@@ -7,7 +7,8 @@ use super::{prose, read};
 const CONFIGURATION: &str = "docs/configuration.md";
 
 /// Structs whose keys must be documented with their table, because several tables share key names.
-const TABLES: [(&str, &str); 8] = [
+const TABLES: [(&str, &str); 9] = [
+    ("RevocationLists", "revocation_lists."),
     ("Listen", "listen."),
     ("Anchors", "anchors."),
     ("OtherNode", "peer."),
@@ -135,7 +136,9 @@ fn assert_documented(keys: &BTreeSet<String>, at_least: usize, text: &str) {
 }
 
 fn node_code() -> String {
-    code("server/src/config/mod.rs") + &code("server/src/config/card_login.rs")
+    let files = ["mod", "card_login", "revocation_lists"];
+    let files = files.map(|file| code(&format!("server/src/config/{file}.rs")));
+    files.join("\n")
 }
 
 #[test]

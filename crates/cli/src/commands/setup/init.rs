@@ -1,12 +1,12 @@
 //! `init`: creates the folder of a new cluster.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use domain::schedule::calendar::{Calendar, Day, Problem, Timetable, parse_holidays};
 use domain::{CentreName, NodeId, UnixMs};
+use server::config::address::Host;
 use server::config::input_file::InputFile;
 
 use crate::bootstrap::{self, Plan, PlannedNode};
@@ -48,9 +48,9 @@ pub struct Init {
     /// The number of nodes in each centre.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=7))]
     pub nodes: u16,
-    /// The IP address of all nodes, or one address per node, with the primary's nodes first.
+    /// The DNS name or IP address of all nodes, or one per node, with the primary's nodes first.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1")]
-    pub host: Vec<IpAddr>,
+    pub host: Vec<Host>,
     /// The first of a node's four ports. If the nodes share an address, each next node starts ten
     /// ports higher.
     #[arg(long, default_value_t = 7010)]
@@ -161,12 +161,12 @@ fn nodes(flags: &Init, centres: &[&CentreName]) -> Result<Vec<PlannedNode>, Fail
         .iter()
         .flat_map(|centre| std::iter::repeat_n(*centre, usize::from(flags.nodes)))
         .collect();
-    let hosts: Vec<(IpAddr, u16)> = match flags.host.as_slice() {
+    let hosts: Vec<(&Host, u16)> = match flags.host.as_slice() {
         [host] => (0..)
             .zip(&of)
-            .map(|(index, _): (u16, _)| (*host, index * PORTS_A_NODE))
+            .map(|(index, _): (u16, _)| (host, index * PORTS_A_NODE))
             .collect(),
-        hosts if hosts.len() == of.len() => hosts.iter().map(|host| (*host, 0)).collect(),
+        hosts if hosts.len() == of.len() => hosts.iter().map(|host| (host, 0)).collect(),
         hosts => {
             return Err(Failure::usage(format!(
                 "--host: {} addresses for {} nodes",
@@ -178,17 +178,17 @@ fn nodes(flags: &Init, centres: &[&CentreName]) -> Result<Vec<PlannedNode>, Fail
             ));
         }
     };
-    let alone: BTreeSet<&(IpAddr, u16)> = hosts.iter().collect();
+    let alone: BTreeSet<&(&Host, u16)> = hosts.iter().collect();
     if alone.len() != hosts.len() {
         return Err(Failure::usage("--host: two nodes have the same address"));
     }
-    let node = |(id, (centre, (host, later))): (u64, (&CentreName, &(IpAddr, u16)))| {
+    let node = |(id, (centre, (host, later))): (u64, (&CentreName, &(&Host, u16)))| {
         let port = |offset: u16| {
             flags
                 .port
                 .checked_add(*later)
                 .and_then(|first| first.checked_add(offset))
-                .map(|port| SocketAddr::new(*host, port))
+                .map(|port| host.with_port(port))
                 .ok_or_else(|| {
                     Failure::usage("the ports would exceed 65535: choose a lower --port")
                 })
@@ -291,11 +291,11 @@ mod tests {
         let mut shown = Vec::new();
         for node in &plan.nodes {
             assert_eq!(
-                node.listen.map(|address| address.port()),
+                node.listen.each_ref().map(|address| address.port()),
                 [7443, 7444, 7445, 7446]
             );
             assert_eq!(node.health, None, "off unless it is asked for");
-            shown.push((node.centre.as_str(), node.listen[0].ip().to_string()));
+            shown.push((node.centre.as_str(), node.listen[0].host().to_string()));
         }
         let wanted = hosts.split(',').map(str::to_owned);
         let centres = ["east", "east", "west", "west"];
@@ -310,7 +310,7 @@ mod tests {
         assert_eq!(firsts.collect::<Vec<_>>(), wanted);
         assert!(planned("--nodes 7 --port 65500").is_err());
         let plan = planned("--nodes 1 --port 7010 --health").unwrap();
-        let health = plan.nodes.iter().filter_map(|node| node.health);
+        let health = plan.nodes.iter().filter_map(|node| node.health.as_ref());
         let ports: Vec<u16> = health.map(|address| address.port()).collect();
         assert_eq!(ports, [7014, 7024]);
     }

@@ -3,5 +3,6 @@
 pub mod certificate;
 pub mod demo;
 pub mod init;
+pub(crate) mod notify;
 pub mod portal;
 pub mod serve;

@@ -80,10 +80,25 @@ pub enum Error {
 /// # Errors
 /// [`Error`].
 pub fn read(file: &[u8], anchors_pem: &str) -> Result<List, Error> {
+    read_with_intermediates(file, anchors_pem, &[])
+}
+
+/// Like [`read`], with intermediates besides the file's. A list in DER cannot hold any.
+///
+/// # Errors
+/// [`Error`].
+pub fn read_with_intermediates(
+    file: &[u8],
+    anchors_pem: &str,
+    more: &[CertificateDer<'_>],
+) -> Result<List, Error> {
     if file.len() > LIST_BYTES_MAX {
         return Err(Error::TooLarge);
     }
-    let (der, intermediates) = split_file(file)?;
+    let (der, mut intermediates) = split_file(file)?;
+    for certificate in more {
+        intermediates.extend(ParsedCertificate::parse(certificate));
+    }
     read_der(&der, &Anchors::from_pem(anchors_pem)?, &intermediates)
 }
 

@@ -2,4 +2,5 @@
 
 pub(crate) mod heard;
 pub(crate) mod progress;
+pub(crate) mod revocation_fetches;
 pub(crate) mod tally;

@@ -56,17 +56,18 @@ async fn list(
     })
 }
 
+fn read_node(node: &operator::NodePlace) -> Node {
+    Node {
+        id: NodeId(node.node_id),
+        address: node.address.clone(),
+    }
+}
+
 fn read_change(change: &operator::NodesChange) -> Result<Change, Refusal> {
     Ok(Change {
         centre: read_centre(&change.centre)?,
-        add: change
-            .add
-            .iter()
-            .map(|node| Node {
-                id: NodeId(node.node_id),
-                address: node.address.clone(),
-            })
-            .collect(),
+        add: change.add.iter().map(read_node).collect(),
+        moved: change.moved_node.as_ref().map(read_node),
         remove: change.remove_node_ids.iter().copied().map(NodeId).collect(),
         tail: match &change.tail {
             Some(tail) => Some(Box::new(read_tail(tail)?)),
@@ -126,6 +127,7 @@ async fn change(
     let reason = ask.reason(&body.reason)?;
     let (line, state) = edge.router().read_latest(&ask).await?;
     membership::check_quorum(edge.node(), &state, &change)?;
+    membership::check_new_address(edge.node(), &state, &change).await?;
     if body.dry_run {
         let judged = domain::topology::centre::may_change_nodes(&state, &change);
         judged.map_err(|rejection| Refusal::Rejected {
@@ -179,6 +181,7 @@ async fn assess(
             add: add.collect(),
             remove_node_ids: Vec::new(),
             tail: Some(tail_message(&found.tail)),
+            moved_node: None,
         }),
         records: records.iter().map(crate::rpc::audit::event).collect(),
         record_count: found.tail.records(),

@@ -1,6 +1,5 @@
 //! Flags of `backup`.
 
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
@@ -85,9 +84,9 @@ pub struct Restore {
     /// the backup's primary had.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=7))]
     pub nodes: Option<u16>,
-    /// One listen address for all nodes, or one per node, starting with the primary's.
+    /// One DNS name or IP address for all nodes, or one per node, starting with the primary's.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1")]
-    pub host: Vec<IpAddr>,
+    pub host: Vec<server::config::address::Host>,
     /// The first of each node's four consecutive ports, as for `tidemark init`.
     #[arg(long, default_value_t = 7010)]
     pub port: u16,

@@ -1,6 +1,6 @@
 //! Plans and starts the demo's six nodes.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use domain::schedule::calendar::{Calendar, Timetable};
@@ -45,14 +45,14 @@ pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
     // All are held until all are known: no two nodes get one address.
     let mut held = Vec::new();
     for index in 0..2 * NODES {
-        let mut free = || -> Result<SocketAddr, Failure> {
+        let mut free = || -> Result<server::config::address::HostPort, Failure> {
             let failed = |error: std::io::Error| {
                 file_failure("listen on", &PathBuf::from("127.0.0.1"), &error)
             };
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
             let address = listener.local_addr().map_err(failed)?;
             held.push(listener);
-            Ok(address)
+            Ok(address.into())
         };
         nodes.push(PlannedNode {
             id: NodeId(u64::try_from(index + 1).unwrap_or(u64::MAX)),

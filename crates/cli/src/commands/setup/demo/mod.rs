@@ -109,7 +109,7 @@ fn how_to_go_on(plan: &Plan, drill: &Drill, folder: &Path) -> String {
         folder.display()
     );
     for node in &plan.nodes {
-        let [front, back, operator, _] = node.listen;
+        let [front, back, operator, _] = &node.listen;
         text.push_str(&format!(
             "\n  node {} {}   front {front}, back {back}, operator {operator}",
             node.id, node.centre
