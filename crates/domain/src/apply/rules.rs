@@ -19,6 +19,7 @@ const NEEDS_V3: &[fn(&Command) -> bool] = &[
     crate::access::canary::needs_rules_v3,
     crate::schedule::calendar::needs_rules_v3,
     crate::auth::institution::needs_rules_v3,
+    crate::topology::centre::address::needs_rules_v3,
 ];
 
 impl Command {
