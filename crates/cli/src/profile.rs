@@ -1,11 +1,12 @@
 //! The profile file: a cluster's addresses, and the credentials to connect with.
 //!
-//! `tidemark init` writes one with every identity that it created. `tidemark certificate issue`
-//! writes one for a single operator or script. Paths in it are relative to the file.
+//! `tidemark init` writes one with every identity whose key it generated. An operator or script can
+//! also have one of their own. Paths in it are relative to the file.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use credential::pki::certificate::Holder;
 use domain::{BackEndId, CentreName, ClusterId, FrontEndId, OperatorId, ScriptId};
 use serde::{Deserialize, Serialize};
 use server::config::input_file::InputFile;
@@ -43,6 +44,37 @@ pub struct File {
     /// The nodes.
     #[serde(default)]
     pub node: Vec<Node>,
+}
+
+impl File {
+    /// The text of a profile with only this operator or script, to be stored beside its
+    /// certificate. Other holders have none.
+    pub(crate) fn for_holder(&self, holder: &Holder) -> Result<Option<String>, Failure> {
+        let identity = |id: &str| Identity {
+            cert: PathBuf::from(format!("{id}.pem")),
+            key: PathBuf::from(format!("{id}.key")),
+        };
+        let mut file = Self {
+            ca: PathBuf::from("../ca/peer.pem"),
+            operators: BTreeMap::new(),
+            scripts: BTreeMap::new(),
+            front_ends: BTreeMap::new(),
+            back_ends: BTreeMap::new(),
+            cards: None,
+            mailboxes: Vec::new(),
+            ..self.clone()
+        };
+        match holder {
+            Holder::Operator(id) => file.operators = [(id.clone(), identity(id.as_str()))].into(),
+            Holder::Script(id) => file.scripts = [(id.clone(), identity(id.as_str()))].into(),
+            Holder::FrontEnd(_) | Holder::BackEnd(_) | Holder::Node(_) => return Ok(None),
+        }
+        let text = toml::to_string_pretty(&file)
+            .map_err(|error| Failure::internal(format!("cannot write TOML: {error}")))?;
+        Ok(Some(format!(
+            "# How {holder} reaches the cluster. Paths are relative to this file.\n\n{text}"
+        )))
+    }
 }
 
 /// A certificate and its key, PEM files.
@@ -154,7 +186,10 @@ impl Profile {
                 Some(name) => format!("the profile has no operator \"{name}\""),
                 None => "the profile has no operator".to_owned(),
             })
-            .next(format!("pass --as with one of: {}", known.join(", ")))
+            .next(match known.is_empty() {
+                true => "use your own profile: --profile operators/ID.profile.toml".to_owned(),
+                false => format!("pass --as with one of: {}", known.join(", ")),
+            })
         })
     }
 

@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 use credential::SystemEntropy;
 use credential::keys::key_file;
 use credential::keys::keyring::Keyring;
-use credential::pki::authority::{Authorities, Authority, Issued, Validity};
-use credential::pki::certificate::{Holder, Identity};
+use credential::pki::authority::Validity;
+use credential::pki::certificate::Holder;
+use credential::pki::subject::Subject;
 use domain::access::policy::Policy;
 use domain::access::registration;
 use domain::auth::portal::Portal;
@@ -23,12 +24,11 @@ use zeroize::Zeroizing;
 use crate::exit::{Failure, file_failure};
 use crate::profile;
 
-/// How long certificates of a new cluster are valid, in milliseconds: two years.
-const VALID_MS: u64 = 2 * 365 * 86_400_000;
-/// By how much clocks of machines may differ at the start of that.
-const LEEWAY_MS: u64 = 3_600_000;
-/// A year, for the authority of software cards, which a simulated clock judges.
-const YEAR_MS: u64 = 365 * 86_400_000;
+pub mod certificates;
+
+use certificates::{
+    CERTIFICATE_DAYS, Ca, ClusterCas, Issued, KeySources, certificate_path, not_made, valid_for,
+};
 
 /// A node of the new cluster.
 #[derive(Debug, Clone)]
@@ -58,6 +58,8 @@ pub struct Plan {
     pub nodes: Vec<PlannedNode>,
     /// The name that clients call every node by (R19).
     pub server_name: String,
+    /// Operators' keys and CAs that already exist.
+    pub sources: KeySources,
     /// The first operators.
     pub operators: Vec<OperatorId>,
     /// The first front ends.
@@ -129,26 +131,12 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
     }
     empty(folder)?;
     let cluster = ClusterId(*uuid::Uuid::new_v4().as_bytes());
-    let validity = Validity {
-        not_before: plan.now.minus(LEEWAY_MS),
-        not_after: plan.now.plus(VALID_MS),
-    };
-    let mut authorities =
-        Authorities::create(&plan.title, validity).map_err(|error| not_made(&error))?;
-    if let Some(begins) = plan.simulated {
-        // Cards are judged by the cluster's clock, which may be years from the machine's.
-        let validity = Validity {
-            not_before: begins.min(plan.now).minus(YEAR_MS),
-            not_after: begins.max(plan.now).plus(10 * YEAR_MS),
-        };
-        let name = format!("{} card CA", plan.title);
-        authorities.card = Authority::create(&name, validity).map_err(|error| not_made(&error))?;
-    }
-    let client = |authority: &Authority, holder: Holder| {
-        let identity = Identity { cluster, holder };
-        authority
-            .issue_client(&identity, validity)
-            .map_err(|error| not_made(&error))
+    let validity = valid_for(CERTIFICATE_DAYS, plan.now);
+    let authorities = ClusterCas::new(plan)?;
+    let client = |ca: &Ca, holder: Holder| {
+        let given = plan.sources.public_key(&holder)?;
+        let subject = Subject::new(Some(cluster), holder);
+        ca.issue(&subject, given, validity).map_err(not_made)
     };
     let operators = plan.operators.iter().map(|id| {
         let issued = client(&authorities.operator, Holder::Operator(id.clone()))?;
@@ -195,18 +183,18 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
         plan,
         cards,
     };
-    writer.authorities(&authorities)?;
+    authorities.write(folder)?;
     for node in &plan.nodes {
         writer.node(node, cluster, &founding, &authorities, &keys, validity)?;
     }
     for operator in &operators {
-        writer.identity("operators", operator.id.as_str(), &operator.issued)?;
+        writer.identity(&Holder::Operator(operator.id.clone()), &operator.issued)?;
     }
     for front_end in &front_ends {
-        writer.identity("front-ends", front_end.id.as_str(), &front_end.issued)?;
+        writer.identity(&Holder::FrontEnd(front_end.id.clone()), &front_end.issued)?;
     }
     for back_end in &back_ends {
-        writer.identity("back-ends", back_end.id.as_str(), &back_end.issued)?;
+        writer.identity(&Holder::BackEnd(back_end.id.clone()), &back_end.issued)?;
     }
     writer.profile(cluster)?;
     if let Some(base) = base {
@@ -220,6 +208,10 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
 /// # Errors
 /// What the cluster cannot be.
 pub fn check(plan: &Plan, base: &Base<'_>) -> Result<(), Failure> {
+    ClusterCas::new(plan)?;
+    for id in &plan.operators {
+        plan.sources.public_key(&Holder::Operator(id.clone()))?;
+    }
     let mut founding = record(plan, base.backup.cluster, &[], &[], &[])?;
     // Their keys will be made with the certificates, and differ.
     let operators = (0..).zip(&plan.operators);
@@ -263,10 +255,6 @@ fn possible(founding: &Founding) -> Result<(), Failure> {
     Err(Failure::pre_check(format!(
         "the cluster's configuration is invalid:\n  {listed}"
     )))
-}
-
-fn not_made(error: &dyn std::fmt::Display) -> Failure {
-    Failure::internal(format!("cannot create a certificate: {error}"))
 }
 
 /// Creates the folder, or checks that it is empty.
@@ -388,27 +376,12 @@ impl Writer<'_> {
         create(&self.folder.join(path), text, mode)
     }
 
-    /// The authorities stay off the nodes: their keys belong in a safe.
-    fn authorities(&self, all: &Authorities) -> Result<(), Failure> {
-        for (name, authority) in [
-            ("peer", &all.peer),
-            ("front", &all.front),
-            ("back", &all.back),
-            ("operator", &all.operator),
-            ("card", &all.card),
-        ] {
-            self.file(format!("ca/{name}.pem"), authority.certificate_pem())?;
-            self.secret(format!("ca/{name}.key"), authority.key_pem())?;
-        }
-        Ok(())
-    }
-
     fn node(
         &self,
         node: &PlannedNode,
         cluster: ClusterId,
         founding: &Founding,
-        all: &Authorities,
+        all: &ClusterCas,
         keys: &str,
         validity: Validity,
     ) -> Result<(), Failure> {
@@ -424,14 +397,13 @@ impl Writer<'_> {
                 &addresses,
                 validity,
             )
-            .map_err(|error| not_made(&error))?;
+            .map_err(not_made)?;
         let folder = format!("nodes/{}", node.id);
         let json = serde_json::to_string_pretty(founding)
             .map_err(|error| Failure::internal(format!("cannot write JSON: {error}")))?;
         self.file(format!("{folder}/founding.json"), &json)?;
         self.secret(format!("{folder}/keys.toml"), keys)?;
-        self.file(format!("{folder}/node.pem"), &issued.certificate_pem)?;
-        self.secret(format!("{folder}/node.key"), &issued.key_pem)?;
+        self.identity(&Holder::Node(node.id), &issued)?;
         for (name, authority) in [
             ("front", &all.front),
             ("back", &all.back),
@@ -467,9 +439,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn identity(&self, kind: &str, id: &str, issued: &Issued) -> Result<(), Failure> {
-        self.file(format!("{kind}/{id}.pem"), &issued.certificate_pem)?;
-        self.secret(format!("{kind}/{id}.key"), &issued.key_pem)
+    fn identity(&self, holder: &Holder, issued: &Issued) -> Result<(), Failure> {
+        issued.create(&certificate_path(self.folder, holder))
     }
 
     fn profile(&self, cluster: ClusterId) -> Result<(), Failure> {
@@ -478,7 +449,7 @@ impl Writer<'_> {
             key: PathBuf::from(format!("{kind}/{id}.key")),
         };
         let plan = self.plan;
-        let file = profile::File {
+        let mut file = profile::File {
             cluster: cluster.to_string(),
             server_name: plan.server_name.clone(),
             ca: PathBuf::from("ca/peer.pem"),
@@ -517,6 +488,13 @@ impl Writer<'_> {
                 })
                 .collect(),
         };
+        if plan.sources.operator_requests.is_some() {
+            for id in std::mem::take(&mut file.operators).into_keys() {
+                let path = format!("operators/{id}.profile.toml");
+                let own = file.for_holder(&Holder::Operator(id))?;
+                self.file(path, &own.unwrap_or_default())?;
+            }
+        }
         let text = toml::to_string_pretty(&file)
             .map_err(|error| Failure::internal(format!("cannot write TOML: {error}")))?;
         self.file(

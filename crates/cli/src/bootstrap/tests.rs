@@ -29,6 +29,7 @@ fn plan() -> Plan {
         secondary: Some("west".parse().unwrap()),
         nodes: vec![node(1, "east"), node(2, "west")],
         server_name: "www.ccass.com".to_owned(),
+        sources: KeySources::default(),
         operators: vec!["alice".parse().unwrap(), "bob".parse().unwrap()],
         front_ends: vec!["web-1".parse().unwrap()],
         back_ends: vec!["ccms-1".parse().unwrap()],

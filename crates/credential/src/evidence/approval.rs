@@ -3,19 +3,19 @@
 //! The statement covers cluster, epoch, operation, arguments and log index, so an approval cannot
 //! be reused for another operation or after a promotion. `domain` decides who must approve what.
 
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use rcgen::SigningKey as _;
+use rustls_pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
 use domain::UnixMs;
 use domain::access::approval::{
     Approval, CERTIFICATE_BYTES_MAX, LIFE_MS_MAX, SIGNATURE_BYTES_MAX, Statement,
 };
+use domain::apply::rules;
 use domain::topology::cluster::KeyPin;
 
 use crate::pki::certificate;
+use crate::pki::key::{KeyType, PrivateKey, PublicKey};
 use crate::statement::Statement as Signed;
 
 const PURPOSE: &str = "tidemark approval v1";
@@ -37,8 +37,11 @@ pub fn to_bytes(statement: &Statement) -> Vec<u8> {
 /// Why a statement was not signed, or an approval does not hold.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The key cannot be read.
-    #[error("the operator's key is not a P-256 key in PKCS #8 PEM format")]
+    /// The key cannot be read, or is of a type that cannot sign approvals.
+    #[error(
+        "the operator's key cannot sign approvals: it must be an unencrypted P-256 or P-384 key, \
+         or an RSA key with 2048, 3072 or 4096 bits"
+    )]
     Key,
     /// The signing failed.
     #[error("cannot sign the approval")]
@@ -68,27 +71,36 @@ pub enum Error {
 /// # Errors
 /// [`Error`] if either cannot be read.
 pub fn sign(key_pem: &str, certificate_pem: &str, statement: Statement) -> Result<Approval, Error> {
-    let random = SystemRandom::new();
-    let key = PrivatePkcs8KeyDer::from_pem_slice(key_pem.as_bytes()).map_err(|_| Error::Key)?;
-    let key = EcdsaKeyPair::from_pkcs8(
-        &ECDSA_P256_SHA256_ASN1_SIGNING,
-        key.secret_pkcs8_der(),
-        &random,
-    )
-    .map_err(|_| Error::Key)?;
+    let key = PrivateKey::from_pem(key_pem).map_err(|_| Error::Key)?;
+    key.public().key_type().ok_or(Error::Key)?;
     let certificate = certificate::from_pem(certificate_pem)?
         .into_iter()
         .next()
         .ok_or(certificate::Error::Unreadable)?;
-    let signature = key
-        .sign(&random, &to_bytes(&statement))
-        .map_err(|_| Error::Sign)?;
+    let signature = key.sign(&to_bytes(&statement)).map_err(|_| Error::Sign)?;
     Ok(Approval {
         key: certificate::spki_fingerprint(&certificate)?,
         statement,
         certificate: certificate.to_vec(),
-        signature: signature.as_ref().to_vec(),
+        signature,
     })
+}
+
+/// The lowest rules version under which approvals by this DER certificate's key are accepted.
+/// Older nodes verify only P-256 signatures, and would reject a promotion order with any other.
+///
+/// # Errors
+/// [`Error::Key`] if the key cannot sign approvals.
+pub fn rules_needed(certificate: &[u8]) -> Result<u32, Error> {
+    Ok(match key_type(certificate)? {
+        KeyType::P256 => rules::V1,
+        KeyType::P384 | KeyType::Rsa => rules::V3,
+    })
+}
+
+fn key_type(certificate: &[u8]) -> Result<KeyType, Error> {
+    let key = PublicKey::from_certificate(certificate).ok();
+    key.and_then(|key| key.key_type()).ok_or(Error::Key)
 }
 
 /// Checks that the holder of the registered key signed this statement, and that it is valid at
@@ -126,11 +138,16 @@ pub fn check(approval: &Approval) -> Result<(), Error> {
     if approval.signature.len() > SIGNATURE_BYTES_MAX {
         return Err(Error::Signature);
     }
+    let algorithm = match key_type(certificate)? {
+        KeyType::P256 => webpki::ring::ECDSA_P256_SHA256,
+        KeyType::P384 => webpki::ring::ECDSA_P384_SHA384,
+        KeyType::Rsa => webpki::ring::RSA_PKCS1_2048_8192_SHA256,
+    };
     let certificate = CertificateDer::from(certificate);
     EndEntityCert::try_from(&certificate)
         .map_err(|_| certificate::Error::Unreadable)?
         .verify_signature(
-            webpki::ring::ECDSA_P256_SHA256,
+            algorithm,
             &to_bytes(&approval.statement),
             &approval.signature,
         )

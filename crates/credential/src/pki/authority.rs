@@ -2,17 +2,17 @@
 //! of caller.
 //!
 //! A site can use its own PKI instead. Validity periods are passed in, because TLS uses the real
-//! clock and cards use the cluster's. Keys are ECDSA P-256, from the system's random generator.
+//! clock and cards use the cluster's. Generated keys are ECDSA P-256.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
-use rcgen::string::Ia5String;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, CertificateRevocationListParams,
-    DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair,
-    KeyUsagePurpose, RevokedCertParams, SanType, SerialNumber,
+    DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyUsagePurpose,
+    RevokedCertParams, SerialNumber,
 };
+use ring::rand::SystemRandom;
 use rustls_pki_types::CertificateDer;
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
@@ -23,6 +23,8 @@ use domain::primitives::id::{CardNumber, ClusterId, NodeId};
 use domain::topology::cluster::KeyPin;
 
 use crate::pki::certificate::{self, Holder, Identity};
+use crate::pki::key::{self, PrivateKey, PublicKey};
+use crate::pki::subject::Subject;
 
 /// X.520's serialNumber attribute, where cards carry their number.
 pub(crate) const SERIAL_NUMBER_OID: [u64; 4] = [2, 5, 4, 5];
@@ -39,6 +41,12 @@ pub enum Error {
     /// A certificate that was just made, or is to be loaded, does not read.
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
+    /// An authority's key cannot be read.
+    #[error(transparent)]
+    Key(#[from] key::Error),
+    /// An authority's key and certificate do not belong together.
+    #[error("the CA's private key does not belong to its certificate")]
+    KeyMismatch,
     /// The validity.
     #[error("a certificate must expire after its start time and before the year 10000")]
     Validity,
@@ -73,8 +81,7 @@ pub struct Authority {
     certificate: CertificateDer<'static>,
     certificate_pem: String,
     chain_pem: String,
-    key_pem: Zeroizing<String>,
-    issuer: Issuer<'static, KeyPair>,
+    issuer: Issuer<'static, PrivateKey>,
 }
 
 /// The authorities of a cluster, one for each use.
@@ -131,7 +138,7 @@ impl Authority {
     /// [`Error`].
     pub fn create_below(&self, name: &str, validity: Validity) -> Result<Self, Error> {
         let params = authority_params(name, validity, BasicConstraints::Unconstrained)?;
-        let key = KeyPair::generate()?;
+        let key = PrivateKey::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         let chain_pem = format!("{}{}", certificate.pem(), self.chain_pem);
         Ok(Self {
@@ -142,37 +149,38 @@ impl Authority {
 
     fn self_signed(name: &str, validity: Validity, below: BasicConstraints) -> Result<Self, Error> {
         let params = authority_params(name, validity, below)?;
-        let key = KeyPair::generate()?;
+        let key = PrivateKey::generate()?;
         let certificate = params.self_signed(&key)?;
         Ok(Self::of(&certificate, params, key))
     }
 
-    fn of(certificate: &Certificate, params: CertificateParams, key: KeyPair) -> Self {
+    fn of(certificate: &Certificate, params: CertificateParams, key: PrivateKey) -> Self {
         Self {
             certificate: certificate.der().clone(),
             certificate_pem: certificate.pem(),
             chain_pem: String::new(),
-            key_pem: Zeroizing::new(key.serialize_pem()),
             issuer: Issuer::new(params, key),
         }
     }
 
-    /// An authority from its files.
+    /// Loads an authority from its key and the first certificate of a PEM text.
     ///
     /// # Errors
-    /// [`Error`] if either does not read.
+    /// If either cannot be read, or they do not belong together.
     pub fn load(certificate_pem: &str, key_pem: &str) -> Result<Self, Error> {
         let certificate = certificate::from_pem(certificate_pem)?
             .into_iter()
             .next()
             .ok_or(certificate::Error::Unreadable)?;
-        let key = KeyPair::from_pem(key_pem)?;
+        let key = PrivateKey::from_pem(key_pem)?;
+        if key.public().pin() != certificate::spki_fingerprint(&certificate)? {
+            return Err(Error::KeyMismatch);
+        }
         Ok(Self {
             issuer: Issuer::from_ca_cert_der(&certificate, key)?,
             certificate,
             certificate_pem: certificate_pem.to_owned(),
             chain_pem: String::new(),
-            key_pem: Zeroizing::new(key_pem.to_owned()),
         })
     }
 
@@ -198,7 +206,7 @@ impl Authority {
     /// The private key as PEM: a secret, which stays off the nodes.
     #[must_use]
     pub fn key_pem(&self) -> &str {
-        &self.key_pem
+        self.issuer.key().pem()
     }
 
     /// A node's certificate: server to all, client of its peers. `names` are what clients call
@@ -214,21 +222,12 @@ impl Authority {
         addresses: &[IpAddr],
         validity: Validity,
     ) -> Result<Issued, Error> {
-        let identity = Identity {
-            cluster,
-            holder: Holder::Node(node),
+        let subject = Subject {
+            names: names.iter().map(|name| (*name).to_owned()).collect(),
+            addresses: addresses.to_vec(),
+            ..Subject::new(Some(cluster), Holder::Node(node))
         };
-        let mut params = client_params(&identity, validity)?;
-        params
-            .extended_key_usages
-            .push(ExtendedKeyUsagePurpose::ServerAuth);
-        for name in names {
-            params.subject_alt_names.push(SanType::DnsName(ia5(name)?));
-        }
-        for address in addresses {
-            params.subject_alt_names.push(SanType::IpAddress(*address));
-        }
-        self.issue(&params)
+        self.issue(&valid_for(subject.params()?, validity)?)
     }
 
     /// The certificate of a front end, back end or operator: a client's only.
@@ -236,7 +235,26 @@ impl Authority {
     /// # Errors
     /// [`Error`].
     pub fn issue_client(&self, identity: &Identity, validity: Validity) -> Result<Issued, Error> {
-        self.issue(&client_params(identity, validity)?)
+        let subject = Subject::new(Some(identity.cluster), identity.holder.clone());
+        self.issue(&valid_for(subject.params()?, validity)?)
+    }
+
+    /// Issues a PEM certificate for a key that somebody else holds.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn certify(
+        &self,
+        subject: &Subject,
+        key: &PublicKey,
+        validity: Validity,
+    ) -> Result<String, Error> {
+        let mut params = valid_for(subject.params()?, validity)?;
+        // rcgen derives serial numbers from the key, so a renewal would repeat the old one.
+        let serial = ring::rand::generate::<[u8; 16]>(&SystemRandom::new());
+        let serial = serial.map_err(|_| rcgen::Error::RingUnspecified)?.expose();
+        params.serial_number = Some(SerialNumber::from_slice(&serial));
+        Ok(params.signed_by(key.info(), &self.issuer)?.pem())
     }
 
     /// A card's certificate: its number is the subject's serial number.
@@ -288,13 +306,13 @@ impl Authority {
     }
 
     pub(crate) fn issue(&self, params: &CertificateParams) -> Result<Issued, Error> {
-        let key = KeyPair::generate()?;
+        let key = PrivateKey::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         Ok(Issued {
             key: certificate::spki_fingerprint(certificate.der())?,
             certificate_pem: certificate.pem(),
             certificate: certificate.der().clone(),
-            key_pem: Zeroizing::new(key.serialize_pem()),
+            key_pem: Zeroizing::new(key.pem().to_owned()),
         })
     }
 }
@@ -311,14 +329,21 @@ fn authority_params(
 }
 
 pub(crate) fn params(name: &str, validity: Validity) -> Result<CertificateParams, Error> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    valid_for(params, validity)
+}
+
+fn valid_for(
+    mut params: CertificateParams,
+    validity: Validity,
+) -> Result<CertificateParams, Error> {
     if validity.not_before >= validity.not_after || validity.not_after > END_OF_TIME {
         return Err(Error::Validity);
     }
-    let mut params = CertificateParams::default();
     params.not_before = time(validity.not_before);
     params.not_after = time(validity.not_after);
-    params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, name);
     params.use_authority_key_identifier_extension = true;
     Ok(params)
 }
@@ -326,20 +351,6 @@ pub(crate) fn params(name: &str, validity: Validity) -> Result<CertificateParams
 /// A moment as the certificate library has it, in whole seconds.
 fn time(at: UnixMs) -> OffsetDateTime {
     rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(at.0 / 1_000)
-}
-
-fn client_params(identity: &Identity, validity: Validity) -> Result<CertificateParams, Error> {
-    let mut params = params(&identity.holder.to_string(), validity)?;
-    params
-        .subject_alt_names
-        .push(SanType::URI(ia5(&identity.to_string())?));
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    Ok(params)
-}
-
-fn ia5(text: &str) -> Result<Ia5String, Error> {
-    Ia5String::try_from(text).map_err(|_| Error::Name(text.to_owned()))
 }
 
 #[cfg(test)]

@@ -191,7 +191,11 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
 }
 
 fn pin_of(certificate: &X509Certificate<'_>) -> KeyPin {
-    let hash = digest::digest(&digest::SHA256, certificate.public_key().raw);
+    pin_of_spki(certificate.public_key().raw)
+}
+
+pub(crate) fn pin_of_spki(der: &[u8]) -> KeyPin {
+    let hash = digest::digest(&digest::SHA256, der);
     KeyPin(crate::digest::digest_of(hash).0)
 }
 

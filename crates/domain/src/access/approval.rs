@@ -13,6 +13,7 @@ use crate::access::script;
 use crate::apply::Context;
 use crate::apply::envelope::{Actor, Command};
 use crate::apply::outcome::Rejection;
+use crate::apply::rules;
 use crate::audit::{Kind, Row};
 use crate::auth::migration;
 use crate::directory::account::{self, import};
@@ -33,8 +34,10 @@ use crate::topology::promotion;
 pub const LIFE_MS_MAX: u64 = 30 * 60 * 1_000;
 /// Most bytes of a certificate in an approval.
 pub const CERTIFICATE_BYTES_MAX: usize = 4 * 1_024;
-/// Most bytes of a signature.
-pub const SIGNATURE_BYTES_MAX: usize = 128;
+/// Most bytes of a signature: RSA with 4,096 bits.
+pub const SIGNATURE_BYTES_MAX: usize = 512;
+/// The same limit before rules version 3.
+const SIGNATURE_BYTES_MAX_V1: usize = 128;
 /// Most acts that wait for another operator.
 pub const PENDING_MAX: usize = 1_000;
 
@@ -65,7 +68,7 @@ pub struct Approval {
     /// The operator's certificate as DER.
     #[serde(with = "serde_bytes")]
     pub certificate: Vec<u8>,
-    /// ECDSA P-256 with SHA-256, ASN.1.
+    /// ECDSA in ASN.1, or RSA PKCS #1 v1.5, according to the certificate's key.
     #[serde(with = "serde_bytes")]
     pub signature: Vec<u8>,
 }
@@ -437,8 +440,12 @@ pub(crate) fn fits(
     if !is_key_of(state, operator, approval) {
         return Err(Rejection::ApprovalOtherKey);
     }
+    let signature_bytes_max = match state.has_rules(rules::V3) {
+        true => SIGNATURE_BYTES_MAX,
+        false => SIGNATURE_BYTES_MAX_V1,
+    };
     let bounded = approval.certificate.len() <= CERTIFICATE_BYTES_MAX
-        && approval.signature.len() <= SIGNATURE_BYTES_MAX;
+        && approval.signature.len() <= signature_bytes_max;
     let fits = bounded
         && Some(statement.cluster) == state.cluster()
         && statement.epoch == epoch

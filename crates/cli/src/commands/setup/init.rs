@@ -9,6 +9,7 @@ use domain::schedule::calendar::{Calendar, Day, Problem, Timetable, parse_holida
 use domain::{CentreName, NodeId, UnixMs};
 use server::config::input_file::InputFile;
 
+use crate::bootstrap::certificates::KeySources;
 use crate::bootstrap::{self, Plan, PlannedNode};
 use crate::exit::{Failure, file_failure};
 use crate::render::Output;
@@ -69,6 +70,9 @@ pub struct Init {
     /// who can also be registered later.
     #[arg(long, value_delimiter = ',', default_value = "alice,bob")]
     pub operators: Vec<String>,
+    /// Operators' keys and CAs that already exist.
+    #[command(flatten)]
+    pub sources: KeySources,
     /// The initial front ends: web servers that log people in.
     #[arg(long, value_delimiter = ',', default_value = "web-1")]
     pub front_ends: Vec<String>,
@@ -107,14 +111,19 @@ pub fn run(flags: &Init, output: Output) -> Result<(), Failure> {
 
 fn next_steps(plan: &Plan, cluster: domain::ClusterId, flags: &Init) -> String {
     let (dir, count) = (flags.dir.display(), plan.nodes.len());
+    let profile = match flags.sources.operator_requests {
+        Some(_) => "DIR/operators/ID.profile.toml".to_owned(),
+        None => format!("{dir}/profile.toml"),
+    };
     let mut text = format!(
         "created cluster {cluster}: {count} nodes in {}\n\
          start each node:  tidemark serve --config {dir}/nodes/1/node.toml\n\
-         use the profile:  export TIDEMARK_PROFILE={dir}/profile.toml\n\
+         use the profile:  export TIDEMARK_PROFILE={profile}\n\
          check the nodes:  tidemark status\n\
          Store {dir}/ca/*.key offline. Nodes do not need these keys.",
         plan.centres(),
     );
+    text.push_str(&flags.sources.next_steps(&flags.dir));
     if flags.timetable.is_none() && !flags.always_open {
         text.push_str("\nNobody can log in until you set a timetable: tidemark calendar set FILE");
     }
@@ -145,6 +154,7 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
         secondary,
         nodes,
         server_name: flags.server_name.clone(),
+        sources: flags.sources.clone(),
         operators: parsed(&flags.operators)?,
         front_ends: parsed(&flags.front_ends)?,
         back_ends: parsed(&flags.back_ends)?,

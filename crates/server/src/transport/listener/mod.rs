@@ -27,11 +27,13 @@ mod acceptor;
 mod connection;
 mod credentials;
 mod descriptors;
+mod handshake_log;
 
 pub(crate) use acceptor::Acceptor;
 use connection::TlsConnection;
 pub(crate) use credentials::Credentials;
 pub(crate) use descriptors::DescriptorBudget;
+use handshake_log::HandshakeLog;
 
 /// Most calls under way on one connection.
 const CALLS_A_CONNECTION_MAX: usize = 256;
@@ -234,12 +236,14 @@ impl ListenerSet {
         let cap = DescriptorBudget::current().connections(listener);
         let acceptor = Acceptor::new(bound.socket, listener.role(), cap);
         let (established, incoming) = mpsc::channel(HANDOVER_QUEUE);
+        let log = HandshakeLog::new(listener);
         let accepting = acceptor.run(move |socket, permit| {
             let (config, established) = (credentials.get().server(listener), established.clone());
+            let (log, from) = (log.clone(), socket.peer_addr().ok());
             async move {
                 match TlsConnection::handshake(socket, permit, config).await {
                     Ok(connection) => drop(established.send(connection).await),
-                    Err(error) => tracing::debug!(%listener, %error, "a TLS handshake failed"),
+                    Err(error) => log.failed(from, &error),
                 }
             }
         });

@@ -2,6 +2,7 @@
 //! retiring needs one.
 
 pub mod args;
+mod operator_key;
 
 use credential::pki::certificate;
 use domain::access::approval::Act;
@@ -222,6 +223,9 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
     let reason = wanted(flags.change.reason.as_deref())?;
     let node = Operator::connect(&flags.connection).await?;
     let seen = node.seen().await?;
+    if matches!(registering.holder, Holder::Operator(_)) {
+        operator_key::check(&flags.certificate, node.status().await?.rules_version)?;
+    }
     let act = Act::Register(registering.clone());
     let approval = node.sign_unless_dry(&flags.change, &act, &seen, output)?;
     let validate_only = flags.change.dry_run;

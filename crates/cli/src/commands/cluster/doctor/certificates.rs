@@ -1,5 +1,6 @@
 //! Checks certificate expiry: for nodes, for callers that have connected, and for callers in the
 //! profile. Other callers' certificates are unknown, because only their keys are registered.
+//! Also checks that the profile does not hold several operators' keys.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,8 +18,18 @@ const SOON_MS: u64 = 30 * DAY_MS;
 /// An expiry within this time is an error.
 const NOW_MS: u64 = 2 * DAY_MS;
 const DAY_MS: u64 = 86_400_000;
-/// What to do about a caller's.
-const RENEW: &str = "run tidemark certificate issue, then tidemark caller register";
+/// What to do about a CA.
+const ROTATE: &str =
+    "run tidemark certificate rotate-ca begin --dir DIR; see docs/runbooks/rotate-ca.md";
+
+/// What to do about a node's or caller's certificate.
+fn renew(holder: &str) -> String {
+    let then = match holder.starts_with("node/") {
+        true => "copy node.pem to the node, and send it SIGHUP",
+        false => "and give the certificate to its holder",
+    };
+    format!("run tidemark certificate renew {holder} --dir DIR, {then}")
+}
 
 /// How near an end is.
 pub(super) fn level(now: UnixMs, not_after: UnixMs) -> Level {
@@ -40,7 +51,7 @@ struct CertificateExpiry {
     whose: String,
     level: Level,
     when: String,
-    next: &'static str,
+    next: String,
 }
 
 /// Reports each certificate that expires soon, or one summary if none does.
@@ -100,10 +111,10 @@ pub(super) fn of_nodes(found: &[NodeProbe<'_>], status: &GetStatusResponse) -> V
     let callers = callers
         .into_iter()
         .map(|(whose, not_after)| CertificateExpiry {
+            next: renew(&whose),
             whose,
             level: level(machine, not_after),
             when: until(machine, not_after),
-            next: RENEW,
         });
     let mut checks = summarise("certificates of nodes", nodes, soonest);
     checks.extend(summarise("certificates shown", callers.collect(), first));
@@ -125,11 +136,15 @@ fn ending(
     let (whose, next) = match one.name.strip_prefix("anchor/") {
         Some(role) => (
             format!("node {node}'s trust anchor for {role}"),
-            "add the new trust anchor on every node, and restart each node",
+            ROTATE.to_owned(),
+        ),
+        None if one.name == "card-listener" => (
+            format!("node {node}'s card listener certificate"),
+            "replace the file in card_login.certificate, and send the node SIGHUP".to_owned(),
         ),
         None => (
             format!("node {node}'s certificate"),
-            "issue a new certificate, copy it to the node's directory, and restart the node",
+            renew(&format!("node/{node}")),
         ),
     };
     CertificateExpiry {
@@ -163,11 +178,15 @@ pub(super) fn of_profile(profile: &Profile) -> Vec<Check> {
         match ends(profile, &path) {
             Some(not_after) => {
                 soonest = soonest.into_iter().chain([not_after]).min();
+                let next = match path == file.ca {
+                    true => ROTATE.to_owned(),
+                    false => renew(&whose),
+                };
                 all.push(CertificateExpiry {
                     whose,
                     level: level(now, not_after),
                     when: until(now, not_after),
-                    next: RENEW,
+                    next,
                 });
             }
             None => checks.push(Check::problem(
@@ -180,6 +199,26 @@ pub(super) fn of_profile(profile: &Profile) -> Vec<Check> {
     }
     checks.extend(summarise(NAME, all, soonest));
     checks
+}
+
+/// Warns if the profile lets one person give two approvals. A cluster with a simulated clock is for
+/// rehearsals, where one person plays every operator.
+pub(super) fn shared_profile(profile: &Profile, status: &GetStatusResponse) -> Option<Check> {
+    let operators = profile.file().operators.iter();
+    let with_key = operators.filter(|(_, identity)| profile.path(&identity.key).exists());
+    let ids: Vec<&str> = with_key.map(|(id, _)| id.as_str()).collect();
+    (ids.len() > 1 && !status.simulated_clock).then(|| {
+        Check::problem(
+            Level::Warning,
+            "profile",
+            format!(
+                "it holds the private keys of {}, so one person can give two approvals",
+                ids.join(", ")
+            ),
+            "have each operator run tidemark certificate request; see \"Replace a key\" in \
+             docs/certificates.md",
+        )
+    })
 }
 
 /// When the first of a file's certificates ends.

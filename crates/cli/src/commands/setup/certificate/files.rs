@@ -1,0 +1,114 @@
+//! File handling that the certificate commands share.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+
+use credential::pki::certificate::{self, Holder};
+use credential::pki::key::{PrivateKey, PublicKey};
+use credential::pki::subject::Subject;
+use domain::UnixMs;
+
+use crate::bootstrap::certificates::{read_pem, unusable};
+use crate::exit::{Failure, file_failure};
+
+/// Parses `ROLE/ID`.
+pub(super) fn parse_holder(text: &str) -> Option<Holder> {
+    let uri = format!("tidemark://{}/{text}", domain::ClusterId([0; 16]));
+    let identity = uri.parse::<certificate::Identity>().ok()?;
+    Some(identity.holder)
+}
+
+/// Parses `ROLE/ID`, and refuses a node.
+pub(super) fn parse_caller(text: &str) -> Result<Holder, Failure> {
+    match parse_holder(text) {
+        Some(Holder::Node(_)) => Err(Failure::usage(
+            "this command does not issue node certificates; use `tidemark node prepare` or \
+             `tidemark certificate renew`",
+        )),
+        Some(holder) => Ok(holder),
+        None => Err(Failure::usage(format!("\"{text}\" is not a valid caller"))
+            .next("write ROLE/ID, such as operator/carol, front-end/web-3, script/saturday")),
+    }
+}
+
+pub(super) fn read_key(path: &Path) -> Result<PrivateKey, Failure> {
+    PrivateKey::from_pem(&read_pem(path)?).map_err(|error| unusable(path, error))
+}
+
+/// A node's or caller's existing certificate. It may have expired.
+pub(super) struct CertificateFile {
+    pub(super) path: PathBuf,
+    pub(super) pem: String,
+    pub(super) subject: Subject,
+    pub(super) key: PublicKey,
+    pub(super) not_after: UnixMs,
+}
+
+impl CertificateFile {
+    pub(super) fn read(path: PathBuf) -> Result<Self, Failure> {
+        let pem = read_pem(&path)?.to_string();
+        let damaged = |error: certificate::Error| unusable(&path, error);
+        let chain = certificate::from_pem(&pem).map_err(damaged)?;
+        let leaf = chain.first().map_or(&[][..], |der| der.as_ref());
+        Ok(Self {
+            subject: Subject::from_certificate(leaf).map_err(damaged)?,
+            not_after: certificate::not_after(leaf).map_err(damaged)?,
+            key: PublicKey::from_certificate(leaf).map_err(|error| unusable(&path, error))?,
+            pem,
+            path,
+        })
+    }
+
+    /// Every node's and caller's certificate in a cluster folder.
+    pub(super) fn read_all(dir: &Path) -> Result<Vec<Self>, Failure> {
+        let nodes = node_folders(dir)?.into_iter();
+        let mut paths: Vec<PathBuf> = nodes.map(|node| node.join("node.pem")).collect();
+        for folder in ["operators", "scripts", "front-ends", "back-ends"] {
+            paths.extend(entries(&dir.join(folder))?);
+        }
+        paths.retain(|path| path.extension().is_some_and(|end| end == "pem") && path.exists());
+        paths.into_iter().map(Self::read).collect()
+    }
+}
+
+pub(super) fn node_folders(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let mut folders = entries(&dir.join("nodes"))?;
+    folders.retain(|path| path.is_dir());
+    Ok(folders)
+}
+
+/// A folder's entries in order; none if it does not exist.
+fn entries(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let listed: io::Result<Vec<PathBuf>> = fs::read_dir(folder)
+        .and_then(|entries| entries.map(|entry| entry.map(|one| one.path())).collect());
+    let mut paths = match listed {
+        Ok(paths) => paths,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        Err(error) => return Err(file_failure("read", folder, &error)),
+    };
+    paths.sort();
+    Ok(paths)
+}
+
+/// Writes a file atomically and durably. An existing file keeps its owner and mode, so that a node
+/// can still read it; `mode` is for a new one.
+pub(super) fn replace(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
+    let write = || {
+        let path = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
+        let folder = path.parent().unwrap_or(&path);
+        let mut new = tempfile::NamedTempFile::new_in(folder)?;
+        new.write_all(text.as_bytes())?;
+        let mut permissions = Permissions::from_mode(mode);
+        if let Ok(old) = fs::metadata(&path) {
+            fchown(new.as_file(), Some(old.uid()), Some(old.gid()))?;
+            permissions = old.permissions();
+        }
+        new.as_file().set_permissions(permissions)?;
+        new.as_file().sync_all()?;
+        new.persist(&path).map_err(|failed| failed.error)?;
+        File::open(folder)?.sync_all()
+    };
+    write().map_err(|error: io::Error| file_failure("write", path, &error))
+}

@@ -1,0 +1,166 @@
+//! `certificate renew`: replaces certificates with new ones for the same names and keys.
+//!
+//! The cluster registers a caller's key, not its certificate. Renewal therefore needs no approval
+//! and no running node, and works after the certificates have expired.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::path::Path;
+
+use credential::pki::certificate::Holder;
+
+use super::args::Renew;
+use super::files::{CertificateFile, parse_holder, read_key, replace};
+use crate::bootstrap::certificates::{
+    Ca, CaRole, certificate_path, not_made, rotation_hint, unusable, valid_for,
+};
+use crate::commands::setup::init::now;
+use crate::exit::Failure;
+use crate::profile::Profile;
+use crate::render::{Output, Table};
+
+pub(super) fn run(flags: &Renew, output: Output) -> Result<(), Failure> {
+    let certificates = match flags.all {
+        true => CertificateFile::read_all(&flags.dir)?,
+        false => {
+            let named = flags.holders.iter().map(|name| find(&flags.dir, name));
+            named.collect::<Result<_, Failure>>()?
+        }
+    };
+    if certificates.is_empty() {
+        let what = format!("{} has no certificates", flags.dir.display());
+        return Err(Failure::pre_check(what).next("pass the cluster's folder with --dir"));
+    }
+    match flags.csr {
+        true => write_requests(flags, &certificates, output),
+        false => write_certificates(flags, &certificates, output),
+    }
+}
+
+/// Reads the certificate that an argument names, by its file or by its holder.
+fn find(dir: &Path, name: &str) -> Result<CertificateFile, Failure> {
+    if Path::new(name).is_file() {
+        return CertificateFile::read(name.into());
+    }
+    let holder = parse_holder(name).ok_or_else(|| {
+        Failure::usage(format!("\"{name}\" is neither a file nor a node or caller"))
+            .next("write ROLE/ID, such as node/1, operator/alice or front-end/web-1")
+    })?;
+    let found = CertificateFile::read(certificate_path(dir, &holder))
+        .map_err(|failure| failure.next("check --dir, or pass the path of the certificate"))?;
+    if found.subject.holder != holder {
+        let problem = format!("it names {}, not {holder}", found.subject.holder);
+        return Err(unusable(&found.path, problem));
+    }
+    Ok(found)
+}
+
+/// Signs every certificate before it writes any.
+fn write_certificates(
+    flags: &Renew,
+    certificates: &[CertificateFile],
+    output: Output,
+) -> Result<(), Failure> {
+    let cluster = Profile::read(&flags.dir.join("profile.toml"))?.cluster();
+    let now = now()?;
+    let validity = valid_for(flags.days, now);
+    let (mut cas, mut renewed) = (BTreeMap::new(), Vec::new());
+    for old in certificates {
+        let holder = &old.subject.holder;
+        if old.subject.cluster != Some(cluster) {
+            return Err(unusable(&old.path, "it belongs to another cluster"));
+        }
+        if flags.new_key && !matches!(holder, Holder::Node(_)) {
+            let what = format!("--new-key is for nodes: a new key of {holder} must be registered");
+            return Err(Failure::usage(what).next("see \"Replace a key\" in docs/certificates.md"));
+        }
+        let role = CaRole::for_holder(holder);
+        let ca = match cas.entry(role) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(Ca::load(&flags.dir, role, now)?),
+        };
+        let key = (!flags.new_key).then(|| old.key.clone());
+        let new = ca.issue(&old.subject, key, validity).map_err(not_made)?;
+        let is_capped = new.not_after < validity.not_after;
+        if is_capped && new.not_after <= old.not_after && !flags.new_key {
+            return Err(Failure::pre_check(format!(
+                "cannot extend the certificate of {holder}: the {} CA expires at {}",
+                role.name(),
+                new.not_after
+            ))
+            .next(rotation_hint(&flags.dir)));
+        }
+        renewed.push((old, new));
+    }
+    for (role, ca) in &cas {
+        super::warn_if_capped(ca, *role, validity, &flags.dir, output);
+    }
+    let mut table = Table::new(&["HOLDER", "EXPIRES", "FILE"]);
+    let mut document = Vec::new();
+    for (old, new) in &renewed {
+        if !flags.dry_run {
+            let mut files = new.files(&old.path).into_iter();
+            files.try_for_each(|(path, text, mode)| replace(&path, text, mode))?;
+        }
+        let (holder, expires) = (old.subject.holder.to_string(), new.not_after.to_string());
+        document.push(serde_json::json!({
+            "holder": holder, "certificate": old.path, "expires": expires,
+            "key": new.key.to_string(),
+        }));
+        table.row([holder, expires, old.path.display().to_string()]);
+    }
+    let next = match flags.new_key {
+        true => "Copy each certificate and its key to the node, and send it SIGHUP.",
+        false => "Copy each file to its holder. Send nodes SIGHUP; restart front and back ends.",
+    };
+    report(flags, document, &table, next, output)
+}
+
+fn write_requests(
+    flags: &Renew,
+    certificates: &[CertificateFile],
+    output: Output,
+) -> Result<(), Failure> {
+    let mut requests = Vec::new();
+    for old in certificates {
+        let (holder, key_path) = (&old.subject.holder, old.path.with_extension("key"));
+        if flags.all && !key_path.exists() {
+            output.note(&format!("skipped {holder}: its private key is not here"));
+            continue;
+        }
+        let key = read_key(&key_path)?;
+        if *key.public() != old.key {
+            let problem = format!("it is not the key of {}", old.path.display());
+            return Err(unusable(&key_path, problem));
+        }
+        let request = old.subject.request(&key).map_err(not_made)?;
+        requests.push((holder.to_string(), old.path.with_extension("csr"), request));
+    }
+    let mut table = Table::new(&["HOLDER", "REQUEST"]);
+    let mut document = Vec::new();
+    for (holder, path, request) in requests {
+        if !flags.dry_run {
+            replace(&path, &request, 0o644)?;
+        }
+        document.push(serde_json::json!({"holder": holder, "request": path}));
+        table.row([holder, path.display().to_string()]);
+    }
+    let next = "Have your CA sign each request, and save the certificate over the old one.";
+    report(flags, document, &table, next, output)
+}
+
+fn report(
+    flags: &Renew,
+    certificates: Vec<serde_json::Value>,
+    table: &Table,
+    next: &str,
+    output: Output,
+) -> Result<(), Failure> {
+    let document = serde_json::json!({"certificates": certificates, "dry_run": flags.dry_run});
+    output.data(&document, || table.text())?;
+    output.note(match flags.dry_run {
+        true => "dry run: nothing was written",
+        false => next,
+    });
+    Ok(())
+}

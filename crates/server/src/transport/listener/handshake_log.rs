@@ -1,0 +1,113 @@
+//! Logs why TLS handshakes fail, with a rate limit.
+//!
+//! A client that rejects this node's certificate sends an alert, so a listener learns of faults on
+//! both sides. Every node connects to every other, so both nodes of a pair log the reason.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use rustls::{AlertDescription, CertificateError};
+
+use crate::identity::Listener;
+
+/// The same address and reason are logged once in this time.
+const INTERVAL: Duration = Duration::from_secs(60);
+/// Most warnings of one listener in that time.
+const WARNINGS_MAX: usize = 16;
+
+/// The failed handshakes of one listener. Clones share the rate limit.
+#[derive(Debug, Clone)]
+pub(super) struct HandshakeLog {
+    listener: Listener,
+    recent: Arc<Mutex<Vec<Warning>>>,
+}
+
+#[derive(Debug)]
+struct Warning {
+    at: Instant,
+    from: IpAddr,
+    reason: String,
+}
+
+impl HandshakeLog {
+    pub(super) fn new(listener: Listener) -> Self {
+        Self {
+            listener,
+            recent: Arc::default(),
+        }
+    }
+
+    /// Warns of TLS errors. Port probes and timeouts are not faults of a certificate, and are
+    /// logged at debug level.
+    pub(super) fn failed(&self, from: Option<SocketAddr>, error: &io::Error) {
+        let listener = self.listener;
+        let tls = error.get_ref().and_then(|inner| inner.downcast_ref());
+        match from.zip(tls.map(|tls| reason(listener, tls))) {
+            Some((from, reason)) if self.admit(from.ip(), &reason, Instant::now()) => {
+                tracing::warn!(%listener, from = %from.ip(), "a TLS handshake failed: {reason}");
+            }
+            Some(_) | None => tracing::debug!(%listener, %error, "a TLS handshake failed"),
+        }
+    }
+
+    fn admit(&self, from: IpAddr, reason: &str, now: Instant) -> bool {
+        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        recent.retain(|warning| now.duration_since(warning.at) < INTERVAL);
+        let is_repeat = |warning: &Warning| warning.from == from && warning.reason == reason;
+        if recent.len() >= WARNINGS_MAX || recent.iter().any(is_repeat) {
+            return false;
+        }
+        recent.push(Warning {
+            at: now,
+            from,
+            reason: reason.to_owned(),
+        });
+        true
+    }
+}
+
+fn reason(listener: Listener, error: &rustls::Error) -> String {
+    use AlertDescription::{BadCertificate, CertificateExpired, DecryptError, UnknownCA};
+    use CertificateError::{BadSignature, ExpiredContext, NotValidYetContext, UnknownIssuer};
+    use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage};
+    if matches!(error, InvalidCertificate(UnknownIssuer | BadSignature)) {
+        format!("the issuer of the client's certificate is not in anchors.{listener}")
+    } else if matches!(error, InvalidCertificate(ExpiredContext { .. })) {
+        "the client's certificate has expired; see tidemark certificate renew".to_owned()
+    } else if matches!(error, InvalidCertificate(NotValidYetContext { .. })) {
+        "the client's certificate is not valid yet; check the clocks".to_owned()
+    } else if matches!(error, AlertReceived(UnknownCA | DecryptError)) {
+        "the client does not trust the issuer of this node's certificate".to_owned()
+    } else if matches!(error, AlertReceived(CertificateExpired)) {
+        "by the client's clock, this node's certificate has expired or is not valid yet".to_owned()
+    } else if matches!(error, AlertReceived(BadCertificate)) {
+        let name = match listener {
+            Listener::Peer => "node-N.tidemark.internal, where N is this node's number",
+            Listener::Front | Listener::Back | Listener::Operator => "the client's server name",
+        };
+        format!("the client rejected this node's certificate; check that it has the name {name}")
+    } else if matches!(error, InvalidMessage(_)) {
+        "the client did not send valid TLS".to_owned()
+    } else {
+        error.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_is_logged_once_a_minute_for_each_address_up_to_a_limit() {
+        let (log, start) = (HandshakeLog::new(Listener::Peer), Instant::now());
+        let address = |last| IpAddr::from([192, 0, 2, last]);
+        assert!(log.admit(address(0), "expired", start));
+        assert!(!log.admit(address(0), "expired", start + INTERVAL / 2));
+        assert!(log.admit(address(0), "unknown issuer", start));
+        let flood = (1..=200).filter(|last| log.admit(address(*last), "expired", start));
+        assert_eq!(flood.count(), WARNINGS_MAX - 2);
+        assert!(log.admit(address(0), "expired", start + INTERVAL));
+    }
+}
