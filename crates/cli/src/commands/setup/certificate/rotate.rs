@@ -111,6 +111,18 @@ fn generate(role: CaRole, now: UnixMs) -> Result<Authority, Failure> {
     Authority::create(&name, validity).map_err(not_made)
 }
 
+/// A CA without a key may be the institution's, which only an explicit `--ca` replaces.
+fn require_own_ca(dir: &Path, role: CaRole) -> Result<(), Failure> {
+    let key = role.file(dir, "key");
+    if key.exists() || role.file(dir, PREVIOUS_KEY).exists() {
+        return Ok(());
+    }
+    let what = format!("{} is missing, so this may be your own CA", key.display());
+    Err(Failure::pre_check(what).next(
+        "name the CAs to replace, such as --ca peer,front,back,operator; or pass --external-ca",
+    ))
+}
+
 fn begin(flags: &BeginRotation, output: Output) -> Result<(), Failure> {
     let (dir, now) = (&flags.rotation.dir, now()?);
     Profile::read(&dir.join("profile.toml"))?;
@@ -135,6 +147,9 @@ fn begin(flags: &BeginRotation, output: Output) -> Result<(), Failure> {
                 }
             }
             None => {
+                if flags.rotation.ca.is_empty() {
+                    require_own_ca(dir, role)?;
+                }
                 let authority = generate(role, now)?;
                 let new = Bundle::from_pem(authority.certificate_pem());
                 rotation.new = new.map_err(|error| not_made(error.into()))?;
