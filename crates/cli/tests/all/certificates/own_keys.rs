@@ -110,13 +110,19 @@ fn doctor_warns_of_a_shared_profile_until_the_operators_have_replaced_their_keys
     wait_until_healthy(&cluster, shared);
     until("doctor warns", || warns_of_shared_profile(&cluster, shared));
 
-    for (id, other) in [("alice", format!("{shared} --as bob")), ("bob", ALICE.into())] {
+    for (id, other) in [
+        ("alice", format!("{shared} --as bob")),
+        ("bob", ALICE.into()),
+    ] {
         request(&cluster, id, "");
         let issue = format!("certificate issue operator/{id} --request requests/{id}.csr");
         let issue = format!("{issue} --dir cluster");
         expect(&cluster, &issue, PRE_CHECK, "--out");
         expect(&cluster, &format!("{issue} --out new"), 0, "");
-        let (old, new) = (format!("{shared} --as {id}"), format!("new/operators/{id}.pem"));
+        let (old, new) = (
+            format!("{shared} --as {id}"),
+            format!("new/operators/{id}.pem"),
+        );
         register(&cluster, &new, [&old, &other]);
         hand_back(&cluster, "new", id);
         let (code, output) = run(&cluster, &format!("status --profile {old}"));

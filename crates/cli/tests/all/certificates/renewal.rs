@@ -21,7 +21,11 @@ const CAS: [(&str, &str, &[&str]); 5] = [
     ("peer", "peer", &["nodes/1/node", "nodes/2/node"]),
     ("front", "front", &["front-ends/web-1"]),
     ("back", "back", &["back-ends/ccms-1"]),
-    ("operator", "operator", &["operators/alice", "operators/bob"]),
+    (
+        "operator",
+        "operator",
+        &["operators/alice", "operators/bob"],
+    ),
     ("card", "cards", &[]),
 ];
 
@@ -55,7 +59,9 @@ fn certificate_files(cluster: &Cluster) -> BTreeMap<PathBuf, String> {
         names.extend(NODES.map(|node| format!("nodes/{node}/anchors/{anchor}")));
         names.extend(leaves.iter().map(|leaf| (*leaf).to_owned()));
     }
-    let paths = names.iter().map(|name| cluster.path(&format!("{name}.pem")));
+    let paths = names
+        .iter()
+        .map(|name| cluster.path(&format!("{name}.pem")));
     paths.map(|path| (path.clone(), read(path))).collect()
 }
 
@@ -169,7 +175,11 @@ fn a_cluster_whose_certificates_and_cas_have_expired_recovers_with_its_data() {
     expect(&cluster, issue, 0, "");
     let script = cluster.path("scripts/new.pem");
     let register = ["caller", "register", script.to_str().unwrap()];
-    cluster.both(&[&register[..], &["--reason", "test"]].concat(), 0, "2 of 2");
+    cluster.both(
+        &[&register[..], &["--reason", "test"]].concat(),
+        0,
+        "2 of 2",
+    );
 }
 
 #[test]
@@ -182,7 +192,11 @@ fn doctor_names_the_command_that_renews_a_node_without_a_restart() {
     });
     let [renew] = runbook("certificates");
     let doctor = format!("doctor --profile {PROFILE}");
-    let names_it = || run(&cluster, &doctor).1.contains("certificate renew node/1");
+    let names_it = || {
+        run(&cluster, &doctor)
+            .1
+            .contains("certificate renew node/1")
+    };
     crate::cluster::until("doctor names the command", names_it);
     let key = read(cluster.path("nodes/1/node.key"));
     expect(&cluster, &renew, 0, "cluster/nodes/1/node.pem");
@@ -214,7 +228,11 @@ fn no_certificate_outlives_its_ca_and_a_refused_renewal_writes_nothing() {
     for (arguments, code, text) in [
         ("--all", PRE_CHECK, "rotate-ca begin"),
         ("node/1 node/9 --days 5", PRE_CHECK, "nodes/9/node.pem"),
-        ("node/1 back-end/ccms-1 --days 5", PRE_CHECK, "does not belong"),
+        (
+            "node/1 back-end/ccms-1 --days 5",
+            PRE_CHECK,
+            "does not belong",
+        ),
         ("node/1 operator/bob --new-key", USAGE, "is for nodes"),
         ("nonsense", USAGE, "ROLE/ID"),
         (foreign.to_str().unwrap(), PRE_CHECK, "another cluster"),
@@ -234,7 +252,10 @@ fn rotation_leaves_the_institutions_card_anchors_alone() {
     fs::write(&extended, read(&extended) + &issuer).unwrap();
     // A CA without its key is replaced only if it is named.
     fs::remove_file(cluster.path("ca/card.key")).unwrap();
-    let (all, before) = ("certificate rotate-ca begin --dir cluster", certificate_files(&cluster));
+    let (all, before) = (
+        "certificate rotate-ca begin --dir cluster",
+        certificate_files(&cluster),
+    );
     expect(&cluster, all, PRE_CHECK, "may be your own CA");
     assert_eq!(certificate_files(&cluster), before);
     for step in ["begin", "finish"] {
