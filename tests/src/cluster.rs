@@ -118,6 +118,7 @@ fn plan(timetable: &str) -> Plan {
         secondary: Some(name(WEST)),
         nodes,
         server_name: "www.ccass.com".to_owned(),
+        sources: Default::default(),
         operators: ["alice", "bob", "carol"]
             .map(|id| id.parse().unwrap())
             .to_vec(),

@@ -114,7 +114,7 @@ pub enum Command {
     /// Grant scripts permission to run session operations.
     #[command(subcommand)]
     Script(script::args::Script),
-    /// Issue a client certificate, or read a smartcard's card number.
+    /// Issue and renew certificates, rotate CAs, or read a smartcard's card number.
     #[command(subcommand)]
     Certificate(certificate::args::Certificate),
     /// Export the Raft log, or list or replay an exported log.

@@ -11,6 +11,7 @@ mod annex;
 mod audit;
 mod backup;
 mod centres;
+mod certificates;
 mod cluster;
 mod compat;
 mod dark;

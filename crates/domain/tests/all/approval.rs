@@ -49,6 +49,22 @@ fn opening(world: &World) -> Act {
 }
 
 #[test]
+fn an_rsa_sized_signature_rejection_under_older_rules_as_older_nodes_refuse_it() {
+    let rejection = |mut world: World| {
+        let mut approval = world.approval("ann", &opening(&world));
+        approval.signature = vec![1; 512];
+        let command = approve_opening(&world);
+        let Came::Rejected(rejection) = with(&mut world, "ann", command, approval) else {
+            return None;
+        };
+        Some(rejection)
+    };
+    assert_eq!(rejection(evening()), None);
+    let older = rejection(evening().under_rules_1());
+    assert_eq!(older, Some(Rejection::ApprovalDiffers));
+}
+
+#[test]
 fn s34_an_approval_that_does_not_fit_is_refused_and_nothing_is_counted() {
     let mut world = evening();
     let act = opening(&world);

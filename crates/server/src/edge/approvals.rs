@@ -157,6 +157,9 @@ pub fn given<B>(
             Error::Signature | Error::Key | Error::Sign => Rejection::ApprovalDiffers,
         })
     })?;
+    let rules = approval::rules_needed(&approval.certificate)
+        .map_err(|_| refused(Rejection::ApprovalDiffers))?;
+    state.require_rules(rules).map_err(refused)?;
     Ok((operator.clone(), approval))
 }
 

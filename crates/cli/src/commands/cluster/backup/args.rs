@@ -26,7 +26,7 @@ pub enum Backup {
         after_help = "Example:\n  tidemark backup restore monday.backup --keys keys.toml --init restored \
              --by alice --reason \"both centres lost\""
     )]
-    Restore(Restore),
+    Restore(Box<Restore>),
 }
 
 /// Flags of `backup take`.
@@ -109,6 +109,9 @@ pub struct Restore {
     /// The operators, each of whom gets a new certificate.
     #[arg(long, value_delimiter = ',')]
     pub operators: Vec<String>,
+    /// Operators' keys and CAs that already exist.
+    #[command(flatten)]
+    pub sources: crate::bootstrap::certificates::KeySources,
     /// The front ends, each of which gets a new certificate.
     #[arg(long, value_delimiter = ',')]
     pub front_ends: Vec<String>,

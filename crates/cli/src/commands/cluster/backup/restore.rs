@@ -122,10 +122,11 @@ fn print_result(
                  back-ends; the old ones are no longer trusted\n\
                  2. start each node: tidemark serve --config {dir}/nodes/1/node.toml\n\
                  3. check the cluster: tidemark status --profile {dir}/profile.toml\n\
-                 4. move {dir}/ca/*.key to offline storage; no node needs them",
+                 4. move {dir}/ca/*.key to offline storage; no node needs them{}",
             plan.nodes.len(),
             plan.centres(),
             backup.digests.account,
+            flags.sources.next_steps(&flags.init),
         )
     })
 }
@@ -184,6 +185,7 @@ fn plan(
         health: settings.health,
         metrics: settings.metrics,
         server_name: settings.server_name.clone(),
+        sources: flags.sources.clone(),
         operators: or(&flags.operators, |known| match &known.holder {
             Holder::Operator(id) => Some(id.to_string()),
             Holder::FrontEnd(_) | Holder::BackEnd(_) | Holder::Script(_) => None,

@@ -147,6 +147,7 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
         .min_by_key(|(_, status)| (!status.promoted_centre.is_empty(), is_stalled(status)));
     if let Some((node, status)) = current {
         checks.extend(nodes::facts(&found, status));
+        checks.extend(certificates::shared_profile(&profile, status));
         checks.extend(cluster::of_status(status));
         mail::add_delivery_checks(&mut checks, answers().map(|(_, status)| status));
         checks.extend(queries::of(connection, node, status).await);

@@ -60,6 +60,9 @@ pub struct Prepare {
     /// Validity of the node's certificate.
     #[arg(long, value_name = "DAYS", default_value_t = 730)]
     pub days: u32,
+    /// Write `node.csr` for your own CA. Save the signed certificate as `node.pem`.
+    #[arg(long, conflicts_with = "days")]
+    pub csr: bool,
 }
 
 /// Flags of `node add`.

@@ -5,12 +5,13 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use credential::pki::authority::{Issued, Validity};
+use credential::pki::authority::Validity;
 use domain::NodeId;
 use domain::primitives::id::PLACES;
 use server::config::input_file::InputFile;
 
 use super::args::Prepare;
+use crate::bootstrap::certificates::Issued;
 use crate::bootstrap::{PlannedNode, configuration, create};
 use crate::commands::setup::certificate;
 use crate::commands::setup::init::now;
@@ -79,7 +80,7 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
         )
     })?;
     let like = flags.dir.join(format!("nodes/{}", like.id));
-    let authority = certificate::authority(&flags.dir, "peer")?;
+    let authority = certificate::node_ca(&flags.dir, flags.csr)?;
     let now = now()?;
     let validity = Validity {
         not_before: now.minus(LEEWAY_MS),
@@ -145,8 +146,7 @@ fn fill(folder: &Path, like: &Path, node: &PlannedNode, issued: &Issued) -> Resu
         let copy = folder.join(consensus::storage::base::FILE);
         fs::copy(&base, &copy).map_err(|error| file_failure("write", &copy, &error))?;
     }
-    create(&folder.join("node.pem"), &issued.certificate_pem, 0o644)?;
-    create(&folder.join("node.key"), &issued.key_pem, 0o600)?;
+    issued.create(&folder.join("node.pem"))?;
     let other = InputFile::NodeConfig.read_text(&like.join("node.toml"));
     let config = shared_settings(&other.unwrap_or_default()) + &configuration(node);
     create(&folder.join("node.toml"), &config, 0o644)?;
