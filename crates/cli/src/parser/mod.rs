@@ -120,7 +120,7 @@ pub enum Command {
     /// Enable or disable the accounts with which drills test logins.
     #[command(subcommand)]
     Canary(canary::Canary),
-    /// Issue a client certificate, or read a smartcard's card number.
+    /// Issue and renew certificates, rotate CAs, or read a smartcard's card number.
     #[command(subcommand)]
     Certificate(certificate::args::Certificate),
     /// Export the Raft log, or list or replay an exported log.

@@ -148,6 +148,7 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
     if let Some((node, status)) = current {
         crate::render::local_time::set_zone(&status.time_zone);
         checks.extend(nodes::facts(&found, status));
+        checks.extend(certificates::shared_profile(&profile, status));
         checks.extend(cluster::of_status(status));
         mail::add_delivery_checks(&mut checks, answers().map(|(_, status)| status));
         checks.extend(queries::of(connection, node, status).await);
