@@ -81,3 +81,28 @@ async fn a_degradation_and_the_answers_of_a_node_are_counted() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_overdue_rollover_and_a_lost_quorum_show_in_the_metrics() {
+    let (overdue, has_leader) = (
+        "tidemark_rollover_overdue",
+        "tidemark_line_has_leader{line=\"main\"}",
+    );
+    let mut cluster = Box::pin(Cluster::start()).await;
+    cluster.session_2().await;
+    becomes(&cluster, 1, has_leader, 1.0).await;
+    let metrics = figures(&cluster, 1).await;
+    assert_eq!(metrics[overdue], 0.0);
+    assert!(metrics["tidemark_clock_offset_milliseconds"].abs() <= 2_000.0);
+
+    // Without the secondary there is no evidence, and so no automatic rollover.
+    for node in 4..=6 {
+        cluster.stop(node).await;
+    }
+    cluster.at("2023-06-12 07:30").await;
+    becomes(&cluster, 1, overdue, 1.0).await;
+
+    cluster.stop(2).await;
+    cluster.stop(3).await;
+    becomes(&cluster, 1, has_leader, 0.0).await;
+}

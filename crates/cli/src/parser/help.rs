@@ -8,7 +8,15 @@ use super::Command;
 pub const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Get started",
-        &["demo", "init", "serve", "portal", "login", "completions"],
+        &[
+            "demo",
+            "init",
+            "serve",
+            "portal",
+            "login",
+            "completions",
+            "manual",
+        ],
     ),
     (
         "Monitor and audit",

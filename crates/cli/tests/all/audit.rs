@@ -1,5 +1,7 @@
 //! The audit stays complete across a rollover, a promotion and a reinstatement.
 
+mod feed;
+
 use std::path::Path;
 
 use crate::cluster::{ALL, Cluster, TIDEMARK, repository, said, tidemark, until, until_said, with};

@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use consensus::Line;
 use consensus::cluster::monitor::facts::VERSION;
+use consensus::cluster::session::reconcile::rollover_due;
+use consensus::runtime::clock::ClockVerdict;
+use domain::schedule::session::Phase;
 use domain::{LineId, UnixMs};
 use http::StatusCode;
 use prometheus_client::encoding::{EncodeLabelSet, text};
@@ -91,6 +94,13 @@ fn registry(edge: &Edge, answers: &RpcMetrics) -> Registry {
     );
     faults(&mut figures, edge);
     protection(&mut figures, &state, edge.now(&state));
+    gauge(
+        &mut figures,
+        "rollover_overdue",
+        "1 while a closed branch is past the time of its automatic rollover",
+        i64::from(is_rollover_overdue(&state, edge.now(&state))),
+    );
+    revocation_lists(&mut figures, edge);
     lines(&mut figures, edge);
     peers(&mut figures, edge);
     machine(&mut figures, edge);
@@ -121,6 +131,18 @@ fn faults(figures: &mut Registry, edge: &Edge) {
     let held = node.clock_step_held_ms().unwrap_or(0).div_ceil(1_000);
     let help = "A forward step of the machine's clock that this node ignores for now";
     gauge(figures, "clock_step_held_seconds", help, signed(held));
+    if let ClockVerdict::Good { ahead_ms } | ClockVerdict::Off { ahead_ms } = node.clock_verdict() {
+        let help = "How far this machine's clock is ahead of its peers'; absent until compared";
+        gauge(figures, "clock_offset_milliseconds", help, ahead_ms);
+    }
+}
+
+fn is_rollover_overdue(state: &domain::State, now: UnixMs) -> bool {
+    let standing = state.header().fence.as_ref().and_then(|id| state.plan(id));
+    let closed = standing.filter(|plan| plan.phase == Phase::Closed);
+    closed
+        .and_then(|plan| rollover_due(plan, state))
+        .is_some_and(|due| due <= now)
 }
 
 /// What the main line promises of its answers, and how often and how long it could not.
@@ -148,17 +170,39 @@ fn protection(figures: &mut Registry, state: &domain::State, now: UnixMs) {
     figures.register("protection_mode", "The configured replication mode", mode);
 }
 
+/// The earliest deadlines of the lists that card logins depend on; absent if there is no such list.
+fn revocation_lists(figures: &mut Registry, edge: &Edge) {
+    let state = edge.router().serving_line().state();
+    let (anchors, now) = (edge.parts().anchors.get(), edge.now(&state));
+    let earliest = state
+        .revocations()
+        .filter(|list| anchors.has(list.anchor) && !list.is_superseded(&state, now))
+        .min_by_key(|list| list.next_update);
+    let Some(list) = earliest else { return };
+    let help = "When the next update of a revocation list is due, in Unix time";
+    let due = signed(list.next_update.0 / 1_000);
+    gauge(figures, "revocation_list_due_seconds", help, due);
+    let help = "When cards are refused for want of that update, in Unix time";
+    let expiry = signed(list.usable_until(state.policy()).0 / 1_000);
+    gauge(figures, "revocation_list_expiry_seconds", help, expiry);
+}
+
 /// A line's figure: its name, what it is, and its value.
 type LineMetric = (&'static str, &'static str, fn(&Edge, &Line) -> u64);
 
 fn lines(figures: &mut Registry, edge: &Edge) {
-    let all: [LineMetric; 7] = [
+    let all: [LineMetric; 8] = [
         ("line_running", "1 while the line runs here", |_, line| {
             u64::from(crate::edge::fault(line).is_none() && line.running().is_ok())
         }),
         ("line_leader", "1 if this node leads the line", |_, line| {
             u64::from(line.is_leader())
         }),
+        (
+            "line_has_leader",
+            "1 if this node reaches a leader of the line, or leads it with a quorum",
+            |edge, line| u64::from(edge.router().has_leader(line)),
+        ),
         ("line_term", "The Raft term", |_, line| line.term()),
         ("line_applied_index", "The last entry applied", |_, line| {
             let applied = *line.applied().borrow();

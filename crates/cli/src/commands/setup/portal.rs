@@ -6,15 +6,21 @@ use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::time::Duration;
 
 use ::portal::{Config, ConfigError, CookieKeys, StatusPage};
 use clap::Args;
 use client::{Pool, RequestIds, Tls};
+use futures::FutureExt as _;
 use proto::operator::v1::GetClockRequest;
 use proto::operator::v1::clock_service_client::ClockServiceClient;
 use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
 
+use super::notify::{ServiceState, notify};
 use super::serve::stopped;
 use crate::exit::{Failure, file_failure};
 use crate::logging;
@@ -41,7 +47,7 @@ pub struct Portal {
     pub follow_clock: Option<PathBuf>,
 }
 
-/// Runs the portal until SIGTERM or SIGINT.
+/// Runs the portal until SIGTERM or SIGINT. SIGHUP reloads the configuration and its files.
 ///
 /// # Errors
 /// If the configuration is invalid or the address cannot be bound.
@@ -49,54 +55,139 @@ pub async fn run(flags: &Portal, output: Output) -> Result<(), Failure> {
     if let Some(profile) = &flags.init {
         return init(&flags.config, profile, output);
     }
-    let invalid = |error| config_failure(&flags.config, &error);
-    let mut config = Config::load(&flags.config).map_err(invalid)?;
+    let path = &flags.config;
+    let config = Config::load(path).map_err(|error| config_failure(path, &error))?;
     if flags.check {
-        output.note(&format!("{} is valid", flags.config.display()));
+        output.note(&format!("{} is valid", path.display()));
         return Ok(());
     }
-    let clock = flags
-        .follow_clock
-        .as_deref()
-        .map(operator_pool)
-        .transpose()?;
-    let listener = bind(config.listen, "listen", &flags.config).await?;
-    let address = listener.local_addr().unwrap_or(config.listen);
-    let mut ready = format!("portal listening on {address}; open {}", config.public_url);
-    let mut status = None;
-    if let Some(settings) = config.status.take() {
-        let listener = bind(settings.listen, "status.listen", &flags.config).await?;
-        let address = listener.local_addr().unwrap_or(settings.listen);
-        ready.push_str(&format!("\nstatus page listening on {address}"));
-        status = Some((StatusPage::new(settings, config.brand.clone()), listener));
-    }
-    let ids = config.cluster.request_ids().clone();
-    let portal = ::portal::Portal::new(config).map_err(invalid)?;
+    let clock = flags.follow_clock.as_deref();
+    let clock = clock.map(operator_pool).transpose()?;
+    let mut hangups = signal(SignalKind::hangup())
+        .map_err(|error| Failure::internal(format!("cannot handle signals: {error}")))?;
+    let listeners = Listeners::bind(&config, path).await?;
+    let ready = listeners.describe(&config);
+    let mut servers = JoinSet::new();
+    let mut current = listeners.serve(config, path, clock.clone(), &mut servers)?;
     logging::enter_daemon_mode();
     output.note(&ready);
+    notify(ServiceState::Ready);
 
-    let mut signal = Ok(());
-    tokio::select! {
-        () = portal.serve(listener, async { signal = stopped().await }) => {}
-        () = serve_status(status) => {}
-        never = follow_clock(clock, ids) => match never {},
-    }
-    signal
+    let mut stop = pin!(stopped());
+    let result = loop {
+        tokio::select! {
+            result = &mut stop => break result,
+            Some(Err(error)) = servers.join_next() => {
+                break Err(Failure::internal(format!("the portal failed: {error}")));
+            }
+            Some(()) = hangups.recv() => {
+                notify(ServiceState::Reloading);
+                let config = Config::load(path).map_err(|error| config_failure(path, &error));
+                let serve = |config| listeners.serve(config, path, clock.clone(), &mut servers);
+                match config.and_then(serve) {
+                    Ok(next) => {
+                        drop(std::mem::replace(&mut current, next));
+                        output.note(&format!("reloaded {}", path.display()));
+                    }
+                    Err(failure) => tracing::error!(
+                        "reload failed, the previous settings stay in use: {}", failure.what
+                    ),
+                }
+                notify(ServiceState::Ready);
+            }
+        }
+    };
+    notify(ServiceState::Stopping);
+    drop((current, listeners));
+    while servers.join_next().await.is_some() {}
+    result
 }
 
-async fn bind(address: SocketAddr, setting: &str, config: &Path) -> Result<TcpListener, Failure> {
-    TcpListener::bind(address).await.map_err(|error| {
+/// The portal's sockets. They stay open across reloads, so that no connection is refused.
+struct Listeners {
+    /// As configured: a port may be 0.
+    addresses: (SocketAddr, Option<SocketAddr>),
+    pages: std::net::TcpListener,
+    status: Option<std::net::TcpListener>,
+}
+
+impl Listeners {
+    fn addresses(config: &Config) -> (SocketAddr, Option<SocketAddr>) {
+        let status = config.status.as_ref();
+        (config.listen, status.map(|status| status.listen))
+    }
+
+    async fn bind(config: &Config, path: &Path) -> Result<Self, Failure> {
+        let addresses = Self::addresses(config);
+        let pages = bind(addresses.0, "listen", path).await?;
+        let status = match addresses.1 {
+            Some(address) => Some(bind(address, "status.listen", path).await?),
+            None => None,
+        };
+        Ok(Self {
+            addresses,
+            pages,
+            status,
+        })
+    }
+
+    fn describe(&self, config: &Config) -> String {
+        let address = self.pages.local_addr().unwrap_or(config.listen);
+        let mut text = format!("portal listening on {address}; open {}", config.public_url);
+        if let Some(Ok(address)) = self.status.as_ref().map(std::net::TcpListener::local_addr) {
+            text.push_str(&format!("\nstatus page listening on {address}"));
+        }
+        text
+    }
+
+    /// Serves `config` until the returned sender is dropped. Requests in progress then finish.
+    fn serve(
+        &self,
+        mut config: Config,
+        path: &Path,
+        clock: Option<Pool>,
+        servers: &mut JoinSet<()>,
+    ) -> Result<oneshot::Sender<()>, Failure> {
+        if Self::addresses(&config) != self.addresses {
+            let what = "a change of listen or status.listen needs a restart";
+            return Err(Failure::pre_check(what));
+        }
+        let pages = share(&self.pages)?;
+        let status = self.status.as_ref().map(share).transpose()?;
+        let settings = config.status.take();
+        let page = settings.map(|settings| StatusPage::new(settings, config.brand.clone()));
+        let ids = config.cluster.request_ids().clone();
+        let portal = ::portal::Portal::new(config).map_err(|error| config_failure(path, &error))?;
+        let (running, replaced) = oneshot::channel();
+        let replaced = replaced.map(drop).shared();
+        if let Some((page, listener)) = page.zip(status) {
+            servers.spawn(page.serve(listener, replaced.clone()));
+        }
+        servers.spawn(async move {
+            tokio::select! {
+                () = portal.serve(pages, replaced) => {}
+                never = follow_clock(clock, ids) => match never {},
+            }
+        });
+        Ok(running)
+    }
+}
+
+async fn bind(
+    address: SocketAddr,
+    setting: &str,
+    config: &Path,
+) -> Result<std::net::TcpListener, Failure> {
+    let listener = TcpListener::bind(address).await;
+    listener.and_then(TcpListener::into_std).map_err(|error| {
         Failure::pre_check(format!("cannot listen on {address}: {error}"))
             .next(format!("change {setting} in {}", config.display()))
     })
 }
 
-/// Never returns. The page only reads, so it need not drain when the portal stops.
-async fn serve_status(status: Option<(StatusPage, TcpListener)>) {
-    match status {
-        Some((page, listener)) => page.serve(listener, std::future::pending()).await,
-        None => std::future::pending().await,
-    }
+fn share(listener: &std::net::TcpListener) -> Result<TcpListener, Failure> {
+    let copy = listener.try_clone().and_then(TcpListener::from_std);
+    copy.map_err(|error| Failure::internal(format!("cannot use the listener: {error}")))
 }
 
 fn config_failure(path: &Path, error: &ConfigError) -> Failure {

@@ -23,7 +23,10 @@ pub enum Audit {
     )]
     List(List),
     /// Print events as they happen, until interrupted.
-    #[command(after_help = "Example:\n  tidemark audit watch --kind PasswordChanged")]
+    #[command(
+        after_help = "Examples:\n  tidemark audit watch --kind PasswordChanged\n  tidemark audit \
+         watch --output json --position-file audit.position"
+    )]
     Watch(Watch),
 }
 
@@ -115,6 +118,17 @@ pub struct Watch {
     /// Exit after this many events.
     #[arg(long, value_name = "COUNT")]
     pub count: Option<usize>,
+    /// Print every event at least once, and keep the position in this file. A new file starts with
+    /// the oldest event. Reconnects until no node has responded for `--timeout`.
+    #[arg(
+        long,
+        value_name = "FILE",
+        conflicts_with_all = ["position", "from_start", "count", "Filter"]
+    )]
+    pub position_file: Option<PathBuf>,
+    /// With `--position-file`: report events that the node lacks as a gap, and continue.
+    #[arg(long, requires = "position_file")]
+    pub accept_gaps: bool,
     #[command(flatten)]
     pub connection: Connection,
 }

@@ -34,6 +34,20 @@ impl Serialize for Coverage {
     }
 }
 
+/// A gap as JSON.
+pub(super) fn gap_document(gap: &AuditGap) -> Value {
+    let kind = match gap.kind() {
+        AuditGapKind::Missing | AuditGapKind::Unspecified => "missing",
+        AuditGapKind::BeforeRestore => "before-restore",
+        AuditGapKind::AfterFencing => "after-fencing",
+        AuditGapKind::Dropped => "dropped",
+    };
+    json!({
+        "kind": kind, "first": gap.first_sequence, "end": gap.end_sequence,
+        "description": gap.description,
+    })
+}
+
 impl Coverage {
     /// For a main line's trail whose first record is `first`.
     fn starting_at(first: u64, restored: bool) -> Self {
@@ -110,21 +124,12 @@ impl Coverage {
 
     /// Adds `partial` and `gaps` to a JSON object.
     pub(super) fn add_to(&self, document: &mut Value) {
-        let gap = |gap: &AuditGap| {
-            let kind = match gap.kind() {
-                AuditGapKind::Missing | AuditGapKind::Unspecified => "missing",
-                AuditGapKind::BeforeRestore => "before-restore",
-                AuditGapKind::AfterFencing => "after-fencing",
-                AuditGapKind::Dropped => "dropped",
-            };
-            json!({
-                "kind": kind, "first": gap.first_sequence, "end": gap.end_sequence,
-                "description": gap.description,
-            })
-        };
         if let Some(fields) = document.as_object_mut() {
             fields.insert("partial".to_owned(), self.is_partial().into());
-            fields.insert("gaps".to_owned(), self.gaps.iter().map(gap).collect());
+            fields.insert(
+                "gaps".to_owned(),
+                self.gaps.iter().map(gap_document).collect(),
+            );
         }
     }
 

@@ -20,7 +20,9 @@ use crate::render::{Output, Table, progress};
 
 pub mod args;
 mod coverage;
+mod feed;
 pub(crate) mod list;
+mod position;
 mod watch;
 
 const ESCALATE: &str =
@@ -37,7 +39,10 @@ pub async fn run(flags: &Audit, output: Output) -> Result<(), Failure> {
         Audit::Verify(flags) => verify(flags, output).await,
         Audit::Export(flags) => export(flags, output).await,
         Audit::List(flags) => list::run(flags, output).await,
-        Audit::Watch(flags) => watch::run(flags, output).await,
+        Audit::Watch(flags) => match &flags.position_file {
+            Some(path) => Box::pin(feed::run(flags, path, output)).await,
+            None => watch::run(flags, output).await,
+        },
     }
 }
 

@@ -1,0 +1,42 @@
+//! `tidemark portal` reloads on SIGHUP, and keeps its settings if the new ones are unusable.
+
+use std::fs;
+
+use super::http::{Server, connect, exchange};
+use crate::cluster::{Cluster, until_said};
+
+fn config(listen: &str, scheme: &str) -> String {
+    format!(
+        "listen = '{listen}'\npublic_url = '{scheme}://localhost'\n\
+         profile = 'cluster/profile.toml'\ncookie_key = 'portal.key'\n"
+    )
+}
+
+#[test]
+fn sighup_applies_valid_settings_and_ignores_others() {
+    let cluster = Cluster::found();
+    let path = cluster.parent().join("portal.toml");
+    fs::write(&path, config("127.0.0.1:0", "http")).unwrap();
+    fs::write(cluster.parent().join("portal.key"), "ab".repeat(32)).unwrap();
+    let server = Server::start(cluster.parent(), &["portal", "--config", "portal.toml"]);
+    let port = server.port("portal listening on 127.0.0.1:", ";");
+    let demands_https = || {
+        let response = exchange(connect(port), "GET /healthz HTTP/1.0\r\n\r\n").unwrap();
+        assert!(response.ends_with("ok\n"), "{response}");
+        response.contains("strict-transport-security")
+    };
+    let reload = |text: &str, logged: &str| {
+        fs::write(&path, text).unwrap();
+        server.hang_up();
+        until_said(logged, || {
+            let output = server.output();
+            output.contains(logged).then_some(()).ok_or(output)
+        });
+    };
+
+    reload("listen = ", "reload failed");
+    reload(&config("127.0.0.2:0", "https"), "needs a restart");
+    assert!(!demands_https());
+    reload(&config("127.0.0.1:0", "https"), "reloaded portal.toml");
+    assert!(demands_https());
+}
