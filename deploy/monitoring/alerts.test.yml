@@ -1,0 +1,262 @@
+# Run with: promtool test rules alerts.test.yml
+# A series has one sample a minute. Every alert is checked when it must be silent and when it must fire.
+rule_files: [alerts.yml]
+tests:
+  - name: one node is down, then both
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidemark",instance="a"}', values: '1x4 0x20'}
+      - {series: 'up{job="tidemark",instance="b"}', values: '1x9 0x15'}
+      - {series: 'up{job="other",instance="c"}', values: '0x25'}
+    alert_rule_test:
+      - {alertname: TidemarkNodeDown, eval_time: 6m}
+      - alertname: TidemarkNodeDown
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, severity: warning}
+            exp_annotations:
+              summary: a does not respond to Prometheus.
+              runbook: docs/runbooks/alerts.md#a-node-is-down
+      - {alertname: TidemarkClusterDown, eval_time: 9m}
+      - alertname: TidemarkClusterDown
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: critical}
+            exp_annotations:
+              summary: No node of tidemark responds to Prometheus.
+              runbook: docs/runbooks/alerts.md#a-node-is-down
+
+  - name: one node is cut off, then an election, then no quorum
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_line_has_leader{job="tidemark",instance="a",line="main"}', values: '0x20'}
+      - {series: 'tidemark_line_has_leader{job="tidemark",instance="b",line="main"}', values: '1x4 0 1x3 0x10'}
+    alert_rule_test:
+      - {alertname: TidemarkNoLeader, eval_time: 5m}
+      - alertname: TidemarkNoLeader
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: tidemark, line: main, severity: critical}
+            exp_annotations:
+              summary: No node reaches a leader of line main.
+              runbook: docs/runbooks/alerts.md#no-leader
+
+  - name: replication degrades for a moment, then for good
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_protection_degraded{job="tidemark",instance="a"}', values: '0 1 0 0 1x10'}
+      - {series: 'tidemark_protection_degraded{job="tidemark",instance="b"}', values: '0x14'}
+    alert_rule_test:
+      - {alertname: TidemarkReplicationDegraded, eval_time: 1m}
+      - alertname: TidemarkReplicationDegraded
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: critical}
+            exp_annotations:
+              summary: New writes are lost if the primary fails.
+              runbook: docs/runbooks/protection.md
+
+  - name: a node stalls, and is not ready
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_line_stalled{job="tidemark",instance="a",line="main"}', values: '0x4 1x10'}
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x4 0x10'}
+    alert_rule_test:
+      - {alertname: TidemarkNodeStalled, eval_time: 4m}
+      - alertname: TidemarkNodeStalled
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, line: main, severity: warning}
+            exp_annotations:
+              summary: a makes no progress on line main.
+              runbook: docs/runbooks/alerts.md#a-node-is-stalled-or-not-ready
+      - {alertname: TidemarkNodeNotReady, eval_time: 9m}
+      - alertname: TidemarkNodeNotReady
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, severity: warning}
+            exp_annotations:
+              summary: a runs, but could not serve.
+              runbook: docs/runbooks/alerts.md#a-node-is-stalled-or-not-ready
+
+  - name: a clock falls behind, and a line is left ahead
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_clock_offset_milliseconds{job="tidemark",instance="a"}', values: '500x4 -501x10'}
+      - {series: 'tidemark_line_clock_ahead_seconds{job="tidemark",instance="a",line="main"}', values: '0x4 90x10'}
+    alert_rule_test:
+      - {alertname: TidemarkClockOffset, eval_time: 4m}
+      - alertname: TidemarkClockOffset
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, severity: warning}
+            exp_annotations:
+              summary: The clock of a is 501 ms from its peers'.
+              runbook: docs/runbooks/alerts.md#clock-offset
+      - {alertname: TidemarkLineClockAhead, eval_time: 4m}
+      - alertname: TidemarkLineClockAhead
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: tidemark, line: main, severity: critical}
+            exp_annotations:
+              summary: Logins fail, because the clock of line main is ahead.
+              runbook: docs/runbooks/clock.md
+
+  - name: a certificate has 30 days left at minute 10
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_certificate_expiry_seconds{job="tidemark",instance="a",certificate="node"}', values: '2592600x30'}
+    alert_rule_test:
+      - {alertname: TidemarkCertificateExpiresSoon, eval_time: 10m}
+      - alertname: TidemarkCertificateExpiresSoon
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, certificate: node, severity: warning}
+            exp_annotations:
+              summary: node at a expires within 30 days.
+              runbook: docs/runbooks/certificates.md
+
+  - name: a certificate has two days left at minute 10
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_certificate_expiry_seconds{job="tidemark",instance="a",certificate="node"}', values: '173400x30'}
+    alert_rule_test:
+      - {alertname: TidemarkCertificateExpiring, eval_time: 10m}
+      - alertname: TidemarkCertificateExpiring
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, certificate: node, severity: critical}
+            exp_annotations:
+              summary: node at a expires within two days.
+              runbook: docs/runbooks/certificates.md
+
+  - name: a revocation list is due at minute 10, and expires at minute 150
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_revocation_list_due_seconds{job="tidemark",instance="a"}', values: '600x70'}
+      - {series: 'tidemark_revocation_list_expiry_seconds{job="tidemark",instance="a"}', values: '9000x70'}
+      - {series: 'tidemark_revocation_fetch_failing{job="tidemark",instance="a",url="http://crl.example/a"}', values: '0 1x70'}
+    alert_rule_test:
+      - {alertname: TidemarkRevocationListOverdue, eval_time: 24m}
+      - alertname: TidemarkRevocationListOverdue
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: warning}
+            exp_annotations:
+              summary: The next update of a revocation list is overdue.
+              runbook: docs/runbooks/alerts.md#revocation-lists
+      - {alertname: TidemarkRevocationListExpiring, eval_time: 30m}
+      - alertname: TidemarkRevocationListExpiring
+        eval_time: 37m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: critical}
+            exp_annotations:
+              summary: Smartcards will be refused within two hours, or already are.
+              runbook: docs/runbooks/alerts.md#revocation-lists
+      - {alertname: TidemarkRevocationFetchFailing, eval_time: 59m}
+      - alertname: TidemarkRevocationFetchFailing
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, url: 'http://crl.example/a', severity: warning}
+            exp_annotations:
+              summary: a cannot fetch http://crl.example/a.
+              runbook: docs/runbooks/alerts.md#revocation-lists
+
+  - name: a large disk fills by share, and a small one by size
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_disk_total_bytes{job="tidemark",instance="a"}', values: '1000000000000x40'}
+      - {series: 'tidemark_disk_free_bytes{job="tidemark",instance="a"}', values: '110000000000x9 90000000000x9 10000000000x9'}
+      - {series: 'tidemark_disk_total_bytes{job="tidemark",instance="b"}', values: '10000000000x40'}
+      - {series: 'tidemark_disk_free_bytes{job="tidemark",instance="b"}', values: '3000000000x9 2000000000x9 500000000x9'}
+    alert_rule_test:
+      - {alertname: TidemarkDiskLow, eval_time: 9m}
+      - alertname: TidemarkDiskLow
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, severity: warning}
+            exp_annotations:
+              summary: a has under 10 % or 2 GiB of disk space left.
+              runbook: docs/runbooks/alerts.md#disk-space
+          - exp_labels: {job: tidemark, instance: b, severity: warning}
+            exp_annotations:
+              summary: b has under 10 % or 2 GiB of disk space left.
+              runbook: docs/runbooks/alerts.md#disk-space
+      - {alertname: TidemarkDiskAlmostFull, eval_time: 19m}
+      - alertname: TidemarkDiskAlmostFull
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, severity: critical}
+            exp_annotations:
+              summary: a has under 2 % or 512 MiB of disk space left.
+              runbook: docs/runbooks/alerts.md#disk-space
+          - exp_labels: {job: tidemark, instance: b, severity: critical}
+            exp_annotations:
+              summary: b has under 2 % or 512 MiB of disk space left.
+              runbook: docs/runbooks/alerts.md#disk-space
+
+  - name: notices pile up, and a code is given up
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_notices_waiting{job="tidemark",instance="a"}', values: '20x19 21x30'}
+      - {series: 'tidemark_mail_abandoned_total{job="tidemark",instance="a",kind="login-code"}', values: '0x19 1x30'}
+    alert_rule_test:
+      - {alertname: TidemarkMailBacklog, eval_time: 30m}
+      - alertname: TidemarkMailBacklog
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: warning}
+            exp_annotations:
+              summary: 21 notices are waiting to be mailed.
+              runbook: docs/runbooks/alerts.md#mail-is-not-delivered
+      - {alertname: TidemarkMailAbandoned, eval_time: 19m}
+      - alertname: TidemarkMailAbandoned
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {job: tidemark, kind: login-code, severity: warning}
+            exp_annotations:
+              summary: Mail of kind login-code was given up.
+              runbook: docs/runbooks/alerts.md#mail-is-not-delivered
+
+  - name: a third of many logins fail, then all
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_answers_total{job="tidemark",instance="a",call="auth.v1.AuthService/VerifyFactor",code="Ok"}', values: '0+20x20 400x20'}
+      - {series: 'tidemark_answers_total{job="tidemark",instance="a",call="auth.v1.AuthService/VerifyFactor",code="Unauthenticated"}', values: '0+10x40'}
+    alert_rule_test:
+      - {alertname: TidemarkLoginFailures, eval_time: 20m}
+      - alertname: TidemarkLoginFailures
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: warning}
+            exp_annotations:
+              summary: More than half of all logins fail.
+              runbook: docs/runbooks/alerts.md#logins-fail
+
+  - name: a few logins all fail, then many
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_answers_total{job="tidemark",instance="a",call="auth.v1.AuthService/VerifyFactor",code="Unauthenticated"}', values: '0+1x20 30+10x20'}
+    alert_rule_test:
+      - {alertname: TidemarkLoginFailures, eval_time: 20m}
+      - alertname: TidemarkLoginFailures
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: warning}
+            exp_annotations:
+              summary: More than half of all logins fail.
+              runbook: docs/runbooks/alerts.md#logins-fail
+
+  - name: a rollover runs on time, and the next one does not
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_rollover_overdue{job="tidemark",instance="a"}', values: '0 1 1 0x6 1x10'}
+    alert_rule_test:
+      - {alertname: TidemarkRolloverOverdue, eval_time: 7m}
+      - alertname: TidemarkRolloverOverdue
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: critical}
+            exp_annotations:
+              summary: A closed branch blocks the next session at the primary.
+              runbook: docs/runbooks/alerts.md#the-rollover-is-overdue

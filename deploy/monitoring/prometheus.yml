@@ -1,0 +1,11 @@
+# A Prometheus configuration for the six nodes of docs/deployment.md.
+global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+
+rule_files: [alerts.yml]
+
+scrape_configs:
+  - job_name: tidemark
+    static_configs:
+      - targets: [east-1:7448, east-2:7448, east-3:7448, west-1:7448, west-2:7448, west-3:7448]
