@@ -173,7 +173,9 @@ impl Feed<'_> {
 
     async fn read_trail(&mut self, node: &Operator, trail: &AuditTrail) -> Result<(), Failure> {
         let mut page_token = String::new();
-        while trail.event_count > 0 {
+        // A trail without events cannot be listed.
+        let mut has_more = trail.event_count > 0;
+        while has_more {
             let message = ListAuditEventsRequest {
                 line: trail.line.clone(),
                 page_size: PAGE,
@@ -187,9 +189,7 @@ impl Feed<'_> {
             }
             self.save()?;
             page_token = page.next_page_token;
-            if page_token.is_empty() {
-                break;
-            }
+            has_more = !page_token.is_empty();
         }
         for gap in &trail.gaps {
             self.pass_gap(gap, true)?;
