@@ -6,7 +6,7 @@ use crate::commands::access::{audit, caller, log, policy, script};
 use crate::commands::cluster::{backup, bench, centre, clock, doctor, key, node, status};
 use crate::commands::directory::{account, login, method, participant, request, revocation, token};
 use crate::commands::sessions::{calendar, drill, session};
-use crate::commands::setup::{certificate, demo, init, serve};
+use crate::commands::setup::{certificate, demo, init, manual, serve};
 use crate::exit::Failure;
 use crate::render::{Format, Output};
 
@@ -105,6 +105,9 @@ pub enum Command {
     /// Print a shell completion script.
     #[command(after_help = "Example:\n  tidemark completions bash")]
     Completions(Completions),
+    /// Write a man page for every command.
+    #[command(after_help = "Example:\n  tidemark manual --dir man/man1")]
+    Manual(manual::Manual),
     /// Verify, export, list or watch the audit trail.
     #[command(subcommand)]
     Audit(audit::args::Audit),
@@ -162,6 +165,7 @@ impl Command {
                 output.completions(flags.shell, Tidemark::command());
                 Ok(())
             }
+            Self::Manual(flags) => manual::run(&flags, Tidemark::command(), output),
             Self::Audit(flags) => audit::run(&flags, output).await,
             Self::Caller(flags) => Box::pin(caller::run(&flags, output)).await,
             Self::Script(flags) => Box::pin(script::run(&flags, output)).await,

@@ -29,6 +29,15 @@ fn open() -> io::Result<File> {
     io::stdout().as_fd().try_clone_to_owned().map(File::from)
 }
 
+/// Fsyncs stdout if it is a file. Returns whether all output so far has been written.
+pub(crate) fn sync() -> bool {
+    record(open().and_then(|file| match file.metadata()?.is_file() {
+        true => file.sync_data(),
+        false => Ok(()),
+    }));
+    FIRST_ERROR.get().is_none()
+}
+
 /// Records the result of a write to stdout.
 pub fn record(result: io::Result<()>) {
     if let Err(error) = result {

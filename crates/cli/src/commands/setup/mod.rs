@@ -3,5 +3,6 @@
 pub mod certificate;
 pub mod demo;
 pub mod init;
+pub mod manual;
 pub mod portal;
 pub mod serve;

@@ -36,6 +36,12 @@ impl Server {
         fs::read_to_string(&self.log).unwrap()
     }
 
+    pub(super) fn hang_up(&self) {
+        let pid = self.child.id().to_string();
+        let sent = Command::new("kill").args(["-HUP", &pid]).status();
+        assert!(sent.unwrap().success());
+    }
+
     /// Waits until the process prints a port between these two texts.
     pub(super) fn port(&self, before: &str, after: &str) -> u16 {
         let port = || between(&self.output(), before, after)?.parse().ok();
