@@ -3,4 +3,5 @@
 mod demo;
 mod http;
 mod london;
+mod reload;
 mod status;
