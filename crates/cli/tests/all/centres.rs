@@ -2,6 +2,7 @@
 //! (replication.md, "Switchover", "Promotion").
 
 use crate::cluster::{Cluster, said, tidemark, until};
+use crate::evidence::centre_report;
 use crate::exit::{ALREADY, LOSS, PRE_CHECK, REFUSED, USAGE};
 
 fn switchover<'a>(to: &'a str, more: &[&'a str]) -> Vec<&'a str> {
@@ -37,6 +38,11 @@ fn the_primary_moves_planned_and_goes_on_without_the_other_centre() {
     let east = switchover("east", &["--confirm", "east"]);
     cluster.expect(&east, 0, &["east is the primary"]);
     cluster.relies_on_the_other();
+    for (skip, primary) in [("0", "east"), ("1", "west")] {
+        let report = centre_report(&cluster, &["--skip", skip, "--rpo", "0s"], 0);
+        assert_eq!(report["plan"][0][1], primary, "{report}");
+    }
+    centre_report(&cluster, &["--rto", "0s"], LOSS);
 
     cluster.kill(&[1, 2, 3]);
     // A node counts as answering for some seconds after its last word.
@@ -130,6 +136,11 @@ fn an_old_primary_comes_back_by_one_command_and_a_lost_disk_is_replaced() {
     let second = [&both[..], &["--as", "bob"]].concat();
     cluster.expect(&second, LOSS, &["west is the primary"]);
 
+    assert_eq!(
+        centre_report(&cluster, &[], LOSS)["loss_list"],
+        "not-listed"
+    );
+
     // Nothing is given up that was not read: more than half of its nodes must be there.
     let reinstate = [
         "centre",
@@ -162,8 +173,18 @@ fn an_old_primary_comes_back_by_one_command_and_a_lost_disk_is_replaced() {
     assert!(about.contains(&"C00082"), "{about:?}");
     let document: serde_json::Value = serde_json::from_str(&text).unwrap();
     let line = document["line"].as_str().unwrap().to_owned();
+    assert_eq!(
+        centre_report(&cluster, &[], LOSS)["loss_list"],
+        "provisional"
+    );
     // Nobody protects yet.
     cluster.both(&reinstate, LOSS, "3 of 3 nodes are back");
+    let report = centre_report(&cluster, &[], LOSS);
+    assert_eq!(report["loss_list"], "final", "{report}");
+    assert_eq!(
+        report["lost"][0]["account"], "participants/C00082",
+        "{report}"
+    );
     // What was shown of people was read, and by whom is noted.
     let reads = ["audit", "list", "--line", "reads", "--node", "4"];
     cluster.expect(&reads, 0, &["AssessReinstatement", "reinstatement of east"]);

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use domain::primitives::text::misleads;
+
 use super::{Report, Verdict};
+use crate::render::evidence::markdown_text as escape;
 
 pub(super) fn render(report: &Report) -> String {
     let mut text = String::new();
@@ -23,24 +26,29 @@ macro_rules! line {
     }};
 }
 
-/// Escapes text for a table cell.
-fn cell(text: &str) -> String {
-    text.replace('|', "\\|").replace('\n', " ")
+/// Prepares text for a code span, in which a backslash escapes nothing.
+fn code(text: &str) -> String {
+    text.replace(|letter| letter == '`' || misleads(letter), " ")
 }
 
 fn head(text: &mut String, report: &Report) {
     line!(
         text,
         "# Drill report {}: {}",
-        report.drill,
+        escape(&report.drill),
         report.result.word()
     );
     line!(text);
-    line!(text, "{} (source: {})", report.title, report.source);
+    line!(
+        text,
+        "{} (source: {})",
+        escape(&report.title),
+        escape(&report.source)
+    );
     line!(
         text,
         "Cluster {}. Verify with `tidemark drill verify report.json`.",
-        report.cluster
+        escape(&report.cluster)
     );
     line!(text);
     line!(text, "## 1 Approved by");
@@ -51,7 +59,7 @@ fn head(text: &mut String, report: &Report) {
         line!(
             text,
             "{} ({} people)",
-            report.approved_by.join(", "),
+            escape(&report.approved_by.join(", ")),
             report.approved_by.len()
         );
     }
@@ -70,12 +78,12 @@ fn timeline(text: &mut String, report: &Report) {
         line!(
             text,
             "| {} | {} ({}) | {} | {} | {} | {} |",
-            session.session,
-            session.centre,
+            escape(&session.session),
+            escape(&session.centre),
             session.role,
             session.opens,
             session.closes,
-            cell(&session.source),
+            escape(&session.source),
             session.stage
         );
     }
@@ -100,19 +108,19 @@ fn timeline(text: &mut String, report: &Report) {
             text,
             "| {} | {} | {} | {} | {} | {} ms | {} |",
             step.part,
-            step.at,
-            cell(&step.title),
-            step.shows.join(" "),
+            escape(&step.at),
+            escape(&step.title),
+            escape(&step.shows.join(" ")),
             step.result.word(),
             step.took_ms,
-            cell(&step.told)
+            escape(&step.told)
         );
     }
     line!(text);
     line!(text, "## 3 Measured times");
     line!(text);
     for (what, ms) in &report.measured_ms {
-        line!(text, "- {what}: {ms} ms");
+        line!(text, "- {}: {ms} ms", escape(what));
     }
     line!(text);
 }
@@ -133,7 +141,12 @@ fn changes(text: &mut String, report: &Report) {
         } else {
             "NOT CONFIRMED"
         };
-        line!(text, "- {} at {}: {after}", row.account, row.acknowledged);
+        line!(
+            text,
+            "- {} at {}: {after}",
+            escape(&row.account),
+            escape(&row.acknowledged)
+        );
     }
     line!(text);
 
@@ -160,10 +173,10 @@ fn changes(text: &mut String, report: &Report) {
         line!(
             text,
             "| {} | {} | {} | {} |",
-            change.kind,
-            change.account,
-            change.at,
-            change.by
+            escape(&change.kind),
+            escape(&change.account),
+            escape(&change.at),
+            escape(&change.by)
         );
     }
     line!(text);
@@ -176,12 +189,12 @@ fn proofs(text: &mut String, report: &Report) {
         line!(
             text,
             "- **{} {}**: {}",
-            proof.id,
+            escape(&proof.id),
             proof.result.word(),
-            proof.what
+            escape(&proof.what)
         );
         for (from, value) in &proof.equal {
-            line!(text, "  - {from}: `{value}`");
+            line!(text, "  - {}: `{}`", escape(from), code(value));
         }
     }
     line!(text);
@@ -194,16 +207,16 @@ fn proofs(text: &mut String, report: &Report) {
         let why = if item.reason.is_empty() {
             String::new()
         } else {
-            format!(" ({})", item.reason)
+            format!(" ({})", escape(&item.reason))
         };
         line!(
             text,
             "- item {}: {} of {} by {} at {}: **{}**{why}",
             item.item,
-            item.change.kind,
-            item.change.account,
-            item.change.by,
-            item.change.at,
+            escape(&item.change.kind),
+            escape(&item.change.account),
+            escape(&item.change.by),
+            escape(&item.change.at),
             item.answer
         );
     }
@@ -224,10 +237,10 @@ fn people(text: &mut String, report: &Report) {
         line!(
             text,
             "| {} | {} | {} | {} | {} | {} | {} | {} |",
-            row.session,
-            row.participant,
+            escape(&row.session),
+            escape(&row.participant),
             row.class,
-            row.account,
+            escape(&row.account),
             row.method,
             row.tried,
             row.passed,
@@ -246,7 +259,7 @@ fn people(text: &mut String, report: &Report) {
         line!(text, "- {failed} steps failed");
     }
     for anomaly in &report.anomalies {
-        line!(text, "- {anomaly}");
+        line!(text, "- {}", escape(anomaly));
     }
     if failed == 0 && report.anomalies.is_empty() {
         line!(text, "None.");
@@ -276,5 +289,27 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
+    }
+
+    #[test]
+    fn users_text_cannot_add_markup() {
+        let hostile = "<img src=x>\n# [a](b)".to_owned();
+        let mut report = report();
+        report.title.clone_from(&hostile);
+        report.anomalies.push(hostile.clone());
+        report.approved_by.push(hostile.clone());
+        for item in &mut report.must_repeat {
+            item.reason.clone_from(&hostile);
+        }
+        for change in &mut report.forgotten {
+            change.by.clone_from(&hostile);
+        }
+        let text = render(&report);
+        assert_eq!(
+            text.matches(r"\<img src=x\> \# \[a\](b)").count(),
+            5,
+            "{text}"
+        );
+        assert_eq!(text.matches("<img").count(), 5, "{text}");
     }
 }

@@ -1,10 +1,19 @@
-//! The evidence report of a drill: its steps, measurements and proofs. It contains no secrets.
+//! Drill reports. None of them contains a secret.
 //!
-//! `report.json` has a versioned schema, and its field names are released. `report.md` has the same
-//! content for human readers.
+//! This file has the unsigned report of `drill run`, whose `report.json` field names are released.
+//! A live drill or a real role change gets a signed bundle instead: [`publish`] fetches it, and
+//! [`assess`] verifies it.
 
+pub mod assess;
+pub mod claims;
+pub mod contents;
+mod extracts;
 mod markdown;
+pub mod publish;
+pub mod recovery;
 pub mod run;
+pub mod verify;
+mod view;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -305,5 +314,7 @@ impl Report {
     }
 }
 
+#[cfg(test)]
+mod bundle_tests;
 #[cfg(test)]
 mod tests;

@@ -19,6 +19,7 @@ use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 
 mod coverage;
+mod evidence;
 mod export;
 mod filter;
 mod list;
@@ -33,6 +34,7 @@ type Parts<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 service! {
     impl AuditService;
     type ExportAuditStream = Parts<wired::ExportAuditResponse>;
+    type ExportEvidenceStream = Parts<wired::ExportEvidenceResponse>;
     type WatchAuditEventsStream = Parts<wired::WatchAuditEventsResponse>;
     fn list_audit_events(wired::ListAuditEventsRequest)
         -> wired::ListAuditEventsResponse = list::list;
@@ -41,6 +43,8 @@ service! {
     fn get_checkpoint(wired::GetCheckpointRequest)
         -> wired::GetCheckpointResponse = export::checkpoint;
     fn export_audit(wired::ExportAuditRequest) -> Self::ExportAuditStream = export::export;
+    fn export_evidence(wired::ExportEvidenceRequest)
+        -> Self::ExportEvidenceStream = evidence::export;
     fn list_audit_trails(wired::ListAuditTrailsRequest)
         -> wired::ListAuditTrailsResponse = coverage::list_trails;
     fn get_completion_matrix(wired::GetCompletionMatrixRequest)

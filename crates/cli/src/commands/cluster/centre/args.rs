@@ -28,6 +28,37 @@ pub enum Centre {
         after_help = "Example:\n  tidemark centre reinstate --centre east --out lost.json --reason repaired"
     )]
     Reinstate(Reinstate),
+    /// Write the signed evidence and the report of the latest promotion or switchover.
+    ///
+    /// Exits with 6 if changes were lost, the loss is not known yet, or a target was missed. After a
+    /// promotion, run it again once the old primary is reinstated, to get the itemised loss.
+    #[command(after_help = "Example:\n  tidemark centre report --dir evidence --rto 2h --rpo 0s")]
+    Report(Report),
+}
+
+/// Flags of `centre report`.
+#[derive(Debug, Clone, Args)]
+pub struct Report {
+    /// Write evidence.tmk, report.html, report.json and junit.xml to this directory.
+    #[arg(long, value_name = "DIR")]
+    pub dir: std::path::PathBuf,
+    /// Report an earlier role change: skip this many of the latest.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    pub skip: u32,
+    /// The target for the outage.
+    #[arg(long, value_name = "TIME", value_parser = target_ms)]
+    pub rto: Option<u64>,
+    /// The target for the data loss; 0s allows none.
+    #[arg(long, value_name = "TIME", value_parser = target_ms)]
+    pub rpo: Option<u64>,
+    #[command(flatten)]
+    pub connection: Connection,
+}
+
+fn target_ms(text: &str) -> Result<u64, String> {
+    let time = text.parse::<jiff::SignedDuration>().ok();
+    time.and_then(|time| u64::try_from(time.as_millis()).ok())
+        .ok_or_else(|| "write the time as 0s, 500ms or 2h".to_owned())
 }
 
 /// Flags of `centre reinstate`.

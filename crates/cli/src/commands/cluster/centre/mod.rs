@@ -18,6 +18,7 @@ mod former_primary;
 mod promote;
 mod reinstate;
 mod release;
+mod report;
 pub mod terms;
 
 /// Moves the primary's role.
@@ -32,6 +33,7 @@ pub async fn run(flags: &Centre, output: Output) -> Result<(), Failure> {
         Centre::Promote(flags) => {
             well_if_done(flags.ok_if_done, promote::run(flags, output).await, output)
         }
+        Centre::Report(flags) => report::run(flags, output).await,
         Centre::Release(flags) => release::run(flags, output).await,
         Centre::Reinstate(flags) => {
             already(&flags.change, reinstate::run(flags, output).await, output)
@@ -137,6 +139,7 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
     let answer = node.change(id, &flags.change, message, ask).await?;
     output.note(&topology(&node.status().await?));
     calendar::warn_after_role_change(&node, output).await;
+    output.note(report::HINT);
     let ms = millis(answer.duration);
     let document = serde_json::json!({
         "primary": answer.primary, "duration_ms": ms,

@@ -477,6 +477,9 @@ fn show(answer: &PromoteResponse, node: u64, output: Output) -> Result<(), Failu
             )
         }
     })?;
+    if done {
+        output.note(super::report::HINT);
+    }
     let (problem, first) = match (done, answer.fence(), answer.loss()) {
         (false, _, _) | (true, Fence::Acknowledged | Fence::Hook, Loss::None) => return Ok(()),
         (true, Fence::None, _) => (

@@ -72,6 +72,7 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
     if node::change::submit(&operator, change, &flags.change, output).await? {
         wait_for_catch_up(&operator, &back, began, output).await?;
         output.note(&super::topology(&operator.status().await?));
+        output.note(super::report::HINT);
         if !lost.is_empty() {
             let what = format!(
                 "reinstated, but writes held only by node {} are lost and cannot be listed",

@@ -1,0 +1,167 @@
+//! Computes the outage (RTO) and the data loss (RPO), and compares them with their targets.
+
+use domain::UnixMs;
+use domain::audit::{Kind, Row};
+use serde::Serialize;
+
+use super::claims::{Basis, Claim, LossList, found};
+use super::extracts::AuditSummary;
+use super::run::{Probe, ProbeWrite, Sample};
+use crate::exit::Exit;
+
+/// A recovery objective and its measurement.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Objective {
+    /// The measurement; absent if there is none.
+    pub measured_ms: Option<u64>,
+    /// The target; absent if none was set.
+    pub target_ms: Option<u64>,
+    /// What the measurement rests on.
+    pub basis: Basis,
+    /// How it was measured, or why it was not.
+    pub method: String,
+}
+
+impl Objective {
+    fn new(measured_ms: Option<u64>, basis: Basis, method: impl Into<String>) -> Self {
+        Self {
+            measured_ms,
+            target_ms: None,
+            basis,
+            method: method.into(),
+        }
+    }
+
+    /// The longest time from a failed call to the next successful one of the same kind.
+    pub(super) fn probed_outage(samples: &[Sample]) -> Self {
+        if samples.is_empty() {
+            return Self::new(None, Basis::Runner, "no prober was running");
+        }
+        let mut longest = 0;
+        for probe in [Probe::Login, Probe::TokenCheck] {
+            let mut failing_since = None;
+            for sample in samples.iter().filter(|sample| sample.probe == probe) {
+                let since = failing_since.unwrap_or(sample.at);
+                // A slow call keeps its client waiting too.
+                longest = longest.max(sample.at.plus(sample.latency_us / 1_000).since(since));
+                failing_since = sample.error.is_some().then_some(since);
+            }
+            if probe == Probe::Login && failing_since.is_some() {
+                return Self::new(
+                    None,
+                    Basis::Runner,
+                    "logins still failed when the run ended",
+                );
+            }
+        }
+        let failed = samples.iter().filter(|sample| sample.error.is_some());
+        let method = format!(
+            "the prober's longest wait for a successful call; {} of {} calls failed",
+            failed.count(),
+            samples.len()
+        );
+        Self::new(Some(longest), Basis::Runner, method)
+    }
+
+    /// The time from the last surviving write to the last lost one.
+    pub(super) fn probed_loss(writes: &[ProbeWrite]) -> Self {
+        if writes.is_empty() {
+            return Self::new(None, Basis::Runner, "no prober was writing");
+        }
+        let mut writes = writes.to_vec();
+        writes.sort_by_key(|write| write.at);
+        let (mut kept, mut longest) = (None, 0);
+        for write in &writes {
+            if write.survived {
+                kept = Some(write.at);
+            } else {
+                longest = longest.max(span(*kept.get_or_insert(write.at), write.at));
+            }
+        }
+        let lost = writes.iter().filter(|write| !write.survived).count();
+        let method = format!(
+            "{lost} of the prober's {} acknowledged writes were lost",
+            writes.len()
+        );
+        Self::new(Some(longest), Basis::Runner, method)
+    }
+
+    /// The outage of a real role change, by the audit trail.
+    pub(super) fn recorded_outage(change: &Row, audit: &AuditSummary) -> Self {
+        let mut starts = audit.on_main(Kind::SwitchStarted);
+        let (from, method) = match change.kind == Kind::Promoted {
+            true => (
+                audit.fork.as_ref(),
+                "an upper bound: from the old primary's last replicated record to the promotion",
+            ),
+            false => (
+                starts.rfind(|start| start.sequence < change.sequence),
+                "the pause from the start of the switchover to its completion",
+            ),
+        };
+        let measured = from.map(|from| change.at.since(from.at));
+        Self::new(measured, Basis::Recomputed, method)
+    }
+
+    /// The loss of a real role change. `list` is absent for a switchover.
+    pub(super) fn recorded_loss(list: Option<LossList>, audit: &AuditSummary) -> Self {
+        match list {
+            None => Self::new(Some(0), Basis::Nodes, "a switchover keeps the same log"),
+            Some(LossList::NothingLost) => {
+                Self::new(Some(0), Basis::Nodes, "no acknowledged write was lost")
+            }
+            Some(LossList::NotListed | LossList::Provisional) => {
+                Self::new(None, Basis::Nodes, "the list of lost changes is not final")
+            }
+            Some(LossList::Final) => {
+                let ends = audit.fork.as_ref().zip(audit.lost.last());
+                let measured = ends.map_or(0, |(kept, lost)| span(kept.at, lost.at));
+                let method = "from the last replicated record to the last lost change";
+                Self::new(Some(measured), Basis::Recomputed, method)
+            }
+        }
+    }
+
+    pub(super) fn against(self, target_ms: Option<u64>) -> Self {
+        Self { target_ms, ..self }
+    }
+
+    /// Whether the target was met; absent without one. An unmeasured target is not met.
+    pub(super) fn is_met(&self) -> Option<bool> {
+        let target = self.target_ms?;
+        Some(self.measured_ms.is_some_and(|measured| measured <= target))
+    }
+
+    pub(super) fn measured_text(&self) -> String {
+        self.measured_ms
+            .map_or_else(|| "not measured".to_owned(), duration)
+    }
+
+    pub(super) fn target_text(&self) -> String {
+        self.target_ms
+            .map_or_else(|| "not set".to_owned(), duration)
+    }
+
+    pub(super) fn claim(&self, id: &str, what: &str) -> Option<Claim> {
+        let detail = format!("{}; target {}", self.measured_text(), self.target_text());
+        let claim = Claim::new(id, what, self.basis, found(self.is_met()?, detail));
+        Some(claim.exits_with(Exit::Loss))
+    }
+}
+
+/// At least a millisecond, so that any loss misses a target of zero.
+fn span(kept: UnixMs, lost: UnixMs) -> u64 {
+    lost.since(kept).max(1)
+}
+
+/// Formats a duration for people.
+pub(super) fn duration(ms: u64) -> String {
+    match ms {
+        0 => "0 s".to_owned(),
+        1..1_000 => format!("{ms} ms"),
+        1_000..120_000 if ms.is_multiple_of(1_000) => format!("{} s", ms / 1_000),
+        1_000..120_000 => format!("{}.{} s", ms / 1_000, ms % 1_000 / 100),
+        120_000..7_200_000 => format!("{} min {} s", ms / 60_000, ms % 60_000 / 1_000),
+        7_200_000.. => format!("{} h {} min", ms / 3_600_000, ms % 3_600_000 / 60_000),
+    }
+}

@@ -1,0 +1,18 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<testsuites name="tidemark" tests="{{ a.claims.len() }}" failures="{{ failures }}" errors="0">
+  <testsuite name="{{ a.title }}" tests="{{ a.claims.len() }}" failures="{{ failures }}" errors="0" skipped="0">
+    <properties>
+      <property name="cluster" value="{{ a.cluster }}"/>
+      <property name="bundle_digest" value="{{ a.bundle_digest }}"/>
+      <property name="signed_at" value="{{ a.signed_at }}"/>
+    </properties>
+    {%- for claim in a.claims %}
+    <testcase classname="tidemark.{{ claim.id }}" name="{{ claim.what }}">
+      {%- if !claim.holds() %}
+      <failure message="{{ claim.detail }}"/>
+      {%- endif %}
+      <system-out>{{ claim.basis.word() }}: {{ claim.detail }}</system-out>
+    </testcase>
+    {%- endfor %}
+  </testsuite>
+</testsuites>

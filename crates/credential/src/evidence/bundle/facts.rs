@@ -1,0 +1,62 @@
+//! The part of an evidence bundle that a node takes from the replicated state.
+//!
+//! These field names are part of the bundle format.
+
+use std::collections::BTreeMap;
+
+use domain::access::script::Grant;
+use domain::schedule::session::Plan;
+use domain::topology::promotion::Terms;
+use domain::{CentreName, ClusterId, Digest, NodeId, ParticipantId, UnixMs};
+use serde::{Deserialize, Serialize};
+
+/// What the signing node read itself. The caller chooses only the subject and `run_digest`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterFacts {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The cluster's title.
+    pub title: String,
+    /// The cluster's IANA time zone.
+    pub zone: String,
+    /// Whether the cluster runs on a simulated clock.
+    pub simulated_clock: bool,
+    /// The node that signed.
+    pub node: NodeId,
+    /// When it signed.
+    pub at: UnixMs,
+    /// The operator or script that requested the bundle.
+    pub caller: String,
+    /// The hash of the caller's run record. The node has not seen that record.
+    pub run_digest: Digest,
+    /// The primary centre at the time of signing.
+    pub primary: CentreName,
+    /// The secondary centre at the time of signing.
+    pub secondary: Option<CentreName>,
+    /// What the bundle is about.
+    pub subject: BundleSubject,
+    /// The grants under which a script ran it.
+    pub grants: Vec<Grant>,
+    /// The participants that could take part, with their names.
+    pub participants: BTreeMap<ParticipantId, String>,
+    /// The audit records that belong in the bundle but that the node lacks.
+    pub gaps: Vec<String>,
+}
+
+/// What a bundle is about.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BundleSubject {
+    /// A session at the secondary.
+    Session(Box<Plan>),
+    /// A period on the main line: a switchover drill.
+    Period,
+    /// One promotion or switchover.
+    RoleChange {
+        /// The sequence number of the audit record that completed it.
+        sequence: u64,
+        /// The signed terms. The state keeps only those of the latest promotion.
+        terms: Option<Box<Terms>>,
+        /// Whether the old primary's last records have been read.
+        loss_listed: bool,
+    },
+}

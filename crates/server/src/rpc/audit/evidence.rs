@@ -1,0 +1,397 @@
+//! Streams the node's part of an evidence bundle: the plan, audit extracts and one signature.
+//!
+//! The node signs only what it read itself. The caller's run record enters as a hash, next to the
+//! caller's name, so a script cannot obtain the cluster's signature on a claim of its own.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use consensus::cluster::audit::TrailCatalog;
+use credential::evidence::bundle::{BundleSubject, BundleWriter, ClusterFacts, Extract};
+use domain::access::script::{Deed, Grant};
+use domain::audit::{Kind, Row, Verdict};
+use domain::schedule::session::Plan;
+use domain::{ParticipantId, Rejection, SessionId, State, UnixMs};
+use futures::{StreamExt, stream};
+use proto::audit::v1::export_evidence_request::Subject;
+use proto::audit::v1::{self as wired, AuditGapKind};
+
+use super::{Parts, ROWS_AT_ONCE, Source, branch, coverage, operators_only, unavailable};
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::Edge;
+use crate::edge::read_log::WatchRecord;
+use crate::edge::request::RpcCall;
+use crate::identity::Caller;
+
+/// The most bytes in one message.
+const CHUNK_BYTES: usize = 256 * 1024;
+/// How much of the main line is included before and after a role change.
+const MARGIN_MS: u64 = 60_000;
+
+/// A range of one trail to copy into the bundle.
+struct RowRange {
+    extract: Extract,
+    source: Source,
+    rows: Range<u64>,
+    /// Keeps only successful rows of this kind.
+    only: Option<Kind>,
+}
+
+/// Selects the audit records of a bundle.
+struct Selection<'a> {
+    edge: &'a Edge,
+    state: &'a State,
+    main: Source,
+    ranges: VecDeque<RowRange>,
+    gaps: Vec<String>,
+}
+
+impl Selection<'_> {
+    fn head(&self) -> u64 {
+        self.state.header().audit.sequence
+    }
+
+    async fn row(&self, sequence: u64) -> Result<Option<Row>, Refusal> {
+        Ok(self.main.page(self.edge, sequence, 1).await?.pop())
+    }
+
+    /// The sequence number of the main line's first row at or after a time, by binary search.
+    async fn first_at(&self, time: UnixMs) -> Result<u64, Refusal> {
+        let (mut low, mut high) = (0, self.head());
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.row(middle).await?.filter(|row| row.at < time) {
+                Some(row) => low = row.sequence.saturating_add(1).min(high),
+                None => high = middle,
+            }
+        }
+        Ok(low)
+    }
+
+    async fn add(&mut self, range: RowRange, name: &str) -> Result<(), Refusal> {
+        let gaps = coverage::gaps(self.edge, &range.source, name).await?;
+        let gaps = gaps.into_iter().filter(|gap| {
+            gap.kind() == AuditGapKind::Missing
+                && gap.first_sequence < range.rows.end
+                && gap.end_sequence.is_none_or(|end| end > range.rows.start)
+        });
+        self.gaps.extend(gaps.map(|gap| gap.description));
+        self.ranges.push_back(range);
+        Ok(())
+    }
+
+    async fn add_main(&mut self, rows: Range<u64>, only: Option<Kind>) -> Result<(), Refusal> {
+        let range = RowRange {
+            extract: only.map_or(Extract::Main, |_| Extract::Selected),
+            source: self.main.clone(),
+            rows,
+            only,
+        };
+        self.add(range, "main").await
+    }
+
+    async fn period(&mut self, since: UnixMs, until: UnixMs) -> Result<BundleSubject, Refusal> {
+        let rows = self.first_at(since).await?..self.first_at(until.plus(1)).await?;
+        self.add_main(rows, None).await?;
+        Ok(BundleSubject::Period)
+    }
+
+    async fn session(
+        &mut self,
+        plan: &Plan,
+        (since, until): (UnixMs, UnixMs),
+    ) -> Result<BundleSubject, Refusal> {
+        let (id, sealed) = (&plan.session.id, plan.sealed.as_ref());
+        let evidence = sealed.and_then(|sealed| sealed.evidence.as_ref());
+        let mut start = self.first_at(since.min(plan.opened_at)).await?;
+        if let Some(evidence) = evidence {
+            // The branch's first row links to this one.
+            start = start.min(evidence.audit_from.saturating_sub(1));
+        }
+        let end = match sealed {
+            Some(sealed) => self.first_at(until.max(sealed.at).plus(1)).await?,
+            None => self.head(),
+        };
+        let earlier = self.state.plans().filter(|other| other.boundary.is_none());
+        let earlier = earlier.map(|other| other.opened_at);
+        if let Some(opened) = earlier.filter(|at| *at <= plan.opened_at).max() {
+            let rows = self.first_at(opened).await?..start;
+            self.add_main(rows, Some(Kind::Initiated)).await?;
+        }
+        self.add_main(start..end, None).await?;
+        if let Some((evidence, line)) = evidence.zip(branch(self.edge, self.state, id)) {
+            let range = RowRange {
+                extract: Extract::Branch,
+                source: Source::Line(line),
+                rows: evidence.audit_from..evidence.audit.sequence,
+                only: None,
+            };
+            self.add(range, id.as_str()).await?;
+        }
+        Ok(BundleSubject::Session(Box::new(plan.clone())))
+    }
+
+    /// Searches backwards for a completed promotion or switchover.
+    async fn find_role_change(&self, skip: u32) -> Result<Row, Refusal> {
+        let (mut end, mut found) = (self.head(), 0);
+        while end > 0 {
+            let start = end.saturating_sub(u64::from(ROWS_AT_ONCE));
+            let rows = self.main.page(self.edge, start, ROWS_AT_ONCE).await?;
+            for row in rows.into_iter().rev() {
+                let moves = matches!(row.kind, Kind::Promoted | Kind::SwitchDone);
+                if moves && row.verdict == Verdict::Done && row.sequence < end {
+                    if found == skip {
+                        return Ok(row);
+                    }
+                    found += 1;
+                }
+            }
+            end = start;
+        }
+        Err(Refusal::NotFound {
+            what: format!("such promotion or switchover: the audit trail has {found}"),
+        })
+    }
+
+    async fn role_change(&mut self, skip: u32) -> Result<BundleSubject, Refusal> {
+        let row = self.find_role_change(skip).await?;
+        // After a long outage, the last row of the old line is far back.
+        let before = self.row(row.sequence.saturating_sub(1)).await?;
+        let since = before.map_or(row.at, |before| before.at).minus(MARGIN_MS);
+        let start = self.first_at(since).await?;
+        let end = self.first_at(row.at.plus(MARGIN_MS)).await?;
+        // A clock repair can mislead the search, so these two rows are included by number.
+        let rows = start.min(row.sequence.saturating_sub(1))..end.max(row.sequence + 1);
+        self.add_main(rows.clone(), None).await?;
+        let approvals = row.approved.iter().flat_map(|approved| &approved.by);
+        let old_epoch = approvals.map(|approval| approval.statement.epoch).next();
+        let mut loss_listed = false;
+        if let Some(epoch) = old_epoch {
+            self.add_main(rows.end..self.head(), Some(Kind::NodesChanged))
+                .await?;
+            loss_listed = self.add_dropped(epoch).await?;
+        }
+        let terms = self.state.certificate().map(|order| &order.terms);
+        let terms = terms.filter(|terms| old_epoch.is_some_and(|old| old + 1 == terms.epoch));
+        Ok(BundleSubject::RoleChange {
+            sequence: row.sequence,
+            terms: terms.cloned().map(Box::new),
+            loss_listed,
+        })
+    }
+
+    /// Adds the longest list of an epoch's dropped rows. Returns false if this node has none.
+    async fn add_dropped(&mut self, epoch: u64) -> Result<bool, Refusal> {
+        let prefix = format!("dropped.e{epoch}.");
+        let catalog = TrailCatalog::new(self.edge.node().audit());
+        let mut trails = catalog.finished().await.map_err(unavailable)?;
+        trails.retain(|trail| trail.name.starts_with(&prefix));
+        let Some(trail) = trails.into_iter().max_by_key(|trail| trail.count()) else {
+            return Ok(false);
+        };
+        let range = RowRange {
+            extract: Extract::Dropped,
+            source: Source::Folder(trail.name.clone()),
+            rows: 0..u64::MAX,
+            only: None,
+        };
+        self.add(range, &trail.name).await?;
+        Ok(true)
+    }
+}
+
+fn read_time(
+    time: Option<&prost_types::Timestamp>,
+    field: &'static str,
+) -> Result<Option<UnixMs>, Refusal> {
+    let malformed = || Refusal::malformed(Field::Other(field), "a time after 1970");
+    time.map(|time| convert::read_time(time).ok_or_else(malformed))
+        .transpose()
+}
+
+fn find_plan<'a>(state: &'a State, session: &str) -> Result<&'a Plan, Refusal> {
+    let id = SessionId::parse(session)
+        .map_err(|_| Refusal::malformed(Field::Other("session"), "a session's id"))?;
+    let plan = state.plan(&id).filter(|plan| plan.boundary.is_some());
+    plan.ok_or_else(|| Refusal::NoEvidence {
+        why: format!("session {id} has not been opened at the secondary"),
+    })
+}
+
+/// The grant that opened the session, or the caller's switchover grants during the period.
+fn grants(
+    state: &State,
+    subject: &BundleSubject,
+    caller: &Caller,
+    during: Range<UnixMs>,
+) -> Vec<Grant> {
+    let applies = |grant: &&Grant| match subject {
+        BundleSubject::Session(plan) => {
+            let first = plan.approved_by.values().next();
+            first.is_some_and(|approval| approval.statement.arguments == grant.terms.id())
+        }
+        BundleSubject::Period => {
+            let terms = &grant.terms;
+            matches!(caller, Caller::Script(script) if *script == terms.script)
+                && terms.deeds.contains(&Deed::SwitchOver)
+                && terms.from <= during.end
+                && during.start < terms.until
+        }
+        BundleSubject::RoleChange { .. } => false,
+    };
+    state.grants().filter(applies).cloned().collect()
+}
+
+fn participants(state: &State, subject: &BundleSubject) -> BTreeMap<ParticipantId, String> {
+    let may_log_in = |id: &ParticipantId| match subject {
+        BundleSubject::Session(plan) if plan.session.enrolled_only => state
+            .terms(id)
+            .is_some_and(|terms| terms.enrolled.contains(&plan.session.id)),
+        BundleSubject::Session(_) | BundleSubject::Period | BundleSubject::RoleChange { .. } => {
+            true
+        }
+    };
+    state
+        .participants()
+        .filter(|firm| firm.active() && may_log_in(&firm.id))
+        .map(|firm| (firm.id.clone(), firm.title.clone()))
+        .collect()
+}
+
+/// Answers `ExportEvidence`.
+pub(super) async fn export(
+    edge: &Edge,
+    ask: RpcCall<wired::ExportEvidenceRequest>,
+) -> Result<Parts<wired::ExportEvidenceResponse>, Refusal> {
+    operators_only(&ask)?;
+    let body = &ask.body;
+    let run_digest = convert::read_digest(&body.run_digest, "run_digest")?;
+    let (line, state) = edge.router().read_latest(&ask).await?;
+    let now = edge.now(&state);
+    let since = read_time(body.since_time.as_ref(), "since_time")?.unwrap_or(now);
+    let until = read_time(body.until_time.as_ref(), "until_time")?.unwrap_or(now);
+    let mut selection = Selection {
+        edge,
+        state: &state,
+        main: Source::Line(line.reference()),
+        ranges: VecDeque::new(),
+        gaps: Vec::new(),
+    };
+    let subject = match &body.subject {
+        Some(Subject::Session(session)) => {
+            let plan = find_plan(&state, session)?;
+            selection.session(plan, (since, until)).await?
+        }
+        Some(Subject::RoleChange(skip)) => selection.role_change(*skip).await?,
+        None => selection.period(since, until).await?,
+    };
+    let Selection { ranges, gaps, .. } = selection;
+    let not_founded = || Refusal::Rejected {
+        rejection: Rejection::NotFounded,
+        clock: now,
+    };
+    let (founding, centres) = state
+        .founding()
+        .zip(state.centres())
+        .ok_or_else(not_founded)?;
+    let loss_unlisted = ranges
+        .iter()
+        .any(|range| range.only == Some(Kind::NodesChanged))
+        && ranges.iter().all(|range| range.extract != Extract::Dropped);
+    if !body.allow_gaps {
+        if let Some(gap) = gaps.first() {
+            return Err(unavailable(gap));
+        }
+        if loss_unlisted {
+            return Err(unavailable("this node has no list of the dropped records"));
+        }
+    }
+    let facts = ClusterFacts {
+        cluster: founding.cluster,
+        title: founding.title.clone(),
+        zone: domain::primitives::time::ZONE.to_owned(),
+        simulated_clock: founding.simulated_clock,
+        node: edge.node().id(),
+        at: now,
+        caller: ask.caller.actor().to_string(),
+        run_digest,
+        primary: centres.primary.name.clone(),
+        secondary: centres.secondary.as_ref().map(|centre| centre.name.clone()),
+        grants: grants(&state, &subject, &ask.caller, since..until),
+        participants: participants(&state, &subject),
+        subject,
+        gaps,
+    };
+    let about = format!("run_digest={run_digest}");
+    let export = BundleExport {
+        edge: edge.clone(),
+        has_gaps: !facts.gaps.is_empty(),
+        writer: Some(BundleWriter::new(&facts)),
+        ranges,
+        watch: edge.reads().record_watch(&ask, &state, about)?,
+    };
+    let keyring = edge.keyring();
+    let keys = keyring.checkpoint_keys().map(|(_, key)| key.to_string());
+    let opening = wired::ExportEvidenceResponse {
+        chunk: Vec::new(),
+        public_keys: keys.collect(),
+    };
+    let parts = stream::unfold(export, |mut export| async move {
+        let message = |chunk: &[u8]| wired::ExportEvidenceResponse {
+            chunk: chunk.to_vec(),
+            public_keys: Vec::new(),
+        };
+        let writer = export.writer.take()?;
+        let messages = match export.next(writer).await {
+            Ok(bytes) => bytes.chunks(CHUNK_BYTES).map(message).map(Ok).collect(),
+            Err(refusal) => vec![Err(export.edge.status(refusal))],
+        };
+        Some((stream::iter(messages), export))
+    });
+    Ok(stream::iter([Ok(opening)]).chain(parts.flatten()).boxed())
+}
+
+/// An export in progress.
+struct BundleExport {
+    edge: Edge,
+    has_gaps: bool,
+    /// Absent after the signature or an error.
+    writer: Option<BundleWriter>,
+    ranges: VecDeque<RowRange>,
+    watch: WatchRecord,
+}
+
+impl BundleExport {
+    /// Encodes the next page of rows, or the signature after the last.
+    async fn next(&mut self, mut writer: BundleWriter) -> Result<Vec<u8>, Refusal> {
+        let Some(mut range) = self.ranges.pop_front() else {
+            return writer.sign(self.edge.keyring()).ok_or_else(|| {
+                Refusal::Internal("the key file has no signing key; run tidemark key list".into())
+            });
+        };
+        let page = range
+            .source
+            .page(&self.edge, range.rows.start, ROWS_AT_ONCE);
+        let mut rows = match page.await {
+            // The facts name the missing trail.
+            Err(_) if self.has_gaps && !range.source.is_main() => Vec::new(),
+            rows => rows?,
+        };
+        rows.retain(|row| row.sequence < range.rows.end);
+        for row in &rows {
+            let is_kept = |kind| row.kind == kind && row.verdict == Verdict::Done;
+            if range.only.is_none_or(is_kept) {
+                writer.row(range.extract, row);
+                self.watch.count(1);
+            }
+        }
+        if let Some(last) = rows.last() {
+            range.rows.start = last.sequence.saturating_add(1);
+            self.ranges.push_front(range);
+        }
+        let bytes = writer.take();
+        self.writer = Some(writer);
+        Ok(bytes)
+    }
+}
