@@ -16,10 +16,20 @@ pub fn centre_report(cluster: &Cluster, more: &[&str], code: i32) -> Value {
     let (dir, again) = (cluster.path("evidence"), cluster.path("verified"));
     let command = ["centre", "report", "--dir", dir.to_str().unwrap()];
     cluster.expect(&with(&command, more), code, &["signature: valid"]);
-    let report: Value = serde_json::from_slice(&std::fs::read(dir.join("report.json")).unwrap()).unwrap();
+    let report: Value =
+        serde_json::from_slice(&std::fs::read(dir.join("report.json")).unwrap()).unwrap();
     let bundle = dir.join("evidence.tmk");
-    let verify = ["drill", "verify", bundle.to_str().unwrap(), "--dir", again.to_str().unwrap()];
-    let (verified, text) = said(&tidemark(&with(&verify, &["--key", report["key"].as_str().unwrap()])));
+    let verify = [
+        "drill",
+        "verify",
+        bundle.to_str().unwrap(),
+        "--dir",
+        again.to_str().unwrap(),
+    ];
+    let (verified, text) = said(&tidemark(&with(
+        &verify,
+        &["--key", report["key"].as_str().unwrap()],
+    )));
     assert_eq!(verified, code, "{text}");
     for name in ["report.html", "report.json", "junit.xml"] {
         let [first, second] = [&dir, &again].map(|dir| std::fs::read(dir.join(name)).unwrap());
@@ -38,14 +48,25 @@ fn a_sessions_bundle_verifies_with_the_clusters_key_until_it_is_altered() {
         node: None,
         timeout: Duration::from_secs(30),
     };
-    let (subject, dir) = (Subject::Session("S2-2023-06-10".to_owned()), cluster.path("evidence"));
+    let (subject, dir) = (
+        Subject::Session("S2-2023-06-10".to_owned()),
+        cluster.path("evidence"),
+    );
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let published = runtime.block_on(publish(&connection, &subject, &RunRecord::default(), &dir));
     let assessment = published.unwrap();
     // No runner collected the nodes' proofs, and the cluster's signature does not make up for that.
     let failed = assessment.claims.iter().filter(|claim| !claim.holds());
-    assert_eq!(Vec::from_iter(failed.map(|claim| claim.id.as_str())), ["statements"]);
-    assert!(assessment.claims.iter().any(|claim| claim.id == "branch-origin"));
+    assert_eq!(
+        Vec::from_iter(failed.map(|claim| claim.id.as_str())),
+        ["statements"]
+    );
+    assert!(
+        assessment
+            .claims
+            .iter()
+            .any(|claim| claim.id == "branch-origin")
+    );
     cluster.expect(&["key", "list"], 0, &[&assessment.key]);
 
     let path = dir.join("evidence.tmk");
@@ -53,10 +74,16 @@ fn a_sessions_bundle_verifies_with_the_clusters_key_until_it_is_altered() {
     assert_eq!(said(&tidemark(&verify)).0, USAGE);
     let verify = with(&verify, &["--key", &assessment.key]);
     let (code, text) = said(&tidemark(&verify));
-    assert!(code == MISMATCH && text.contains("signature: valid"), "{text}");
+    assert!(
+        code == MISMATCH && text.contains("signature: valid"),
+        "{text}"
+    );
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[100] ^= 1;
     std::fs::write(&path, bytes).unwrap();
     let (code, text) = said(&tidemark(&verify));
-    assert!(code == MISMATCH && text.contains("the file was altered"), "{text}");
+    assert!(
+        code == MISMATCH && text.contains("the file was altered"),
+        "{text}"
+    );
 }
