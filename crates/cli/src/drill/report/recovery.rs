@@ -37,7 +37,7 @@ impl Objective {
         if samples.is_empty() {
             return Self::new(None, Basis::Runner, "no prober was running");
         }
-        let mut longest = 0;
+        let mut longest = 0_u64;
         for probe in [Probe::Login, Probe::TokenCheck] {
             let mut failing_since = None;
             for sample in samples.iter().filter(|sample| sample.probe == probe) {
@@ -70,7 +70,7 @@ impl Objective {
         }
         let mut writes = writes.to_vec();
         writes.sort_by_key(|write| write.at);
-        let (mut kept, mut longest) = (None, 0);
+        let (mut kept, mut longest) = (None, 0_u64);
         for write in &writes {
             if write.survived {
                 kept = Some(write.at);

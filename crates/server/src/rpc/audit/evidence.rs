@@ -58,7 +58,7 @@ impl Selection<'_> {
 
     /// The sequence number of the main line's first row at or after a time, by binary search.
     async fn first_at(&self, time: UnixMs) -> Result<u64, Refusal> {
-        let (mut low, mut high) = (0, self.head());
+        let (mut low, mut high) = (0_u64, self.head());
         while low < high {
             let middle = low.midpoint(high);
             match self.row(middle).await?.filter(|row| row.at < time) {
@@ -113,9 +113,7 @@ impl Selection<'_> {
             Some(sealed) => self.first_at(until.max(sealed.at).plus(1)).await?,
             None => self.head(),
         };
-        let earlier = self.state.plans().filter(|other| other.boundary.is_none());
-        let earlier = earlier.map(|other| other.opened_at);
-        if let Some(opened) = earlier.filter(|at| *at <= plan.opened_at).max() {
+        if let Some(opened) = last_primary_session(self.state, plan.opened_at) {
             let rows = self.first_at(opened).await?..start;
             self.add_main(rows, Some(Kind::Initiated)).await?;
         }
@@ -164,8 +162,7 @@ impl Selection<'_> {
         // A clock repair can mislead the search, so these two rows are included by number.
         let rows = start.min(row.sequence.saturating_sub(1))..end.max(row.sequence + 1);
         self.add_main(rows.clone(), None).await?;
-        let approvals = row.approved.iter().flat_map(|approved| &approved.by);
-        let old_epoch = approvals.map(|approval| approval.statement.epoch).next();
+        let old_epoch = ended_epoch(&row);
         let mut loss_listed = false;
         if let Some(epoch) = old_epoch {
             self.add_main(rows.end..self.head(), Some(Kind::NodesChanged))
@@ -199,6 +196,18 @@ impl Selection<'_> {
         self.add(range, &trail.name).await?;
         Ok(true)
     }
+}
+
+/// When the last session at the primary before a time opened.
+fn last_primary_session(state: &State, before: UnixMs) -> Option<UnixMs> {
+    let at_primary = state.plans().filter(|plan| plan.boundary.is_none());
+    let opened = at_primary.map(|plan| plan.opened_at);
+    opened.filter(|at| *at <= before).max()
+}
+
+/// The epoch that a promotion ended: its approvals were signed in it. None for a switchover.
+fn ended_epoch(change: &Row) -> Option<u64> {
+    Some(change.approved.as_ref()?.by.first()?.statement.epoch)
 }
 
 fn read_time(
