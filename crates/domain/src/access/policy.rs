@@ -83,6 +83,15 @@ pub struct Policy {
     /// fast (S8). Zero is not stored, so that policies from rules version 1 keep their digests.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub totp_early_ms: u64,
+    /// How old the last passed drill may be before `doctor` warns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill_interval_ms: Option<u64>,
+    /// The longest outage with which a drill passes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill_rto_ms: Option<u64>,
+    /// The longest span of lost writes with which a drill passes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill_rpo_ms: Option<u64>,
 }
 
 fn is_zero(value: &u64) -> bool {
@@ -141,6 +150,9 @@ impl Default for Policy {
             support_contact: Support::unsaid().english,
             support_contact_zh_hant: String::new(),
             totp_early_ms: 0,
+            drill_interval_ms: None,
+            drill_rto_ms: None,
+            drill_rpo_ms: None,
         }
     }
 }
@@ -153,6 +165,12 @@ impl Policy {
             totp_early_ms: 5 * SECOND_MS,
             ..Self::default()
         }
+    }
+
+    /// Whether a key is set that rules version 2 does not know.
+    pub(crate) fn has_drill_settings(&self) -> bool {
+        let settings = [self.drill_interval_ms, self.drill_rto_ms, self.drill_rpo_ms];
+        settings.iter().any(Option::is_some)
     }
 
     /// The latest TOTP step that any node can have accepted by `now`.
@@ -239,6 +257,18 @@ impl Policy {
         check(
             self.totp_early_ms <= TOTP_EARLY_MS_MAX,
             "totp_early_ms must be at most 30000",
+        );
+        check(
+            (self.drill_interval_ms).is_none_or(|ms| (HOUR_MS..=731 * 24 * HOUR_MS).contains(&ms)),
+            "drill_interval_ms must be from an hour's to two years' worth",
+        );
+        check(
+            (self.drill_rto_ms).is_none_or(|ms| (1..=24 * HOUR_MS).contains(&ms)),
+            "drill_rto_ms must be from 1 to a day's worth",
+        );
+        check(
+            self.drill_rpo_ms.is_none_or(|ms| ms <= 24 * HOUR_MS),
+            "drill_rpo_ms must be at most a day's worth",
         );
         check(
             self.email_hold_ms <= 7 * 24 * HOUR_MS,

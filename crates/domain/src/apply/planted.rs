@@ -1,6 +1,8 @@
 //! Planted faults: switches that a test turns on to prove that it detects the fault. They exist only
 //! with the `planted-faults` feature, which tests and the simulation enable.
 
+use crate::apply::envelope::Command;
+use crate::schedule::session;
 use crate::state::State;
 
 /// A fault.
@@ -63,6 +65,25 @@ pub enum Fault {
     MissingCompletionRecord = 27,
     /// The main line never confirms that a session at the secondary has opened.
     StuckOpening = 28,
+    /// A node's state machine changes an account after a rollover, outside `apply`.
+    UnloggedRolloverChange = 29,
+}
+
+/// Turns on the fault with this name, for a node that runs as a process. It does nothing without
+/// the `planted-faults` feature, and then does not call `name`.
+pub fn plant_named(name: impl FnOnce() -> Option<String>) {
+    #[cfg(feature = "planted-faults")]
+    if let Some(name) = name() {
+        let faults = [
+            Fault::AlteredGenesis,
+            Fault::RolloverLosesInitiations,
+            Fault::UnlistedPasswordChange,
+            Fault::UnloggedRolloverChange,
+        ];
+        plant(faults.into_iter().find(|one| format!("{one:?}") == name));
+    }
+    #[cfg(not(feature = "planted-faults"))]
+    let _unused = name;
 }
 
 #[cfg(feature = "planted-faults")]
@@ -113,5 +134,18 @@ pub(crate) const fn take(_fault: Fault) -> bool {
 pub fn alter_genesis(genesis: &mut State) {
     if is(Fault::AlteredGenesis) {
         genesis.header.generation = genesis.header.generation.saturating_add(1);
+    }
+}
+
+/// Applies [`Fault::UnloggedRolloverChange`] if it is on and the command is a rollover.
+pub fn alter_after(command: &Command, state: &mut State) {
+    if is(Fault::UnloggedRolloverChange)
+        && matches!(command, Command::Session(session::Command::RollOver { .. }))
+    {
+        let first = state.accounts().next().cloned();
+        if let Some(mut account) = first {
+            account.taken_at = Some(state.header.clock);
+            state.put_account(account);
+        }
     }
 }

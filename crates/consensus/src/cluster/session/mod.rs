@@ -6,4 +6,5 @@ pub(crate) mod genesis_transfer;
 pub mod mail;
 pub mod orders;
 pub mod reconcile;
+pub mod replay;
 pub mod unplanned;

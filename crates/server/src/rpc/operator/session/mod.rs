@@ -24,6 +24,8 @@ use crate::identity::Caller;
 use crate::rpc::service;
 
 mod abandon;
+mod attest;
+mod drills;
 mod evidence;
 mod rollover;
 pub(super) mod unplanned;
@@ -50,6 +52,9 @@ service! {
     fn get_evidence(operator::GetEvidenceRequest)
         -> operator::GetEvidenceResponse = evidence::evidence;
     fn list_sessions(operator::ListSessionsRequest) -> operator::ListSessionsResponse = list;
+    fn attest_drill(operator::AttestDrillRequest) -> operator::AttestDrillResponse = attest::attest;
+    fn record_drill(operator::RecordDrillRequest) -> operator::RecordDrillResponse = drills::record;
+    fn list_drills(operator::ListDrillsRequest) -> operator::ListDrillsResponse = drills::list;
 }
 
 fn read_session(text: &str) -> Result<SessionId, Refusal> {

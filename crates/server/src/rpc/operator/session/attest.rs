@@ -1,0 +1,243 @@
+//! Runs a drill's checks on this node, and signs the findings.
+//!
+//! The checks read accounts and the log, which hold password verifiers. They run here so that a
+//! drill script needs neither.
+
+use consensus::cluster::audit::TrailCatalog;
+use consensus::cluster::node;
+use consensus::cluster::session::replay;
+use domain::drill::checks::{DiscardCheck, InitiationCheck};
+use domain::drill::statement::{Finding, Statement};
+use domain::schedule::session::Plan;
+use domain::{Digests, LineId, LogId, Rejection, SessionId, State};
+use proto::operator::v1 as operator;
+use proto::operator::v1::DrillCheck;
+use tokio::time::{Duration, Instant};
+
+use super::evidence::count;
+use super::read_session;
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::Edge;
+use crate::edge::read_log::ReadRecord;
+use crate::edge::request::RpcCall;
+
+/// How long a call waits for this node to apply the requested entry.
+const APPLIED_WITHIN: Duration = Duration::from_secs(5);
+/// Audit records that are read at a time.
+const PAGE_ROWS: usize = 10_000;
+/// The most audit records that one check of initiations reads. It reads the latest ones.
+const HISTORY_ROWS_MAX: u64 = 10_000_000;
+
+pub(super) async fn attest(
+    edge: &Edge,
+    ask: RpcCall<operator::AttestDrillRequest>,
+) -> Result<operator::AttestDrillResponse, Refusal> {
+    let body = &ask.body;
+    let entry = body.log_id.map(convert::read_log_id);
+    let session = || read_session(&body.session);
+    let named = (!body.session.is_empty()).then(session).transpose()?;
+    let finding = match body.check() {
+        DrillCheck::Boundary => boundary(edge, &session()?)?,
+        DrillCheck::Digests => digests(edge, entry).await?,
+        DrillCheck::Replay => replayed(edge, entry).await?,
+        DrillCheck::Initiations => initiations(edge, named.as_ref()).await?,
+        DrillCheck::Discards => discards(edge, &session()?).await?,
+        DrillCheck::Unspecified => {
+            return Err(Refusal::malformed(Field::Required("check"), "a DrillCheck"));
+        }
+    };
+    let node = edge.node();
+    let state = node.main().state();
+    let read = format!("{} {}", body.check().as_str_name(), body.session);
+    edge.reads()
+        .record(&ask, &state, ReadRecord::new(read, 1))?;
+    let centre = node.centre().map(|centre| centre.name.to_string());
+    let statement = Statement {
+        cluster: node.cluster().to_string(),
+        node: node.id().0,
+        centre: centre.unwrap_or_default(),
+        session: body.session.clone(),
+        at: edge.now(&state),
+        finding,
+    };
+    let unwritable = |error: serde_json::Error| Refusal::Internal(error.to_string());
+    let text = serde_json::to_string(&statement).map_err(unwritable)?;
+    let signed = edge.keyring().attest(text);
+    let signed = signed.ok_or_else(|| Refusal::Internal("the signing key is missing".into()))?;
+    Ok(operator::AttestDrillResponse {
+        statement: serde_json::to_vec(&signed).map_err(unwritable)?,
+    })
+}
+
+fn unavailable(error: node::Error) -> Refusal {
+    Refusal::AuditUnavailable {
+        why: error.to_string(),
+    }
+}
+
+fn no_branch(state: &State) -> Refusal {
+    Refusal::Rejected {
+        rejection: Rejection::NoSuchSession,
+        clock: state.header().clock,
+    }
+}
+
+/// Does not need the main line's leader: the primary may be off.
+fn boundary(edge: &Edge, session: &SessionId) -> Result<Finding, Refusal> {
+    let node = edge.node();
+    let main = node.main();
+    let state = main.state();
+    let ordered = node.order_store().order(session).map(|order| order.plan());
+    let plan = ordered.as_ref().or_else(|| state.plan(session));
+    let plan = plan.ok_or_else(|| no_branch(&state))?;
+    let boundary = plan.boundary.ok_or_else(|| no_branch(&state))?;
+    let is_of_main = boundary.epoch == main.reference().epoch;
+    let applied = is_of_main.then(|| main.digests_at(boundary.at)).flatten();
+    let running = node
+        .branch()
+        .and_then(|branch| match branch.reference().line {
+            LineId::Branch {
+                session: of,
+                genesis,
+            } => (of == *session).then_some(genesis),
+            LineId::Main => None,
+        });
+    let finalised = finalised(plan).filter(|_| node.is_at(&plan.session.centre));
+    let branch = running.or(finalised.map(|evidence| evidence.genesis));
+    Ok(Finding::Boundary {
+        entry: boundary.at,
+        recorded: boundary.digest.map(|digest| digest.to_string()),
+        main: applied.map(|digests| digests.full.to_string()),
+        branch: branch.map(|digest| digest.to_string()),
+    })
+}
+
+fn finalised(plan: &Plan) -> Option<&domain::schedule::session::Evidence> {
+    plan.sealed.as_ref()?.evidence.as_ref()
+}
+
+/// The main line's digests at this entry, or at one that includes every acknowledged write.
+async fn applied(edge: &Edge, entry: Option<LogId>) -> Result<(LogId, Digests), Refusal> {
+    let main = edge.node().main();
+    let entry = match entry {
+        Some(entry) => entry,
+        None => {
+            main.read_state().await?;
+            let latest = *main.applied().borrow();
+            latest.unwrap_or_default()
+        }
+    };
+    main.wait_applied(entry.index, Instant::now() + APPLIED_WITHIN)
+        .await;
+    let digests = main.digests_at(entry).ok_or_else(|| Refusal::NotFound {
+        what: format!("digest of entry {entry} at this node: it is not applied yet, or too old"),
+    })?;
+    Ok((entry, digests))
+}
+
+async fn digests(edge: &Edge, entry: Option<LogId>) -> Result<Finding, Refusal> {
+    let (entry, digests) = applied(edge, entry).await?;
+    let centres = edge.node().centres();
+    let nodes = centres.all().flat_map(|centre| &centre.nodes);
+    Ok(Finding::Digests {
+        entry,
+        account: digests.account.to_string(),
+        full: digests.full.to_string(),
+        nodes: nodes.map(|node| node.id.0).collect(),
+    })
+}
+
+async fn replayed(edge: &Edge, entry: Option<LogId>) -> Result<Finding, Refusal> {
+    // Only an applied entry is known to be committed.
+    let (entry, _) = applied(edge, entry).await?;
+    let replay = replay::from_disk(&edge.node().main(), entry).await;
+    let replay = replay.map_err(unavailable)?;
+    Ok(Finding::Replay {
+        entry,
+        snapshot: replay.snapshot,
+        account: replay.digests.account.to_string(),
+    })
+}
+
+/// Reads the audit trail from the previous drill's boundary on. That drill covered the rest.
+async fn initiations(edge: &Edge, session: Option<&SessionId>) -> Result<Finding, Refusal> {
+    let state = edge.node().main().read_state().await?;
+    let opened_at = session.and_then(|id| Some(state.plan(id)?.opened_at));
+    let earlier = state
+        .plans()
+        .filter(|plan| opened_at.is_none_or(|own| plan.opened_at < own));
+    let previous = earlier.filter_map(|plan| Some(finalised(plan)?.audit_from));
+    let catalog = TrailCatalog::new(edge.node().audit());
+    let history = catalog.main_history().await.map_err(unavailable)?;
+    let end = state.header().audit.sequence;
+    let mut next = (previous.max().unwrap_or(0))
+        .max(history.start().sequence)
+        .max(end.saturating_sub(HISTORY_ROWS_MAX));
+    let mut check = InitiationCheck::default();
+    while next < end {
+        let rows = catalog.main_rows(&history, next, PAGE_ROWS).await;
+        let first = next;
+        for row in rows.map_err(unavailable)? {
+            if row.sequence == next && next < end {
+                check.add(&row);
+                next += 1;
+            }
+        }
+        if next == first {
+            let why = format!("this node lacks audit record {next} of the main line");
+            return Err(Refusal::AuditUnavailable { why });
+        }
+    }
+    Ok(Finding::Initiations(
+        off_runtime(move || check.finish(&state)).await?,
+    ))
+}
+
+/// Compares states too while this node has the closed branch, which is until the rollover.
+async fn discards(edge: &Edge, session: &SessionId) -> Result<Finding, Refusal> {
+    let node = edge.node();
+    let state = node.main().state();
+    let closed = super::branch_state(edge, session).filter(|branch| branch.header().ended);
+    let evidence = match (state.plan(session).and_then(finalised), node.branch()) {
+        (Some(evidence), _) => evidence.clone(),
+        (None, Some(branch)) if closed.is_some() => {
+            let evidence = node.audit().branch_evidence(&branch).await;
+            evidence.map_err(unavailable)?
+        }
+        (None, _) => {
+            let why = format!("this node has no closed branch of {session}");
+            return Err(Refusal::AuditUnavailable { why });
+        }
+    };
+    let genesis = match closed {
+        Some(_) => (node.branches().genesis(session).await).map_err(unavailable)?,
+        None => None,
+    };
+    let branch = node.branches().branch_reference(session, evidence.genesis);
+    let (mut next, end) = (evidence.audit_from, evidence.audit.sequence);
+    let mut check = DiscardCheck::default();
+    while next < end {
+        // Never empty, and without gaps.
+        let rows = node.audit().closed_branch_rows(&branch, next).await;
+        for row in rows.map_err(unavailable)? {
+            if row.sequence < end {
+                check.add(&row);
+            }
+            next += 1;
+        }
+    }
+    let compare = move || {
+        let genesis = genesis.as_ref().map(|(state, ..)| state);
+        check.finish(count(&evidence), genesis.zip(closed.as_deref()))
+    };
+    Ok(Finding::Discards(off_runtime(compare).await?))
+}
+
+/// Runs work that grows with the number of accounts, without delaying logins.
+async fn off_runtime<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Refusal> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.map_err(|error| Refusal::Internal(error.to_string()))
+}
