@@ -26,7 +26,7 @@ pub use context::Setting;
 pub use file::Drill;
 pub(crate) use operators::import_rows;
 pub use people::read_challenge;
-pub use proofs::Replayed;
+pub use proofs::{Replayed, live};
 pub use report::Report;
 pub use runner::{failure, play};
 pub use step::SETTLING_REASONS;

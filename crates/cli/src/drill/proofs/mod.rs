@@ -1,7 +1,9 @@
 //! The proofs of a drill: checks of the invariants against digests, evidence and audit records.
 
 mod branch_tokens;
+mod claims;
 mod introspect;
+pub mod live;
 mod replay;
 mod rpc_catalog;
 
@@ -108,8 +110,7 @@ impl<'a> Prover<'a> {
                 equal.insert(format!("node {node} branch at start"), genesis);
             }
         }
-        let claim = "each node starts the branch from the main line's state at the boundary";
-        let proof = Proof::from_values("I1", claim, equal);
+        let proof = claims::branch_starts_at_boundary(equal);
         // A wrong branch may never be confirmed, and the failed proof must reach the report.
         if proof.result == Verdict::Pass {
             self.wait_until_confirmed(session).await?;
@@ -150,10 +151,9 @@ impl<'a> Prover<'a> {
             full.insert(source, digests.full);
         }
         // Record both, even if the first fails.
-        let claim = "all nodes have the same full digest at one entry of the main line";
-        let full = self.record(Proof::from_values("nodes, full", claim, full));
-        let claim = "all nodes have the same account digest at one entry of the main line";
-        full.and(self.record(Proof::from_values("nodes, account", claim, account)))
+        let [full, account] = claims::nodes_agree(full, account);
+        let full = self.record(full);
+        full.and(self.record(account))
     }
 
     /// I4, with the log of one node from each centre.
@@ -178,9 +178,8 @@ impl<'a> Prover<'a> {
                 );
             }
         }
-        let claim =
-            "replaying the exported log in a separate process gives every node's account digest";
-        self.record(Proof::from_values("I4", claim, equal))
+        let replay = "the exported log in a separate process";
+        self.record(claims::replay_agrees(replay, equal))
     }
 
     /// I5.

@@ -1,6 +1,8 @@
-//! `drill`: runs and validates drill files, and verifies their reports.
+//! `drill`: runs live drills and drill files, lists past drills, and verifies their evidence.
 
 pub mod args;
+pub(crate) mod list;
+mod live;
 
 use std::path::Path;
 
@@ -16,6 +18,8 @@ use crate::render::Output;
 /// The failure, with its exit code.
 pub async fn run(flags: &Flags, output: Output) -> Result<(), Failure> {
     match flags {
+        Flags::Start(flags) => Box::pin(live::run(flags, output)).await,
+        Flags::List(flags) => list::run(flags, output).await,
         Flags::Run(flags) => play(flags, output).await,
         Flags::Check(flags) => check(flags, output),
         Flags::Verify(flags) => verify(flags, output),

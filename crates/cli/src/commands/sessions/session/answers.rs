@@ -17,7 +17,7 @@ pub(super) struct DecisionFlags<'f> {
 }
 
 /// The items as a table.
-pub(super) fn listed(items: &[MustRepeat]) -> String {
+pub(crate) fn listed(items: &[MustRepeat]) -> String {
     let mut table = Table::new(&["ITEM", "KIND", "ACCOUNT", "AT", "BY", "REASON"]);
     for item in items {
         let row = item.change.as_ref().map(change).unwrap_or_default();

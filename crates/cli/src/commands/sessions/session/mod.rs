@@ -17,10 +17,10 @@ use crate::render::refusal::malformed;
 use crate::render::wire;
 use crate::render::{Output, Table};
 
-mod answers;
+pub(super) mod answers;
 pub mod args;
 mod holds;
-mod report;
+pub(super) mod report;
 mod rollover;
 mod show;
 mod unplanned;

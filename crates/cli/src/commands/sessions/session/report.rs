@@ -1,5 +1,7 @@
 //! `session report`: prints a session's finalised evidence.
 
+use std::path::Path;
+
 use proto::operator::v1::{Change, Evidence, GetEvidenceRequest, PlanStage, Session};
 use serde_json::json;
 
@@ -15,29 +17,45 @@ use crate::render::{Output, Table};
 pub(super) async fn run(flags: &Report, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let evidence = fetch_evidence(&node, &flags.session).await?;
-    let document = document(&flags.session, &evidence);
-    let text = text(&flags.session, &evidence);
     if let Some(folder) = &flags.dir {
-        std::fs::create_dir_all(folder).map_err(|error| file_failure("make", folder, &error))?;
-        let json = serde_json::to_string_pretty(&document)
-            .map_err(|error| Failure::internal(format!("cannot write JSON: {error}")))?;
-        for (name, content) in [("report.json", &json), ("report.md", &text)] {
-            let path = folder.join(name);
-            std::fs::write(&path, content).map_err(|error| file_failure("write", &path, &error))?;
-        }
+        write_files(folder, &flags.session, &evidence)?;
     }
-    output.data(&document, || text)?;
+    let document = document(&flags.session, &evidence);
+    output.data(&document, || text(&flags.session, &evidence))?;
+    require_complete(&flags.session, &evidence)
+}
+
+/// Writes `report.json` and `report.md`.
+pub(crate) fn write_files(
+    folder: &Path,
+    session: &str,
+    evidence: &Evidence,
+) -> Result<(), Failure> {
+    std::fs::create_dir_all(folder).map_err(|error| file_failure("make", folder, &error))?;
+    let json = serde_json::to_string_pretty(&document(session, evidence))
+        .map_err(|error| Failure::internal(format!("cannot write JSON: {error}")))?;
+    for (name, content) in [
+        ("report.json", json),
+        ("report.md", text(session, evidence)),
+    ] {
+        let path = folder.join(name);
+        std::fs::write(&path, content).map_err(|error| file_failure("write", &path, &error))?;
+    }
+    Ok(())
+}
+
+/// Fails with exit code 6 if the session's evidence or some of its changes are lost.
+pub(crate) fn require_complete(session: &str, evidence: &Evidence) -> Result<(), Failure> {
     let stage = evidence.session.as_ref().map(Session::stage);
     if stage == Some(PlanStage::Abandoned) && !evidence.not_available.is_empty() {
-        let what = format!("{}: {}", flags.session, evidence.not_available);
+        let what = format!("{session}: {}", evidence.not_available);
         return Err(Failure::new(Exit::Loss, what));
     }
     let opened = evidence.session.as_ref();
     if unplanned::is_lossy(opened.and_then(|session| session.unplanned.as_ref())) {
         let what = format!(
-            "{}: the session used {} changes that are not on the main line and are lost; \
+            "{session}: the session used {} changes that are not on the main line and are lost; \
                      the report lists them",
-            flags.session,
             evidence.lost.len()
         );
         return Err(Failure::new(Exit::Loss, what));
@@ -46,7 +64,7 @@ pub(super) async fn run(flags: &Report, output: Output) -> Result<(), Failure> {
 }
 
 /// The evidence with all pages of what was forgotten.
-async fn fetch_evidence(node: &Operator, session: &str) -> Result<Evidence, Failure> {
+pub(crate) async fn fetch_evidence(node: &Operator, session: &str) -> Result<Evidence, Failure> {
     let mut message = GetEvidenceRequest {
         session: session.to_owned(),
         ..GetEvidenceRequest::default()

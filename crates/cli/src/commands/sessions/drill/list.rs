@@ -1,0 +1,49 @@
+//! `drill list`: the drills that the cluster has recorded, and their verdicts.
+
+use proto::operator::v1::{ListDrillsRequest, ListDrillsResponse};
+use serde_json::json;
+
+use super::args::List;
+use crate::drill::report::Verdict;
+use crate::exit::Failure;
+use crate::operator::{Operator, told};
+use crate::render::{Output, Table, wire};
+
+/// Reads every recorded drill, and the policy's targets. One page holds all that are kept.
+pub(crate) async fn recorded(node: &Operator) -> Result<ListDrillsResponse, Failure> {
+    let message = ListDrillsRequest {
+        page_size: 500,
+        page_token: String::new(),
+    };
+    let request = node.request(message, None);
+    told(node.session().list_drills(request).await)
+}
+
+pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
+    let node = Operator::connect(&flags.connection).await?;
+    let mut documents = Vec::new();
+    let columns = [
+        "ENDED", "KIND", "SESSION", "VERDICT", "BY", "BUNDLE", "DETAIL",
+    ];
+    let mut table = Table::new(&columns);
+    for drill in recorded(&node).await?.drills {
+        let result = drill.result.unwrap_or_default();
+        let ended = wire::local(drill.end_time.as_ref());
+        let verdict = Verdict::of(result.passed).word();
+        let session = Some(result.session.as_str()).filter(|id| !id.is_empty());
+        documents.push(json!({
+            "ended": ended, "kind": result.kind, "session": session, "verdict": verdict,
+            "by": drill.actor, "bundle_digest": result.bundle_digest, "detail": result.detail,
+        }));
+        table.row([
+            ended.as_str(),
+            &result.kind,
+            session.unwrap_or("-"),
+            verdict,
+            &drill.actor,
+            result.bundle_digest.get(..12).unwrap_or_default(),
+            &result.detail,
+        ]);
+    }
+    output.list(&documents, || table)
+}
