@@ -2,14 +2,13 @@
 //! grant, against six processes of the built binary. Each is run again once it is done, and stops
 //! at the first doubt.
 
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
 use crate::cluster::{Cluster, PRIMARY, Running, TIDEMARK, repository, said, tidemark, until};
-use crate::exit::{ALREADY, PRE_CHECK, REFUSED, UNKNOWN};
+use crate::exit::{ALREADY, PRE_CHECK, REFUSED};
 
-const S2: &str = "S2-2023-06-10";
+pub(crate) const S2: &str = "S2-2023-06-10";
 
 /// A script of the folder, as a timer would start it.
 fn script(cluster: &Cluster, name: &str, arguments: &[&str]) -> Command {
@@ -37,7 +36,7 @@ fn expect(cluster: &Cluster, name: &str, arguments: &[&str], code: i32, words: &
 }
 
 /// Issues and registers the script's certificate.
-fn registered(cluster: &Cluster) {
+pub(crate) fn registered(cluster: &Cluster) {
     let folder = cluster.path("");
     let folder = folder.to_str().unwrap();
     let (code, told) = said(&tidemark(&[
@@ -57,7 +56,7 @@ fn registered(cluster: &Cluster) {
 }
 
 /// Grants it acts, as often as they are, until a time.
-fn granted(cluster: &Cluster, acts: &[&str], until: &str) {
+pub(crate) fn granted(cluster: &Cluster, acts: &[&str], until: &str) {
     let mut grant = vec!["script", "grant", "saturday", S2, "--reason", "the drill"];
     for act in acts {
         grant.extend(["--act", act]);
@@ -68,7 +67,7 @@ fn granted(cluster: &Cluster, acts: &[&str], until: &str) {
     }
 }
 
-fn grants(cluster: &Cluster) -> String {
+pub(crate) fn grants(cluster: &Cluster) -> String {
     cluster.expect(&["script", "list"], 0, &[])
 }
 
@@ -108,14 +107,20 @@ fn a_planned_drill_is_run_by_a_script_goes_on_where_it_was_stopped_and_is_done_o
     let cluster = evening();
     clock(&cluster, "20:01");
     // Nobody granted it: the first doubt, and nothing is changed.
-    let refused = ["NOT_GRANTED", "STOPPED, exit code 4"];
+    let refused = ["NOT_GRANTED"];
     expect(&cluster, "planned-drill", &[S2], REFUSED, &refused);
-    expect(&cluster, "planned-drill", &["S9"], PRE_CHECK, &["STOPPED"]);
+    expect(
+        &cluster,
+        "planned-drill",
+        &["S9"],
+        PRE_CHECK,
+        &["no session S9"],
+    );
     stage(&cluster, "planned");
     granted(&cluster, &["open", "rollover"], "2023-06-11 02:00");
 
     let mut first = Running::start(script(&cluster, "planned-drill", &[S2]));
-    first.until(&format!("planned-drill: {S2} is open"));
+    first.until(&format!("{S2} is open"));
     // Two at once are in each other's way.
     let busy = ["another run", "nothing was changed"];
     expect(&cluster, "planned-drill", &[S2], PRE_CHECK, &busy);
@@ -123,7 +128,7 @@ fn a_planned_drill_is_run_by_a_script_goes_on_where_it_was_stopped_and_is_done_o
     assert!(grants(&cluster).contains("1 of 2"));
 
     let mut second = Running::start(script(&cluster, "planned-drill", &[S2]));
-    second.until(&format!("planned-drill: {S2} is open"));
+    second.until(&format!("{S2} is open"));
     clock(&cluster, "22:01");
     clock(&cluster, "23:01");
     let (code, told) = second.end();
@@ -136,6 +141,8 @@ fn a_planned_drill_is_run_by_a_script_goes_on_where_it_was_stopped_and_is_done_o
     let again = ["is rolled over already; nothing was changed"];
     expect(&cluster, "planned-drill", &[S2], ALREADY, &again);
     assert!(report(&cluster).exists());
+    let listed = cluster.expect(&["drill", "list"], 0, &["planned", S2, "script/saturday"]);
+    assert_eq!(listed.matches("PASS").count(), 1, "{listed}");
     assert!(grants(&cluster).contains("2 of 2"));
 }
 
@@ -149,7 +156,7 @@ fn r41_a_drill_with_the_primary_off_is_run_by_a_script_to_its_rollover() {
         "2023-06-11 02:00",
     );
     // The primary is on: the first doubt, and nothing is changed.
-    let answers = ["PRIMARY_ANSWERS", "STOPPED, exit code 3"];
+    let answers = ["PRIMARY_ANSWERS"];
     expect(&cluster, "drill-primary-off", &[S2], PRE_CHECK, &answers);
     stage(&cluster, "planned");
     assert!(grants(&cluster).contains("0 of 2"));
@@ -161,7 +168,7 @@ fn r41_a_drill_with_the_primary_off_is_run_by_a_script_to_its_rollover() {
     let mut run = None;
     until("the primary is heard no more", || {
         let mut started = Running::start(script(&cluster, "drill-primary-off", &[S2]));
-        let opened = started.until_one(&["is opening", "is open", "STOPPED"]) != "STOPPED";
+        let opened = started.until_one(&["is opening", "is open", "tidemark: "]) != "tidemark: ";
         run = opened.then_some(started);
         opened
     });
@@ -206,7 +213,7 @@ fn the_primary_moves_there_and_back_by_a_script_that_stops_at_a_failed_check() {
     let dry = ["centre", "switchover", "--to", "west", "--dry-run"];
     cluster.kill(&[4, 5]);
     until("a check fails", || cluster.operator(&dry).0 == PRE_CHECK);
-    let failed = [" ERROR  ", "a check failed", "STOPPED, exit code 3"];
+    let failed = ["a check failed", "was not started"];
     there(&cluster, PRE_CHECK, &failed);
     assert!(grants(&cluster).contains("0 of 1"));
     primary(&cluster, "east");
@@ -214,7 +221,11 @@ fn the_primary_moves_there_and_back_by_a_script_that_stops_at_a_failed_check() {
     until("all checks hold", || cluster.operator(&dry).0 == 0);
 
     // The grant is for one way: it stops there, and goes on from there once there is another.
-    let one_way = ["west is the primary", "RUNS_USED", "to-east failed"];
+    let one_way = [
+        "west is the primary",
+        "RUNS_USED",
+        "switchover to east failed",
+    ];
     there(&cluster, REFUSED, &one_way);
     primary(&cluster, "west");
     granted(&cluster, &["switchover"], "2023-06-11 03:00");
@@ -222,71 +233,63 @@ fn the_primary_moves_there_and_back_by_a_script_that_stops_at_a_failed_check() {
     primary(&cluster, "east");
 
     there(&cluster, ALREADY, &["both switchovers are already done"]);
-    let anew = ["RUNS_USED", "STOPPED, exit code 4"];
+    let anew = ["RUNS_USED"];
     let other = ["west", "another"];
     expect(&cluster, "failover-and-return", &other, REFUSED, &anew);
     primary(&cluster, "east");
 }
 
-/// A program that loses what it is told to lose of the orders to move the primary to the west and
-/// notes the request id of each, says that the cluster needs attention as often as it is told to, and
-/// is `tidemark` otherwise.
-fn lossy(cluster: &Cluster) -> PathBuf {
-    let path = cluster.path("lossy");
-    let text = format!(
-        "#!/bin/sh\n\
-         if [ \"$*\" = status ] && [ -s \"$0.unwell\" ]; then sed -i 1d \"$0.unwell\"; exit 6; fi\n\
-         case \"$*\" in *'--to west'*--request-id*) ;; *) exec {TIDEMARK} \"$@\" ;; esac\n\
-         for id; do :; done\n\
-         echo \"$id\" >>\"$0.ids\"\n\
-         lost=$(head -n 1 \"$0.losses\")\n\
-         sed -i 1d \"$0.losses\"\n\
-         case $lost in\n\
-         order) exit 5 ;;\n\
-         leader) exit 3 ;;\n\
-         answer) {TIDEMARK} \"$@\" >/dev/null 2>&1; exit 5 ;;\n\
-         esac\n\
-         exec {TIDEMARK} \"$@\"\n"
-    );
-    std::fs::write(&path, text).unwrap();
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700)).unwrap();
-    path
+#[test]
+fn a_script_killed_with_a_switchover_under_way_uses_one_run_of_its_grant() {
+    let cluster = evening();
+    granted(&cluster, &["switchover"], "2023-06-11 02:00");
+    let dry = ["centre", "switchover", "--to", "west", "--dry-run"];
+    until("all checks hold", || cluster.operator(&dry).0 == 0);
+    let journal = || std::fs::read_to_string(cluster.path("moved/journal.json"));
+
+    let first = Running::start(script(&cluster, "failover-and-return", &["west", "moved"]));
+    until("the request id is saved", || journal().is_ok());
+    drop(first);
+    // Only the way back is refused, whether or not the first request arrived.
+    there(&cluster, REFUSED, &["switchover to east failed"]);
+    primary(&cluster, "west");
+    let audit = cluster.expect(&["audit", "list", "--output", "json"], 0, &[]);
+    assert_eq!(audit.matches("SwitchDone").count(), 1, "{audit}");
 }
 
 #[test]
-fn an_unknown_outcome_is_never_guessed_and_repeated_under_one_request_id() {
+fn a_must_repeat_item_stops_the_script_until_an_operator_decides_it() {
     let cluster = evening();
-    granted(&cluster, &["switchover"], "2023-06-11 02:00");
-    let program = lossy(&cluster);
-    let lose = |losses: &str| std::fs::write(cluster.path("lossy.losses"), losses).unwrap();
-    let run = || {
-        let mut command = script(&cluster, "failover-and-return", &["west", "moved"]);
-        command.env("TIDEMARK_BIN", &program);
-        Running::start(command).end()
-    };
-    let dry = ["centre", "switchover", "--to", "west", "--dry-run"];
-    until("all checks hold", || cluster.operator(&dry).0 == 0);
+    clock(&cluster, "20:01");
+    granted(&cluster, &["open", "rollover"], "2023-06-11 02:00");
+    let mut run = Running::start(script(&cluster, "planned-drill", &[S2]));
+    run.until(&format!("{S2} is open"));
+    clock(&cluster, "22:01");
+    let suspend = ["account", "suspend", "C00001U1", "--reason", "card stolen"];
+    until("the branch suspends", || cluster.operator(&suspend).0 == 0);
+    clock(&cluster, "23:01");
+    let (code, told) = run.end();
+    assert_eq!(code, PRE_CHECK, "{told}");
+    let row = told.lines().find(|row| row.contains("C00001U1")).unwrap();
+    let item = row.split_whitespace().next().unwrap();
+    expect(
+        &cluster,
+        "planned-drill",
+        &[S2],
+        PRE_CHECK,
+        &["must decide"],
+    );
+    stage(&cluster, "closed");
+    assert!(!cluster.expect(&["drill", "list"], 0, &[]).contains(S2));
 
-    // Nobody knows of the first, and what refuses the repeats tells nothing of it.
-    lose("order\nleader\nleader\n");
-    let (code, told) = run();
-    assert_eq!(code, UNKNOWN, "{told}");
-    assert!(told.contains("retrying with the same request id"), "{told}");
-    assert!(told.contains("STOPPED, exit code 5"), "{told}");
-    primary(&cluster, "east");
-    // It is carried out, and the answer is lost: the repeat is told what was done, and is no other
-    // run. The way back is not granted.
-    lose("answer\n");
-    // What the move leaves behind for a moment does not end the script either.
-    std::fs::write(cluster.path("lossy.unwell"), "\n".repeat(9)).unwrap();
-    let (code, told) = run();
-    assert_eq!(code, REFUSED, "{told}");
-    assert!(told.contains("outcome unknown (try 1 of 3)"), "{told}");
-    assert!(told.contains("to-east failed"), "{told}");
-    primary(&cluster, "west");
-    assert!(grants(&cluster).contains("1 of 1"));
-    let ids = std::fs::read_to_string(cluster.path("lossy.ids")).unwrap();
-    let ids: Vec<&str> = ids.lines().collect();
-    assert_eq!(ids.len(), 5, "{ids:?}");
-    assert!(ids.iter().all(|id| *id == ids[0]), "{ids:?}");
+    let rollover = ["session", "rollover", S2, "--confirm", S2, "--repeat", item];
+    cluster.expect(&rollover, 0, &[]);
+    expect(
+        &cluster,
+        "planned-drill",
+        &[S2],
+        ALREADY,
+        &["PASS  Planned"],
+    );
+    cluster.expect(&["drill", "list"], 0, &[S2, "PASS"]);
 }

@@ -1,0 +1,162 @@
+//! Each proof of a live drill fails when its fault is planted in the nodes, and holds otherwise.
+
+use std::path::Path;
+
+use serde_json::Value;
+use tests::cast::{CARD, CARD_S2, LAU, WONG};
+use tests::cluster::{WEST, until};
+
+use super::{claims, report, start};
+use crate::cluster::{Cluster, Running, repository, said, tidemark};
+use crate::drills::{S2, granted, registered};
+use crate::exit::{ALREADY, DONE, LOSS, MISMATCH};
+use crate::outside::Outside;
+
+const PROOFS: [&str; 6] = ["I1", "I3", "nodes, full", "nodes, account", "I4", "I5"];
+
+/// Drills one node in each centre, with a fault planted in some. One person sets up 2FA before the
+/// boundary, and another changes a password on the branch.
+fn drill(fault: &str, faulty: &[u64], flags: &[&str]) -> (Cluster, i32, String) {
+    let timetable = repository("deploy/demo/timetable.toml");
+    let found = || Cluster::found_as(&timetable, &["--nodes", "1"]);
+    let mut cluster = Cluster::start_of(&[1, 2], found);
+    cluster.kill(faulty);
+    cluster.spawn_in(faulty, &[("TIDEMARK_PLANTED_FAULT", Path::new(fault))]);
+    assert!(cluster.ready());
+    let outside = Outside::of(&cluster);
+    let people = &outside.cluster;
+    registered(&cluster);
+    granted(&cluster, &["open", "rollover"], "2023-06-11 02:00");
+    outside.runtime.block_on(async {
+        people.serves_at("2023-06-10 18:00").await;
+        people.sets_up_app(&WONG).await;
+        people.shut_at("2023-06-10 20:01").await;
+    });
+    cluster.relies_on_the_other();
+    // Without a session, it takes the one that is granted.
+    let arguments = [&["--junit", "junit.xml"], flags].concat();
+    let mut run = Running::start(start(&cluster, &arguments));
+    let is_open = format!("{S2} is open");
+    if run.until_one(&[&is_open, "tidemark: "]) == is_open {
+        outside.runtime.block_on(async {
+            people.send_to(WEST);
+            people.serves_at("2023-06-10 22:00").await;
+            let token = people.with_card(&LAU).await;
+            let changed = people.change_password(&token, CARD, CARD_S2).await;
+            changed.unwrap();
+            people.at("2023-06-10 23:01").await;
+        });
+    }
+    let (code, told) = run.end();
+    (cluster, code, told)
+}
+
+/// Asserts that exactly these proofs fail, and that the failure is reported everywhere and stays.
+fn assert_fails(fault: &str, faulty: &[u64], expected: &[&str]) {
+    let (cluster, code, told) = drill(fault, faulty, &[]);
+    assert_eq!(code, MISMATCH, "{told}");
+    let report = report(&cluster.path(S2));
+    let mut failed = claims(&report, "FAIL");
+    failed.retain(|id| PROOFS.contains(id));
+    assert_eq!(failed, expected, "{told}");
+    let junit = std::fs::read_to_string(cluster.path("junit.xml")).unwrap();
+    assert!(junit.contains("<failure"), "{junit}");
+    cluster.expect(&["drill", "list"], DONE, &[S2, "FAIL"]);
+    let (again, told) = Running::start(start(&cluster, &[S2])).end();
+    assert_eq!(again, MISMATCH, "{told}");
+}
+
+#[test]
+fn every_proof_holds_without_a_fault_and_doctor_counts_the_drill() {
+    let (cluster, code, told) = drill("", &[], &[]);
+    assert_eq!(code, DONE, "{told}");
+    let report = report(&cluster.path(S2));
+    let passed = claims(&report, "PASS");
+    assert!(PROOFS.iter().all(|id| passed.contains(id)), "{told}");
+    for found in ["1 set-ups", "1 changes, 1 changed accounts"] {
+        assert!(report.to_string().contains(found), "{found}: {report}");
+    }
+    let again = start(&cluster, &[S2, "--output", "json"]).output().unwrap();
+    assert_eq!(again.status.code(), Some(ALREADY));
+    let printed: Value = serde_json::from_slice(&again.stdout).unwrap();
+    assert_eq!(printed, report);
+
+    let policy = cluster.path("policy.toml");
+    let shown = tidemark(&["policy", "show", "--profile", &cluster.profile()]);
+    let shown = String::from_utf8(shown.stdout).unwrap();
+    std::fs::write(&policy, format!("drill_interval_ms = 3600000\n{shown}")).unwrap();
+    for who in ["alice", "bob"] {
+        let set = ["policy", "set", policy.to_str().unwrap(), "--as", who];
+        cluster.expect(&set, DONE, &[]);
+    }
+    let check = || {
+        let told = cluster.operator(&["doctor"]).1;
+        let row = told.lines().find(|row| row.contains("last passed drill"));
+        row.unwrap_or_else(|| panic!("{told}")).to_owned()
+    };
+    assert!(check().starts_with("OK"));
+    cluster.carry_out(&["at = \"2023-06-11 01:00\"\ndo.nodes-agree = {}"]);
+    assert!(check().starts_with("WARNING"));
+}
+
+#[test]
+fn a_target_that_was_not_measured_is_missed() {
+    let (cluster, code, told) = drill("", &[], &["--rto", "1m"]);
+    assert_eq!(code, LOSS, "{told}");
+    assert_eq!(claims(&report(&cluster.path(S2)), "FAIL"), ["rto"]);
+}
+
+#[test]
+fn an_altered_genesis_fails_i1() {
+    assert_fails("AlteredGenesis", &[2], &["I1"]);
+}
+
+#[test]
+fn a_rollover_that_loses_initiations_fails_i3() {
+    assert_fails("RolloverLosesInitiations", &[1, 2], &["I3"]);
+}
+
+#[test]
+fn a_change_on_one_node_fails_the_agreement() {
+    let failed = ["nodes, full", "nodes, account", "I4"];
+    assert_fails("UnloggedRolloverChange", &[2], &failed);
+}
+
+#[test]
+fn the_same_unlogged_change_on_every_node_fails_i4() {
+    assert_fails("UnloggedRolloverChange", &[1, 2], &["I4"]);
+}
+
+#[test]
+fn an_unlisted_password_change_fails_i5() {
+    assert_fails("UnlistedPasswordChange", &[1, 2], &["I5"]);
+}
+
+/// The nodes run in this process, which can make them purge their logs.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_proofs_hold_after_every_node_has_purged_its_log() {
+    let cluster = Box::pin(tests::Cluster::start()).await;
+    cluster.serves_at("2023-06-10 18:00").await;
+    cluster.sets_up_app(&WONG).await;
+    let boundary = cluster.session_2().await.log_id.unwrap().index;
+    cluster.closed().await;
+    for id in cluster.running() {
+        let main = cluster.node(id).lines().main();
+        until("the boundary is purged", async || {
+            main.trigger_snapshot().await.unwrap();
+            main.trigger_purge(u64::MAX).await.unwrap();
+            (main.purged_index() >= Some(boundary)).then_some(())
+        })
+        .await;
+    }
+    let (profile, folder) = (cluster.profile_path(), cluster.folder().join("drill"));
+    let (profile, dir) = (profile.to_str().unwrap(), folder.to_str().unwrap());
+    let arguments = ["drill", "start", S2, "--profile", profile, "--dir", dir];
+    let (code, told) = tokio::task::block_in_place(|| said(&tidemark(&arguments)));
+    assert_eq!(code, DONE, "{told}");
+    let report = report(&folder).to_string();
+    assert!(report.contains("from snapshot"), "{report}");
+    assert!(!report.contains("from the first entry"), "{report}");
+    assert!(report.contains("1 set-ups"), "{report}");
+    cluster.end().await;
+}

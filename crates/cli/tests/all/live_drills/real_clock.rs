@@ -1,0 +1,226 @@
+//! Three drills in a row, one of each kind, on six processes and the real clock. Other clients keep
+//! working, and the runner and a node are killed in each phase.
+
+#![allow(clippy::print_stdout, reason = "it prints what it measured")]
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use domain::UnixMs;
+use tests::Recorder;
+use tests::cast::{CHAN, LAU};
+use tests::cluster::{EAST, WEST};
+
+use super::{claims, report, start};
+use crate::cluster::{ALL, Cluster, PRIMARY, Running, TIDEMARK, free_ports, said, tidemark};
+use crate::drills::{grants, registered};
+use crate::exit::{DONE, LOSS, PRE_CHECK, UNKNOWN};
+use crate::outside::Outside;
+
+const MINUTE_MS: u64 = 60_000;
+/// How long one phase may take. It can include two waits for the next authenticator code.
+const PHASE_MAX: Duration = Duration::from_secs(150);
+/// The whole test fits into this many minutes.
+const TEST_MINUTES: u64 = 20;
+
+/// The cluster's local day and time of day, this many minutes from now.
+fn local(minutes: u64) -> (String, String) {
+    let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap();
+    let text = UnixMs(now).plus(minutes * MINUTE_MS).to_string();
+    (text[..10].to_owned(), text[11..16].to_owned())
+}
+
+/// A timetable with one session, which has just opened.
+fn timetable(folder: &Path, id: &str, centre: &str) -> String {
+    let ((day, opens), (_, closes)) = (local(0), local(TEST_MINUTES / 2));
+    let text = format!(
+        "[[day]]\ndate = {day}\n[[day.session]]\nid = \"{id}\"\ncentre = \"{centre}\"\n\
+         opens = \"{opens}\"\ncloses = \"{closes}\"\npurpose = \"drill\"\nsource = \"test\"\n"
+    );
+    let path = folder.join("timetable.toml");
+    std::fs::write(&path, text).unwrap();
+    path.to_str().unwrap().to_owned()
+}
+
+fn found() -> Cluster {
+    let cluster = Cluster::empty(Path::new(TIDEMARK));
+    let (dir, port) = (cluster.parent().join("cluster"), free_ports().to_string());
+    let timetable = timetable(cluster.parent(), "day", EAST);
+    let init = ["init", "--dir", dir.to_str().unwrap(), "--port", &port];
+    let (code, told) = said(&tidemark(
+        &[&init[..], &["--timetable", &timetable]].concat(),
+    ));
+    assert_eq!(code, DONE, "{told}");
+    cluster
+}
+
+/// Runs an operator's command. Nodes were killed a moment ago, so replication may be degraded.
+fn operate(cluster: &Cluster, arguments: &[&str]) {
+    let (code, told) = cluster.operator(arguments);
+    assert!([DONE, LOSS].contains(&code), "{arguments:?}\n{told}");
+}
+
+fn grant(cluster: &Cluster, session: &str, acts: &[&str], runs: &str) {
+    let [from, until] = [local(0), local(TEST_MINUTES)].map(|(day, time)| format!("{day} {time}"));
+    let mut grant = vec!["script", "grant", "saturday", session, "--runs", runs];
+    grant.extend(["--from", &from, "--until", &until, "--reason", "a drill"]);
+    for act in acts.iter().chain(&["canary"]) {
+        grant.extend(["--act", act]);
+    }
+    for who in ["alice", "bob"] {
+        operate(cluster, &[&grant[..], &["--as", who]].concat());
+    }
+}
+
+fn schedule(cluster: &Cluster, session: &str, open: &str) {
+    let file = timetable(cluster.parent(), session, WEST);
+    operate(cluster, &["calendar", "set", &file, "--reason", "a drill"]);
+    grant(cluster, session, &[open, "close", "rollover"], "3");
+}
+
+/// A drill that is run again whenever it stops, as a timer would.
+struct Drill {
+    folder: &'static str,
+    arguments: Vec<&'static str>,
+    running: Option<Running>,
+}
+
+impl Drill {
+    fn new(folder: &'static str, flags: &[&'static str]) -> Self {
+        let common = [folder, "--require-canary", "--ok-if-done", "--rpo", "0s"];
+        Self {
+            folder,
+            arguments: [&common[..], &["--rto", "3m"], flags].concat(),
+            running: None,
+        }
+    }
+
+    /// Runs until the journal or the output has this text.
+    fn run_until(&mut self, cluster: &Cluster, text: &str) {
+        let (began, journal) = (
+            Instant::now(),
+            cluster.path(self.folder).join("journal.json"),
+        );
+        let mut last = String::new();
+        loop {
+            assert!(began.elapsed() < PHASE_MAX, "no \"{text}\":\n{last}");
+            let spawn = || Running::start(start(cluster, &self.arguments));
+            let run = self.running.get_or_insert_with(spawn);
+            let saved = std::fs::read_to_string(&journal).unwrap_or_default();
+            if saved.contains(text) || run.has_told(text) {
+                println!("{}: {text} after {:?}", self.folder, began.elapsed());
+                return;
+            }
+            if run.has_told("tidemark: ") {
+                let (code, told) = self.running.take().unwrap().end();
+                println!("{told}");
+                // A node that is starting fails the pre-checks, or degrades replication.
+                assert!([PRE_CHECK, UNKNOWN, LOSS].contains(&code), "{told}");
+                last = told;
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Kills the runner and a node once the drill has got this far.
+    fn kill_after(&mut self, cluster: &mut Cluster, text: &str, node: u64) {
+        self.run_until(cluster, text);
+        self.running = None;
+        cluster.kill_and_start(&[node]);
+    }
+
+    /// Runs to the end, and verifies the bundle offline.
+    fn finish(mut self, cluster: &Cluster, proofs: &[&str]) {
+        self.run_until(cluster, "\"finished\": true");
+        let (code, told) = self.running.take().unwrap().end();
+        println!("{told}");
+        let folder = cluster.path(self.folder);
+        let report = report(&folder);
+        assert_eq!(claims(&report, "FAIL"), [""; 0], "{report}");
+        assert!([DONE, LOSS].contains(&code), "{told}");
+        let passed = claims(&report, "PASS");
+        for id in proofs
+            .iter()
+            .chain(&["I3", "nodes, full", "I4", "rto", "rpo"])
+        {
+            assert!(passed.contains(id), "{id}: {passed:?}");
+        }
+        let bundle = folder.join("evidence/evidence.tmk");
+        let (bundle, key) = (bundle.to_str().unwrap(), report["key"].as_str().unwrap());
+        let (code, told) = said(&tidemark(&["drill", "verify", bundle, "--key", key]));
+        assert_eq!(code, DONE, "{told}");
+        assert!(!folder.join("canary-secrets.json").exists());
+    }
+}
+
+#[test]
+fn three_drills_pass_in_a_row_while_clients_work_and_processes_are_killed() {
+    const OF_SESSION: [&str; 5] = [
+        "I1",
+        "I5",
+        "canary-old-password",
+        "canary-new-password",
+        "canary-branch-token",
+    ];
+    // The sessions of this test do not span midnight.
+    while local(0).0 != local(TEST_MINUTES).0 {
+        std::thread::sleep(Duration::from_secs(10));
+    }
+    let mut cluster = Cluster::start_of(&ALL, found);
+    let outside = Outside::of(&cluster);
+    registered(&cluster);
+    for who in ["alice", "bob"] {
+        operate(
+            &cluster,
+            &["canary", "enable", "--reason", "drills", "--as", who],
+        );
+    }
+    let clients = outside.runtime.block_on(async {
+        let doors = [EAST, WEST].map(|centre| outside.cluster.front_at(centre));
+        let clients = Recorder::start(&outside.cluster).await;
+        let mut clients = clients.pausing(Duration::from_millis(500));
+        clients.logs_in(&CHAN, doors.concat());
+        clients.changes_password(&LAU, doors.concat());
+        clients
+    });
+    outside.are_served(&clients, EAST);
+
+    grant(&cluster, "day", &["switchover"], "2");
+    let mut drill = Drill::new("moved", &["--kind", "failover-and-return", "--to", WEST]);
+    drill.kill_after(&mut cluster, "Set up the canary", 2);
+    drill.kill_after(&mut cluster, "Switch over to west", 4);
+    drill.kill_after(&mut cluster, "Switch over to east", 1);
+    drill.kill_after(&mut cluster, "Prove that every initiation", 6);
+    drill.finish(&cluster, &["canary-login-west", "canary-login-east"]);
+    outside.are_served(&clients, EAST);
+    operate(&cluster, &["session", "close", "day", "--confirm", "day"]);
+
+    schedule(&cluster, "planned", "open");
+    let mut drill = Drill::new("planned", &["--close-after", "5s"]);
+    drill.kill_after(&mut cluster, "Set up the canary", 3);
+    drill.kill_after(&mut cluster, "Open the session", 4);
+    drill.kill_after(&mut cluster, "Log in on the branch", 5);
+    outside.are_served(&clients, WEST);
+    drill.kill_after(&mut cluster, "Close the session", 1);
+    drill.kill_after(&mut cluster, "Roll over", 2);
+    drill.kill_after(&mut cluster, "Try the canary", 6);
+    drill.finish(&cluster, &OF_SESSION);
+
+    schedule(&cluster, "off", "open-unplanned");
+    let flags = ["--kind", "primary-off", "--wait-for-off", "2m"];
+    let mut drill = Drill::new("off", &[&flags[..], &["--close-after", "5s"]].concat());
+    drill.run_until(&cluster, "switch the primary off now");
+    cluster.kill(&PRIMARY);
+    drill.kill_after(&mut cluster, "Open the session", 6);
+    drill.kill_after(&mut cluster, "Log in on the branch", 4);
+    outside.are_served(&clients, WEST);
+    drill.kill_after(&mut cluster, "switch it on", 5);
+    cluster.spawn(&PRIMARY);
+    drill.kill_after(&mut cluster, "Roll over", 3);
+    drill.finish(&cluster, &OF_SESSION);
+
+    outside.runtime.block_on(clients.end());
+    let listed = cluster.expect(&["drill", "list"], DONE, &["primary-off"]);
+    assert_eq!(listed.matches("PASS").count(), 3, "{listed}");
+    println!("{listed}\n{}", grants(&cluster));
+}
