@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_of_another_key_cluster_or_session_is_rejected() {
+    fn an_altered_statement_or_one_of_another_key_cluster_or_session_is_rejected() {
         let keyring = |seed| {
             let file = key_file::found(UnixMs(0), &SeededEntropy::new(seed));
             Keyring::parse(&file).ok().unwrap()
@@ -225,12 +225,17 @@ mod tests {
         let keys = |seed| Vec::from_iter(keyring(seed).checkpoint_keys().map(|(_, key)| key));
         let signed = [1, 2].map(|node| {
             let text = serde_json::to_string(&digests(node)).unwrap();
-            serde_json::to_vec(&keyring(1).attest(text).unwrap()).unwrap()
+            serde_json::to_vec(&Attestation::sign(&keyring(1), text).unwrap()).unwrap()
         });
         assert!(proofs_from_statements(&signed, &keys(1), CLUSTER, "S2").is_ok());
         assert!(proofs_from_statements(&signed, &keys(2), CLUSTER, "S2").is_err());
         assert!(proofs_from_statements(&signed, &keys(1), CLUSTER, "S3").is_err());
         assert!(proofs_from_statements(&signed, &keys(1), ClusterId([8; 16]), "S2").is_err());
+        let altered = signed.map(|bytes| {
+            let text = String::from_utf8(bytes).unwrap();
+            text.replacen("east", "west", 1).into_bytes()
+        });
+        assert!(proofs_from_statements(&altered, &keys(1), CLUSTER, "S2").is_err());
     }
 
     #[test]

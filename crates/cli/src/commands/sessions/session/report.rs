@@ -10,7 +10,7 @@ use super::unplanned;
 use crate::commands::cluster::format::log_position;
 use crate::exit::{Exit, Failure, file_failure};
 use crate::operator::{Operator, told};
-use crate::render::evidence::{answered, change};
+use crate::render::evidence::{answered, change, markdown_document};
 use crate::render::wire;
 use crate::render::{Output, Table};
 
@@ -36,7 +36,7 @@ pub(crate) fn write_files(
         .map_err(|error| Failure::internal(format!("cannot write JSON: {error}")))?;
     for (name, content) in [
         ("report.json", json),
-        ("report.md", text(session, evidence)),
+        ("report.md", markdown_document(&text(session, evidence))),
     ] {
         let path = folder.join(name);
         std::fs::write(&path, content).map_err(|error| file_failure("write", &path, &error))?;

@@ -6,6 +6,7 @@
 use consensus::cluster::audit::TrailCatalog;
 use consensus::cluster::node;
 use consensus::cluster::session::replay;
+use credential::keys::attestation::Attestation;
 use domain::drill::checks::{DiscardCheck, InitiationCheck};
 use domain::drill::statement::{Finding, Statement};
 use domain::schedule::session::Plan;
@@ -63,7 +64,7 @@ pub(super) async fn attest(
     };
     let unwritable = |error: serde_json::Error| Refusal::Internal(error.to_string());
     let text = serde_json::to_string(&statement).map_err(unwritable)?;
-    let signed = edge.keyring().attest(text);
+    let signed = Attestation::sign(edge.keyring(), text);
     let signed = signed.ok_or_else(|| Refusal::Internal("the signing key is missing".into()))?;
     Ok(operator::AttestDrillResponse {
         statement: serde_json::to_vec(&signed).map_err(unwritable)?,

@@ -18,6 +18,7 @@ pub(super) async fn run(
     probing: &mut Probing,
     to: &str,
 ) -> Result<(), Failure> {
+    probing.resume(runner)?;
     let found = check(runner, to).await?;
     let home = match runner.folder.read("home")? {
         Some(home) => home.trim().to_owned(),
@@ -39,7 +40,6 @@ pub(super) async fn run(
         }
         runner.folder.write("there", b"")?;
     }
-    probing.resume(runner)?;
     if !is_back(runner)? {
         if until_ready(runner, &home).await?.primary == to {
             until_healthy(runner, &format!("{to} is the primary; not switching back")).await?;

@@ -25,6 +25,7 @@ pub(super) async fn run(
     first: &Session,
 ) -> Result<(), Failure> {
     let centre = first.centre.as_str();
+    probing.resume(runner)?;
     if first.stage() == PlanStage::Unspecified {
         if runner.flags.kind == DrillKind::PrimaryOff {
             Box::pin(open_unplanned(runner, probing, first)).await?;
@@ -32,7 +33,6 @@ pub(super) async fn run(
             Box::pin(open_planned(runner, probing, first)).await?;
         }
     }
-    probing.resume(runner)?;
     let opened = until_opened(runner, centre).await?;
     let kind = match opened.unplanned {
         Some(_) => DrillKind::PrimaryOff,
@@ -202,7 +202,7 @@ async fn until_closed(
                 return Ok(session);
             }
             Some(session) => {
-                if session.serving && serve(runner, probing, centre).await? {
+                if session.serving && serve(runner, probing, &session).await? {
                     continue;
                 }
                 let closes = wire::unix_ms(session.close_time.as_ref());
@@ -223,7 +223,7 @@ async fn until_closed(
 async fn serve(
     runner: &mut Runner<'_>,
     probing: &mut Probing,
-    centre: &str,
+    session: &Session,
 ) -> Result<bool, Failure> {
     const CLOSE: &str = "Close the session";
     let now = runner.now();
@@ -233,21 +233,27 @@ async fn serve(
     if !is_probed || !is_due || runner.has_done(CLOSE) {
         return Ok(false);
     }
-    let step = runner.begin(CLOSE);
+    // A script's close is counted against its grant, on the main line.
+    if !is_adopted(session) {
+        runner.note("the early close waits for the primary: switch it on".to_owned());
+        return Ok(false);
+    }
+    let (step, centre) = (runner.begin(CLOSE), session.centre.as_str());
     Operation::Close { centre }.perform(runner).await?;
     runner.end(step, true, "before the timetable's closing time")?;
     Ok(true)
 }
 
+fn is_adopted(session: &Session) -> bool {
+    let opening = session.unplanned.as_ref();
+    opening.is_none_or(|opening| opening.finding() != BoundaryFinding::Unspecified)
+}
+
 /// Waits until the main line knows of a session that was opened without it.
 async fn until_adopted(runner: &Runner<'_>, centre: &str) -> Result<(), Failure> {
-    let is_adopted = |session: Session| {
-        let opening = session.unplanned;
-        opening.is_none_or(|opening| opening.finding() != BoundaryFinding::Unspecified)
-    };
     let (mut poller, mut reported) = (runner.poller(runner.flags.away), false);
     while poller.tick().await {
-        if poll(runner, centre).await?.is_some_and(is_adopted) {
+        if poll(runner, centre).await?.as_ref().is_some_and(is_adopted) {
             return Ok(());
         }
         if !std::mem::replace(&mut reported, true) {
