@@ -8,6 +8,7 @@ use credential::evidence::bundle::{Bundle, BundleError, BundleSubject, ClusterFa
 use credential::keys::checkpoint::PublicKey;
 use data_encoding::BASE64;
 use domain::audit::Kind;
+use domain::drill::statement::Finding;
 use serde::Serialize;
 
 use super::Verdict;
@@ -17,6 +18,7 @@ use super::extracts::AuditSummary;
 use super::recovery::Objective;
 use super::run::RunRecord;
 use super::view::timeline::Timeline;
+use crate::drill::live;
 use crate::exit::{Exit, Failure};
 use crate::render::{Output, Table};
 
@@ -93,11 +95,14 @@ impl Assessment {
             }
             (BundleSubject::RoleChange { .. }, None) => {}
             (BundleSubject::Session(plan), _) => {
-                let drill = (plan.session.id.as_str(), SESSION_PROOFS);
+                let rollover = plan.sealed.as_ref().map_or(0, |sealed| sealed.log.index);
+                let drill = (plan.session.id.as_str(), SESSION_PROOFS, rollover);
                 add_run_claims(&mut claims, &run, (&facts, keys), drill);
             }
             (BundleSubject::Period, _) => {
-                add_run_claims(&mut claims, &run, (&facts, keys), ("", SWITCHOVER_PROOFS));
+                let back = audit.on_main(Kind::SwitchDone).next_back();
+                let drill = ("", SWITCHOVER_PROOFS, back.map_or(0, |row| row.log.index));
+                add_run_claims(&mut claims, &run, (&facts, keys), drill);
             }
         }
         let (rto, rpo) = (
@@ -207,7 +212,7 @@ fn add_run_claims(
     claims: &mut Vec<Claim>,
     run: &RunRecord,
     (facts, keys): (&ClusterFacts, &[PublicKey]),
-    (session, required): (&str, &[&str]),
+    (session, required, last_entry): (&str, &[&str], u64),
 ) {
     let statements = run
         .statements
@@ -216,7 +221,10 @@ fn add_run_claims(
     let statements: Result<Vec<Vec<u8>>, _> = statements.collect();
     let proofs = statements
         .map_err(|_| "a statement is not Base64".to_owned())
-        .and_then(|statements| node_proofs(&statements, keys, facts.cluster, session));
+        .and_then(|statements| {
+            require_fresh(&statements, last_entry)?;
+            live::proofs_from_statements(&statements, keys, facts.cluster, session)
+        });
     let signed = proofs.iter().flatten();
     claims.extend(signed.map(|proof| Claim::from_proof(proof, Basis::Nodes)));
     let observed = run.proofs.iter();
@@ -253,14 +261,18 @@ fn add_run_claims(
     });
 }
 
-fn node_proofs(
-    statements: &[Vec<u8>],
-    _: &[PublicKey],
-    _: domain::ClusterId,
-    _: &str,
-) -> Result<Vec<super::Proof>, String> {
-    match statements {
-        [] => Ok(Vec::new()),
-        [..] => Err("this version cannot read the nodes' statements".to_owned()),
+/// Rejects digests from before the drill's last operation, which say nothing about its result.
+fn require_fresh(statements: &[Vec<u8>], last_entry: u64) -> Result<(), String> {
+    for bytes in statements {
+        let (_, statement) = live::parse(bytes)?;
+        if let Finding::Digests { entry, .. } = statement.finding
+            && entry.index < last_entry
+        {
+            let node = statement.node;
+            return Err(format!(
+                "the digests of node {node} predate entry {last_entry}"
+            ));
+        }
     }
+    Ok(())
 }

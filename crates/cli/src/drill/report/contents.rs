@@ -13,7 +13,7 @@ use jiff::tz::TimeZone;
 use serde::Serialize;
 
 use super::claims::signer;
-use super::extracts::{AuditSummary, is_canary, new_primary};
+use super::extracts::{AuditSummary, new_primary};
 use super::run::RunRecord;
 use super::{Answered, Cell, Change};
 
@@ -278,7 +278,7 @@ impl Contents {
 
     fn add_matrix(&mut self, facts: &ClusterFacts, audit: &AuditSummary, session: &str) {
         let mut rows = BTreeMap::new();
-        for id in facts.participants.keys().filter(|id| !is_canary(id)) {
+        for id in facts.participants.keys().filter(|id| !id.is_canary()) {
             rows.insert(id, ParticipantRow::default());
         }
         for ((participant, account, class, method), count) in &audit.logins {

@@ -167,7 +167,7 @@ impl AuditSummary {
         else {
             return;
         };
-        if is_canary(participant) {
+        if participant.is_canary() {
             return;
         }
         let key = (participant.clone(), account.clone(), class, method);
@@ -188,11 +188,6 @@ impl AuditSummary {
         all.filter(move |(extract, row)| *extract != Extract::Branch && row.kind == kind)
             .map(|(_, row)| row)
     }
-}
-
-/// Canaries are no participants of a test.
-pub(super) fn is_canary(participant: &ParticipantId) -> bool {
-    participant.as_str() == "_CANARY"
 }
 
 /// The centre that a promotion or a completed switchover made the primary. Its name starts the

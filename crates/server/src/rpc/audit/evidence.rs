@@ -319,7 +319,7 @@ pub(super) async fn export(
     let facts = ClusterFacts {
         cluster: founding.cluster,
         title: founding.title.clone(),
-        zone: domain::primitives::time::ZONE.to_owned(),
+        zone: state.calendar().zone.name().to_owned(),
         simulated_clock: founding.simulated_clock,
         node: edge.node().id(),
         at: now,

@@ -6,15 +6,18 @@ use std::io::Cursor;
 use credential::SeededEntropy;
 use credential::evidence::approval;
 use credential::evidence::bundle::{self, BundleSubject, BundleWriter, ClusterFacts, Extract};
+use credential::keys::attestation::Attestation;
 use credential::keys::checkpoint::PublicKey;
 use credential::keys::key_file;
 use credential::keys::keyring::Keyring;
 use credential::pki::authority::{Authority, Validity};
 use credential::pki::certificate::{Holder, Identity};
+use data_encoding::BASE64;
 use domain::access::approval::Act;
 use domain::audit::{Head, Kind, Repeat, Row, Verdict};
 use domain::auth::factor::Method;
 use domain::directory::account::Class;
+use domain::drill::statement::{Discards, Finding, Initiations, Statement};
 use domain::schedule::calendar::Session;
 use domain::schedule::session::{self, Boundary, Evidence, Phase, Plan, Reply, Sealing};
 use domain::{ClusterId, Digest, LogId, NodeId, UnixMs};
@@ -82,6 +85,53 @@ fn approvals(session: &Session) -> domain::access::approval::By {
         (name.parse().unwrap(), signed.unwrap())
     };
     ["alice", "bob"].map(sign).into()
+}
+
+/// The statements of two nodes that agree at this entry.
+pub(super) fn statements(entry: LogId) -> Vec<String> {
+    let digest = || Digest::ZERO.to_string();
+    let digests = Finding::Digests {
+        entry,
+        account: digest(),
+        full: digest(),
+        nodes: vec![1, 2],
+    };
+    let findings = [
+        (
+            2,
+            Finding::Boundary {
+                entry,
+                recorded: Some(digest()),
+                main: Some(digest()),
+                branch: Some(digest()),
+            },
+        ),
+        (1, digests.clone()),
+        (2, digests),
+        (
+            1,
+            Finding::Replay {
+                entry,
+                snapshot: None,
+                account: digest(),
+            },
+        ),
+        (1, Finding::Initiations(Initiations::default())),
+        (2, Finding::Discards(Discards::default())),
+    ];
+    let sign = |(node, finding): (u64, Finding)| {
+        let statement = Statement {
+            cluster: CLUSTER.to_string(),
+            node,
+            centre: String::new(),
+            session: "S2".to_owned(),
+            at: START,
+            finding,
+        };
+        let signed = Attestation::sign(&keyring(1), serde_json::to_string(&statement).unwrap());
+        BASE64.encode(&serde_json::to_vec(&signed.unwrap()).unwrap())
+    };
+    findings.map(sign).into()
 }
 
 pub(super) fn sample(second: u64, is_good: bool) -> Sample {
@@ -177,6 +227,7 @@ impl Drill {
                 at: START,
                 survived: true,
             }],
+            statements: statements(main.last().unwrap().log),
             notes: vec![HOSTILE.to_owned()],
             ..RunRecord::default()
         };

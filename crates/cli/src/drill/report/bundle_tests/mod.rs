@@ -20,10 +20,9 @@ use super::run::ProbeWrite;
 use super::{Proof, Verdict, view};
 use crate::exit::Exit;
 
-/// The failed claims, besides the node statements that the fixture lacks.
 fn failed(drill: &Drill) -> Vec<(String, Exit)> {
     let assessment = drill.assess();
-    let failed = assessment.failed().filter(|claim| claim.id != "statements");
+    let failed = assessment.failed();
     failed.map(|claim| (claim.id.clone(), claim.exit)).collect()
 }
 
@@ -74,7 +73,7 @@ fn the_lists_and_the_matrix_come_from_the_audit_records() {
 #[test]
 fn a_signed_bundle_fails_the_claim_that_its_contents_contradict() {
     type Fault = fn(&mut Drill);
-    let cases: [(&str, Exit, Fault); 9] = [
+    let cases: [(&str, Exit, Fault); 10] = [
         ("approvals", Exit::Mismatch, |drill| {
             drill.plan.session.title = None
         }),
@@ -99,6 +98,9 @@ fn a_signed_bundle_fails_the_claim_that_its_contents_contradict() {
         }),
         ("main-line-paused", Exit::Mismatch, |drill| {
             drill.main.last_mut().unwrap().kind = Kind::LoginVerified;
+        }),
+        ("statements", Exit::Mismatch, |drill| {
+            drill.run.statements = fixture::statements(domain::LogId::default());
         }),
         ("rto", Exit::Loss, |drill| {
             drill.run.targets.rto_ms = Some(2_039)
