@@ -124,6 +124,13 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
             let all_epochs = true;
             Noted(audit::ExportAuditRequest { line, all_epochs }.encode_to_vec())
         }
+        "audit.v1.AuditService/ExportEvidence" => {
+            let message = audit::ExportEvidenceRequest {
+                run_digest: "0".repeat(64),
+                ..Default::default()
+            };
+            Noted(message.encode_to_vec())
+        }
         "operator.v1.ClusterService/ExportLog" => {
             let line = "main".to_owned();
             Noted(operator::ExportLogRequest { line }.encode_to_vec())

@@ -19,6 +19,7 @@ mod desk;
 mod drills;
 mod dry_runs;
 mod emergency;
+mod evidence;
 mod exit;
 mod fence;
 mod getting_started;

@@ -147,6 +147,14 @@ impl Checkpoint {
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublicKey(#[serde(with = "serde_bytes")] pub [u8; PUBLIC_KEY_BYTES]);
 
+impl PublicKey {
+    /// Whether this key signed the bytes of a labelled statement.
+    pub(crate) fn accepts(&self, statement: &[u8], signature: &[u8]) -> bool {
+        let key = UnparsedPublicKey::new(&ED25519, self.0);
+        key.verify(statement, signature).is_ok()
+    }
+}
+
 /// A text that is no public key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a checkpoint key is {PUBLIC_KEY_BYTES} bytes in hexadecimal")]
@@ -186,6 +194,10 @@ impl Signer {
     pub(crate) fn public(&self) -> PublicKey {
         // An Ed25519 public key has 32 bytes, as a digest has.
         PublicKey(crate::digest::digest_of(self.0.public_key()).0)
+    }
+
+    pub(crate) fn sign_labelled(&self, statement: &[u8]) -> Vec<u8> {
+        self.0.sign(statement).as_ref().to_vec()
     }
 
     pub(crate) fn sign(&self, key: u32, seen: CheckpointBody) -> Checkpoint {

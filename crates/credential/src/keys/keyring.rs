@@ -321,6 +321,12 @@ impl Keyring {
         digesting.map(|(id, key)| (id, key.signer.public()))
     }
 
+    /// Signs the bytes of a statement that has a purpose label, with the checkpoint key.
+    pub(crate) fn sign_labelled(&self, statement: &[u8]) -> Option<Vec<u8>> {
+        let key = self.get(self.digesting.load(Ordering::Acquire))?;
+        Some(key.signer.sign_labelled(statement))
+    }
+
     pub(crate) fn get(&self, id: u32) -> Option<Arc<Key>> {
         let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
         keys.get(&id).map(Arc::clone)

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use domain::drill::DrillKind;
 
 use crate::args::{Connection, duration};
+pub use crate::drill::report::verify::Verify;
 
 /// Drill commands.
 #[derive(Debug, Clone, Subcommand)]
@@ -34,8 +35,11 @@ pub enum Drill {
     /// Validate a drill file without running it.
     #[command(after_help = "Example:\n  tidemark drill check annex-1.toml")]
     Check(Check),
-    /// Verify the proofs in a drill report.
-    #[command(after_help = "Example:\n  tidemark drill verify report/report.json")]
+    /// Verify an evidence bundle or a drill report, offline.
+    #[command(
+        after_help = "Examples:\n  tidemark drill verify report/report.json\n  tidemark drill verify \
+             evidence.tmk --key 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
+    )]
     Verify(Verify),
 }
 
@@ -137,11 +141,4 @@ pub struct Run {
 pub struct Check {
     /// The drill file.
     pub file: PathBuf,
-}
-
-/// Flags of `drill verify`.
-#[derive(Debug, Clone, Args)]
-pub struct Verify {
-    /// The report.json of a drill.
-    pub report: PathBuf,
 }

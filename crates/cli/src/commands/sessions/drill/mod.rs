@@ -6,7 +6,7 @@ mod live;
 
 use std::path::Path;
 
-use self::args::{Check, Drill as Flags, Run, Verify};
+use self::args::{Check, Drill as Flags, Run};
 use crate::drill::{self, Drill, Report, Setting};
 use crate::exit::Failure;
 use crate::profile::Profile;
@@ -22,7 +22,7 @@ pub async fn run(flags: &Flags, output: Output) -> Result<(), Failure> {
         Flags::List(flags) => list::run(flags, output).await,
         Flags::Run(flags) => play(flags, output).await,
         Flags::Check(flags) => check(flags, output),
-        Flags::Verify(flags) => verify(flags, output),
+        Flags::Verify(flags) => drill::report::verify::run(flags, output),
     }
 }
 
@@ -73,30 +73,4 @@ fn check(flags: &Check, output: Output) -> Result<(), Failure> {
             drill.person.len()
         )
     })
-}
-
-fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
-    let report = Report::read(&flags.report)?;
-    let found = report.contradictions();
-    let document = serde_json::json!({ "drill": report.drill, "contradictions": found });
-    output.data(&document, || {
-        if found.is_empty() {
-            format!(
-                "OK  {}: {} proofs verified",
-                report.drill,
-                report.proofs.len()
-            )
-        } else {
-            format!("ERROR  {}:\n  {}", report.drill, found.join("\n  "))
-        }
-    })?;
-    if found.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::mismatch(format!(
-            "the report failed {} checks; do not use it as evidence, and repeat tidemark \
-                 drill run",
-            found.len()
-        )))
-    }
 }
