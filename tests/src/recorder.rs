@@ -24,7 +24,7 @@ use tonic::{Response, Status};
 
 use crate::calls::reason_of;
 use crate::cast::{CARD, Person, Pockets};
-use crate::cluster::{Cluster, local, until_said};
+use crate::cluster::{Cluster, until_said};
 use crate::record::{Answer, Asked, Came, Kept, Record};
 use crate::token::ADDRESS;
 
@@ -60,8 +60,7 @@ impl Recorder {
     /// If no node tells the time.
     pub async fn start(cluster: &Cluster) -> Self {
         let clock = Clock::new(cluster.operators(1).to_vec());
-        clock.now().await.unwrap();
-        let pockets = Pockets::with_cards(cluster.profile(), local("2023-06-10 17:55"));
+        let pockets = Pockets::with_cards(cluster.profile(), clock.now().await.unwrap());
         Self {
             round: RECORDERS.fetch_add(1, Ordering::Relaxed),
             answers: Arc::default(),

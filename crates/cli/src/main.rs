@@ -33,6 +33,7 @@ fn main() -> ExitCode {
 
 fn run(flags: Tidemark) -> io::Result<Exit> {
     let _log = logging::init(matches!(flags.command, Command::Serve(_)))?;
+    domain::apply::planted::plant_named(|| std::env::var("TIDEMARK_PLANTED_FAULT").ok());
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;

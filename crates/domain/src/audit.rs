@@ -223,6 +223,8 @@ pub enum Kind {
     WatchEnded,
     /// An operator set the line's clock back to the nodes' time.
     ClockRepaired,
+    /// A drill's result was recorded.
+    DrillRecorded,
 }
 
 impl fmt::Display for Kind {
@@ -319,6 +321,7 @@ impl Kind {
             | Self::ScriptGranted
             | Self::ScriptGrantWithdrawn
             | Self::ScriptRun
+            | Self::DrillRecorded
             | Self::KeyAnnounced
             | Self::KeyProved
             | Self::KeyUsed

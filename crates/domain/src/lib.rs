@@ -8,6 +8,7 @@ pub mod apply;
 pub mod audit;
 pub mod auth;
 pub mod directory;
+pub mod drill;
 pub mod line;
 pub mod primitives;
 pub mod schedule;

@@ -136,6 +136,13 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
             };
             Noted(message.encode_to_vec())
         }
+        "operator.v1.SessionService/AttestDrill" => {
+            let message = operator::AttestDrillRequest {
+                check: operator::DrillCheck::Initiations.into(),
+                ..Default::default()
+            };
+            Noted(message.encode_to_vec())
+        }
         "operator.v1.SessionService/GetEvidence" => {
             let session = S2.to_owned();
             let message = operator::GetEvidenceRequest {
@@ -155,6 +162,7 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
         | "operator.v1.PolicyService/GetPolicy"
         | "operator.v1.NodeService/ListNodes"
         | "operator.v1.RevocationListService/GetRevocationList"
+        | "operator.v1.SessionService/ListDrills"
         | "operator.v1.SessionService/ListSessions" => NotNoted(Vec::new()),
         "operator.v1.CentreService/CheckSwitchover" => {
             let centre = "west".to_owned();

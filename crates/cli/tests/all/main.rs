@@ -25,6 +25,7 @@ mod getting_started;
 mod import;
 mod keys;
 mod killed;
+mod live_drills;
 mod looking;
 mod loss;
 mod migration;

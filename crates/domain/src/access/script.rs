@@ -14,6 +14,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::Sealed;
+use crate::drill;
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, OperatorId, ScriptId, SessionId};
@@ -185,6 +186,8 @@ pub enum Command {
         /// The encrypted half that an administrator would issue.
         issued: Sealed,
     },
+    /// Records a drill's result. It uses no runs.
+    RecordDrill(drill::DrillResult),
 }
 
 impl Command {
@@ -193,6 +196,7 @@ impl Command {
             Self::Grant { .. } => Kind::ScriptGrantApproved,
             Self::Withdraw { .. } => Kind::ScriptGrantWithdrawn,
             Self::Run { .. } => Kind::ScriptRun,
+            Self::RecordDrill(_) => Kind::DrillRecorded,
             Self::ResetCanary { .. } => Kind::OtpRevoked,
         }
     }
@@ -202,6 +206,7 @@ impl Command {
             Self::Grant { .. } => "GrantScript",
             Self::Withdraw { .. } => "WithdrawScriptGrant",
             Self::Run { .. } => "ScriptRun",
+            Self::RecordDrill(_) => "RecordDrill",
             Self::ResetCanary { .. } => "ResetCanary",
         }
     }
@@ -209,7 +214,7 @@ impl Command {
     /// Whether a script asks for it itself.
     pub(crate) fn is_run(&self) -> bool {
         match self {
-            Self::Run { .. } => true,
+            Self::Run { .. } | Self::RecordDrill(_) => true,
             Self::Grant { .. } | Self::Withdraw { .. } | Self::ResetCanary { .. } => false,
         }
     }
@@ -219,6 +224,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     match command {
         Command::Grant { terms, reason } => grant(state, context, terms, reason),
         Command::Withdraw { grant, reason } => withdraw(state, context, grant, reason),
+        Command::RecordDrill(result) => drill::record(state, context, result),
         Command::Run { session, deed } => run(state, context, session, *deed),
         Command::ResetCanary {
             account,

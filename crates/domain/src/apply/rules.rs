@@ -15,7 +15,7 @@ pub const V2: u32 = 2;
 pub const V3: u32 = 3;
 
 /// Each feature's test for a command that needs [`V3`].
-const NEEDS_V3: &[fn(&Command) -> bool] = &[];
+const NEEDS_V3: &[fn(&Command) -> bool] = &[crate::drill::needs_rules_v3];
 
 impl Command {
     /// The lowest rules version under which this command may enter a log.

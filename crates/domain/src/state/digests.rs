@@ -21,7 +21,7 @@ pub struct Digests {
 #[derive(Debug, Clone)]
 pub struct Undigested {
     account: [SetHash; 4],
-    rest: [SetHash; 18],
+    rest: [SetHash; 19],
     header: Header,
     founding: Digest,
     centres: Digest,
@@ -64,6 +64,7 @@ impl Undigested {
             state.registrations.hash(),
             state.grants.hash(),
             state.holds.hash(),
+            state.drills.hash(),
             state.unknown.hash(),
             state.requests.records().hash(),
             state.short.tokens.live().hash(),

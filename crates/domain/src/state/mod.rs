@@ -35,6 +35,7 @@ use crate::directory::account::{Account, Class};
 use crate::directory::change_request::ChangeRequests;
 use crate::directory::notice::Outbox;
 use crate::directory::participant::Participant;
+use crate::drill::DrillRecord;
 use crate::line::{LineId, LineRef, LogId};
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
@@ -165,6 +166,7 @@ pub struct State {
     pub(crate) plans: Table<Plan>,
     pub(crate) approvals: Table<Approvals>,
     pub(crate) holds: Table<Hold>,
+    pub(crate) drills: Table<DrillRecord>,
     pub(crate) unknown: Expiring<Unknown>,
     pub(crate) requests: Requests,
     pub(crate) outbox: Outbox,
@@ -225,6 +227,7 @@ impl State {
             plans: Table::default(),
             approvals: Table::default(),
             holds: Table::default(),
+            drills: Table::default(),
             unknown: Expiring::default(),
             requests: Requests::default(),
             outbox: Outbox::default(),

@@ -20,6 +20,7 @@ use crate::directory::account::review::Review;
 use crate::directory::change_request::ChangeRequest;
 use crate::directory::notice::{Counts, Notice, NoticeHistory};
 use crate::directory::participant::Participant;
+use crate::drill::DrillRecord;
 use crate::schedule::calendar::Calendar;
 use crate::schedule::session::{Approvals, Hold, Plan};
 use crate::topology::centre::Centres;
@@ -93,6 +94,8 @@ pub enum Row {
     Key(Box<Key>),
     /// An act that took access away, reviewed or not.
     Review(Box<Review>),
+    /// A past drill.
+    Drill(Box<DrillRecord>),
 }
 
 /// The rows are no state.
@@ -151,6 +154,7 @@ impl State {
             .chain(boxed(self.pending.iter(), Row::Pending))
             .chain(boxed(self.registrations.iter(), Row::Registration))
             .chain(boxed(self.grants.iter(), Row::Grant))
+            .chain(boxed(self.drills.iter(), Row::Drill))
             .chain(boxed(self.reviews.iter(), Row::Review))
     }
 
@@ -196,6 +200,7 @@ impl State {
                 Row::NoticeCounts(counts) => state.outbox.set_counts(counts),
                 Row::Pending(pending) => state.pending.set(*pending),
                 Row::Registration(known) => drop(state.registrations.set(*known)),
+                Row::Drill(drill) => drop(state.drills.set(*drill)),
                 Row::Grant(grant) => state.grants.set(*grant),
                 Row::Review(review) => state.reviews.set(*review),
             }

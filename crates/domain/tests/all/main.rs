@@ -19,6 +19,7 @@ mod change_request;
 mod clock_repair;
 mod codes;
 mod disaster;
+mod drill_records;
 mod encoding;
 mod giving;
 mod import;

@@ -49,6 +49,7 @@ impl Rpc {
                 "SessionService/OpenSession"
                     | "SessionService/CloseSession"
                     | "SessionService/RollOver"
+                    | "SessionService/RecordDrill"
                     | "CentreService/Switchover"
             )
         )

@@ -163,6 +163,7 @@ impl Machine {
                 let line = &self.shared.log.reference().line;
                 let Applied { outcome, audit } =
                     domain::apply(&mut self.state, line, at, &envelope);
+                planted::alter_after(&envelope.command, &mut self.state);
                 rows.extend(audit);
                 (self.hook)(at, &envelope, &outcome, &self.state);
                 Answer(Some(outcome))

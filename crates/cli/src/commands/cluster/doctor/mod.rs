@@ -22,6 +22,7 @@ pub mod args;
 mod audit_trails;
 mod certificates;
 mod cluster;
+mod drills;
 mod faults;
 mod grants;
 mod mail;

@@ -46,6 +46,10 @@ pub(super) async fn of(
     checks.extend(or_not_run("revocations", revocations(node, now).await));
     checks.extend(or_not_run("calendar", calendar(node, now).await));
     checks.extend(or_not_run("grants", grants::check(node, now).await));
+    checks.extend(or_not_run(
+        "drills",
+        super::drills::check(node, status).await,
+    ));
     checks.extend(or_not_run("requests", requests(connection, now).await));
     checks.extend(or_not_run("reviews", reviews(connection, now).await));
     checks
