@@ -20,6 +20,7 @@ const NEEDS_V3: &[fn(&Command) -> bool] = &[
     crate::schedule::calendar::needs_rules_v3,
     crate::auth::institution::needs_rules_v3,
     crate::topology::centre::address::needs_rules_v3,
+    crate::drill::needs_rules_v3,
 ];
 
 impl Command {
