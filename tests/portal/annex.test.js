@@ -152,6 +152,7 @@ suite("annex 1", "2023-06-10T17:45", ({ deployment, visit }) => {
 
   test("Monday: 2FA that was set up in session 2 is gone", async () => {
     await mak.logInWithCard();
+    await mak.tab.goto("/dms/users");
     await mak.tab.shows(`tr:has-text("${people.yip.id}")`, "Not set up yet");
     await mak.tab.shows(`tr:has-text("${people.lau.id}")`, "Set up");
   });

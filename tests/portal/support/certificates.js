@@ -39,6 +39,7 @@ export async function issueWebCertificate(folder, names) {
 
 /**
  * Returns a home folder whose NSS database trusts the web CA and holds `card`, if there is one.
+ * A card with `pem` and `pemKey` comes from these files; any other is issued here.
  * By default a card is valid both at the cluster's simulated time and at the browser's real time.
  */
 export async function makeHome(folder, card) {
@@ -50,6 +51,15 @@ export async function makeHome(folder, card) {
   await call("certutil", "-A", "-n", "web", "-t", "C,,", "-i", "../web-ca.pem", ...database);
   if (!card) return home;
 
+  const { pem = "card.pem", pemKey = "card.key" } = card;
+  if (!card.pem) await issueCard(home, card);
+  await call("openssl", "pkcs12", "-export", "-in", pem, "-inkey", pemKey, "-passout", "pass:", "-out", "card.p12");
+  await call("pk12util", "-i", "card.p12", "-W", "", ...database);
+  return home;
+}
+
+async function issueCard(home, card) {
+  const call = (program, ...args) => run(program, args, { cwd: home });
   const { number, key = "ec", validFrom = "20230101000000Z" } = card;
   writeFileSync(`${home}/ca.cnf`, CARD_AUTHORITY);
   writeFileSync(`${home}/index`, "");
@@ -59,7 +69,4 @@ export async function makeHome(folder, card) {
     ...["openssl", "ca", "-batch", "-notext", "-config", "ca.cnf", "-in", "card.csr", "-out", "card.pem"],
     ...["-cert", "../cluster/ca/card.pem", "-keyfile", "../cluster/ca/card.key", "-startdate", validFrom, "-days", "2"],
   );
-  await call("openssl", "pkcs12", "-export", "-in", "card.pem", "-inkey", "card.key", "-passout", "pass:", "-out", "card.p12");
-  await call("pk12util", "-i", "card.p12", "-W", "", ...database);
-  return home;
 }

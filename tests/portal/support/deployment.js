@@ -16,7 +16,7 @@ const { TIDEMARK_BIN, PORTAL_REPOSITORY, PORTAL_FOLDER } = process.env;
 
 /** A loopback address for this process alone, so that the ports below are free. */
 export const HOST = `127.79.${Math.floor(process.pid / 250) % 250}.${(process.pid % 250) + 1}`;
-const PORTS = { portal: 12600, login: 12601, application: 12602, east: 12610, west: 12620 };
+const PORTS = { portal: 12600, login: 12601, application: 12602, status: 12603, east: 12610, west: 12620 };
 const OPERATOR_PORT_OFFSET = 2;
 const CARD_PORT_OFFSET = 8;
 const NODES = { east: 1, west: 2 };
@@ -25,6 +25,7 @@ const NODES = { east: 1, west: 2 };
 export const HOST_NAMES = ["login.example.com", "card.example.net"];
 export const PORTAL = `https://${HOST_NAMES[0]}:${PORTS.login}`;
 export const APPLICATION = `https://${HOST_NAMES[0]}:${PORTS.application}`;
+export const STATUS = `https://${HOST_NAMES[0]}:${PORTS.status}`;
 const cardListener = (centre) => `https://${HOST_NAMES[1]}:${PORTS[centre] + CARD_PORT_OFFSET}`;
 export const CARD_LISTENERS = { east: cardListener("east"), west: cardListener("west") };
 
@@ -46,6 +47,9 @@ export class Deployment {
   cluster = `${this.folder}/cluster`;
   mailbox = new Mailbox(Object.values(NODES).map((node) => `${this.cluster}/nodes/${node}/data/outbox`));
   servers = {};
+  url = PORTAL;
+  /** The servers that ask a browser for its certificate. */
+  certificateOrigins = [...Object.values(CARD_LISTENERS), STATUS];
 
   /** `time` is the simulated Hong Kong time, such as 2023-06-12T10:00. */
   async start(time) {
@@ -96,7 +100,22 @@ export class Deployment {
     await pause(PORTAL_LAG_MS);
   }
 
-  async startPortal() {
+  /** Follows "Status page" in docs/portal.md. */
+  async addStatusPage() {
+    await run(TIDEMARK_BIN, ["certificate", "issue", "script/status", "--dir", this.cluster]);
+    await this.bothOperators(["caller", "register", `${this.cluster}/scripts/status.pem`, "--reason", "status page"]);
+    await this.servers.portal.kill();
+    await this.startPortal(`
+[status]
+listen = "${HOST}:${PORTS.status}"
+cert = "login.pem"
+key = "login.key"
+operator_ca = "cluster/ca/operator.pem"
+profile = "cluster/scripts/status.profile.toml"
+`);
+  }
+
+  async startPortal(moreSettings = "") {
     const config = `${this.folder}/portal.toml`;
     const text = adapt("portal.toml", [
       ["127.0.0.1:8400", `${HOST}:${PORTS.portal}`],
@@ -104,7 +123,7 @@ export class Deployment {
       ["https://login.example.com:8443", APPLICATION],
       ['"profile.toml"', '"cluster/profile.toml"'],
     ]);
-    writeFileSync(config, text);
+    writeFileSync(config, text + moreSettings);
     const args = ["portal", "--config", config, "--follow-clock", `${this.cluster}/profile.toml`];
     const isReady = (output) => output.includes("listening on");
     this.servers.portal = await Server.start(TIDEMARK_BIN, args, `${this.folder}/portal.log`, isReady);

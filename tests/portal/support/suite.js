@@ -6,7 +6,7 @@ import { after, before, describe, test } from "node:test";
 import { chromium } from "playwright-core";
 import { AccessibilityAudit, DESKTOP } from "./accessibility.js";
 import { makeHome } from "./certificates.js";
-import { CARD_LISTENERS, Deployment, HOST, HOST_NAMES } from "./deployment.js";
+import { Deployment, HOST, HOST_NAMES } from "./deployment.js";
 import { Tab } from "./tab.js";
 import { Visitor } from "./visitor.js";
 
@@ -17,7 +17,7 @@ const launchOptions = (home) => ({
   executablePath: process.env.PORTAL_BROWSER,
   env: { ...process.env, HOME: home, XDG_CONFIG_HOME: `${home}/.config`, XDG_DATA_HOME: `${home}/.local/share` },
   args: [
-    `--host-resolver-rules=${HOST_NAMES.map((name) => `MAP ${name} ${HOST}`).join()},MAP * ~NOTFOUND`,
+    `--host-resolver-rules=${HOST_NAMES.map((name) => `MAP ${name} ${HOST}`).join()},MAP * ~NOTFOUND,EXCLUDE localhost,EXCLUDE 127.0.0.1`,
     "--no-proxy-server",
     "--disable-quic",
     "--disable-gpu",
@@ -29,9 +29,9 @@ const launchOptions = (home) => ({
  * Starts a Chromium that presents the card in its own TLS handshake. The profile's preference
  * stands in for the person's choice in the certificate dialog.
  */
-async function launchWithCard(folder, card) {
+async function launchWithCard({ folder, certificateOrigins }, card) {
   const home = await makeHome(folder, card);
-  const anyCard = Object.values(CARD_LISTENERS).map((origin) => [`${origin},*`, { setting: { filters: [{}] } }]);
+  const anyCard = certificateOrigins.map((origin) => [`${origin},*`, { setting: { filters: [{}] } }]);
   const exceptions = { auto_select_certificate: Object.fromEntries(anyCard) };
   mkdirSync(`${home}/profile/Default`, { recursive: true });
   writeFileSync(`${home}/profile/Default/Preferences`, JSON.stringify({ profile: { content_settings: { exceptions } } }));
@@ -44,17 +44,16 @@ async function launchWithCard(folder, card) {
  * `declare` receives the deployment and `visit(person, { card, scripts })`, which returns a
  * `Visitor` in a browser without cookies. `card` is the smartcard in that browser's reader.
  */
-export function suite(name, time, declare) {
-  const deployment = new Deployment();
+export function suite(name, time, declare, deployment = new Deployment()) {
   const audit = new AccessibilityAudit();
   const contexts = [];
   let cardless;
 
   async function visit(person, { card, scripts = false } = {}) {
     if (!card) cardless ??= await chromium.launch(launchOptions(await makeHome(deployment.folder)));
-    const context = await (card ? launchWithCard(deployment.folder, card) : cardless.newContext({ viewport: DESKTOP }));
+    const context = await (card ? launchWithCard(deployment, card) : cardless.newContext({ viewport: DESKTOP }));
     contexts.push(context);
-    return new Visitor(person, await Tab.open(context, audit, scripts), deployment);
+    return new Visitor(person, await Tab.open(context, audit, scripts, deployment.url), deployment);
   }
 
   describe(name, () => {

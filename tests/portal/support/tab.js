@@ -1,13 +1,12 @@
 // A browser tab with the actions of a person. Every page that it lands on is checked for accessibility.
 
 import assert from "node:assert/strict";
-import { PORTAL } from "./deployment.js";
 import { DEADLINE_MS } from "./process.js";
 
 export class Tab {
-  /** Page scripts are off unless `scripts` is true. */
-  static async open(context, audit, scripts) {
-    const tab = Object.assign(new Tab(), { context, audit, scripts, page: await context.newPage() });
+  /** Page scripts are off unless `scripts` is true. Relative URLs start at `origin`. */
+  static async open(context, audit, scripts, origin) {
+    const tab = Object.assign(new Tab(), { context, audit, scripts, origin, page: await context.newPage() });
     tab.page.setDefaultTimeout(DEADLINE_MS);
     tab.page.on("pageerror", (error) => audit.problems.push(`${tab.page.url()}: ${error}`));
     tab.page.on("console", (message) => {
@@ -19,7 +18,7 @@ export class Tab {
   }
 
   newTab() {
-    return Tab.open(this.context, this.audit, this.scripts);
+    return Tab.open(this.context, this.audit, this.scripts, this.origin);
   }
 
   /** axe-core needs timers. The page's own script stays off, because the page has already loaded. */
@@ -40,7 +39,7 @@ export class Tab {
   }
 
   async goto(url) {
-    return this.#arrived(await this.page.goto(new URL(url, PORTAL).href));
+    return this.#arrived(await this.page.goto(new URL(url, this.origin).href));
   }
 
   async #arrived(response) {
