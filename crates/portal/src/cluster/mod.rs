@@ -19,6 +19,11 @@ const CALL_TIMEOUTS: Timeouts = Timeouts {
     attempt: Duration::from_secs(5),
     pause: Duration::from_millis(500),
 };
+/// A call that is not repeated after a timeout gains nothing by giving up on a slow node early.
+const SINGLE_ATTEMPT_TIMEOUTS: Timeouts = Timeouts {
+    attempt: CALL_TIMEOUTS.call,
+    ..CALL_TIMEOUTS
+};
 /// For the banner and the footer, which a page can do without.
 const INFO_TIMEOUTS: Timeouts = Timeouts {
     call: Duration::from_secs(2),
@@ -76,7 +81,7 @@ impl Cluster {
         message.stamp(&self.ids, client_address);
         let mut pool = token.map_or_else(|| self.front.clone(), |t| self.front.with_token(t));
         if M::AT_MOST_ONCE {
-            pool = pool.at_most_once();
+            pool = pool.at_most_once().with_timeouts(SINGLE_ATTEMPT_TIMEOUTS);
         }
         Box::pin(pool.send(message, M::send)).await
     }
