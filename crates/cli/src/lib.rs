@@ -15,7 +15,6 @@ pub mod commands;
 pub mod drill;
 pub mod exit;
 pub mod import;
-pub mod live_drill;
 pub mod logging;
 pub mod operator;
 pub mod parser;

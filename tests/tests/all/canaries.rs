@@ -14,10 +14,10 @@ use tests::cast::{CCMS_OTP, CHAN, OTP};
 use tests::cluster::{S2, refused, until};
 use tests::{Cluster, Token};
 use tidemark::commands::access::{canary as command, script};
+use tidemark::commands::sessions::drill::canary::Canary;
+use tidemark::commands::sessions::drill::prober::{Measurements, Prober};
 use tidemark::drill::report::run::Probe;
 use tidemark::exit::Exit;
-use tidemark::live_drill::canary::Canary;
-use tidemark::live_drill::prober::{Measurements, Prober};
 use tidemark::profile::Identity;
 use tonic::transport::Channel;
 

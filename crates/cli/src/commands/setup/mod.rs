@@ -3,7 +3,7 @@
 pub mod certificate;
 pub mod demo;
 pub mod init;
-pub(crate) mod notify;
 pub mod manual;
+pub(crate) mod notify;
 pub mod portal;
 pub mod serve;

@@ -471,7 +471,7 @@ impl<'t, 'p> Fields<'t, 'p> {
         let listed = list.map(Vec::as_slice).unwrap_or_default();
         let mut weekdays = BTreeSet::new();
         for day in listed {
-            match day.as_str().unwrap_or_default().parse() {
+            match day.as_str().unwrap_or_default().parse::<Weekday>() {
                 Ok(day) => {
                     weekdays.insert(day);
                 }

@@ -1,8 +1,10 @@
 //! `drill`: runs live drills and drill files, lists past drills, and verifies their evidence.
 
 pub mod args;
+pub mod canary;
 pub(crate) mod list;
 mod live;
+pub mod prober;
 
 use std::path::Path;
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 use domain::UnixMs;
 
 use super::runner::{Runner, Step};
+use crate::commands::sessions::drill::canary::{Canary, CanaryCheck};
+use crate::commands::sessions::drill::prober::{Measurements, Prober};
 use crate::drill::report::Proof;
 use crate::exit::{Exit, Failure};
-use crate::live_drill::canary::{Canary, CanaryCheck};
-use crate::live_drill::prober::{Measurements, Prober};
 
 /// After a change of line, no authenticator code is accepted until the next 30-second step.
 const TOTP_PAUSE: Duration = Duration::from_secs(40);

@@ -1,4 +1,0 @@
-//! Runs a drill on a production cluster.
-
-pub mod canary;
-pub mod prober;
