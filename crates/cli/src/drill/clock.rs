@@ -111,7 +111,6 @@ impl Clock {
             .send(GetClockRequest {}, rpc!(ClockServiceClient::get_clock))
             .await;
         let response = response.map_err(StepError::from)?;
-        crate::render::local_time::set_zone(&response.time_zone);
         let now = wire::unix_ms(response.clock_time.as_ref());
         // A simulated clock may start in the past. After that it never goes back.
         self.first_reading
