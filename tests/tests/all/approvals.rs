@@ -203,6 +203,8 @@ pub(super) fn output() -> Output {
 /// Issues a caller's certificate in the cluster's folder.
 fn issued(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
     let flags = certificate::Issue {
+        out: None,
+        request: None,
         caller: caller.to_owned(),
         dir: cluster.folder().to_path_buf(),
         days: 30,

@@ -11,7 +11,7 @@ const SESSION: &str = "S2-2023-06-10";
 const NODES: [u64; 2] = [1, 2];
 
 /// A cluster at the time of the secondary's session, with this many nodes in each centre.
-pub fn at_drill_time(nodes: &str) -> Cluster {
+pub(crate) fn at_drill_time(nodes: &str) -> Cluster {
     let cluster = Cluster::empty(Path::new(TIDEMARK));
     let (dir, port) = (cluster.path(""), crate::cluster::free_ports().to_string());
     let timetable = repository("deploy/demo/timetable.toml");
@@ -34,7 +34,7 @@ fn eventually(cluster: &Cluster, command: &[&str], word: &str) -> String {
 }
 
 /// Opens and closes the session, and rolls it over at once.
-pub fn drill(cluster: &Cluster) {
+pub(crate) fn drill(cluster: &Cluster) {
     cluster.relies_on_the_other();
     let approve = ["session", "approve", SESSION];
     eventually(cluster, &approve, "");

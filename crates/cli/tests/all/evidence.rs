@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, said, tidemark, with};
 use crate::exit::{MISMATCH, USAGE};
 
 /// Runs `centre report`, and returns its `report.json`. The bundle must verify with the same result.
-pub fn centre_report(cluster: &Cluster, more: &[&str], code: i32) -> Value {
+pub(crate) fn centre_report(cluster: &Cluster, more: &[&str], code: i32) -> Value {
     let (dir, again) = (cluster.path("evidence"), cluster.path("verified"));
     let command = ["centre", "report", "--dir", dir.to_str().unwrap()];
     cluster.expect(&with(&command, more), code, &["signature: valid"]);

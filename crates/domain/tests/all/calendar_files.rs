@@ -39,7 +39,12 @@ fn tuesday(calendar: &Calendar) -> Vec<String> {
             calendar.session(&session.id, &east()).as_ref(),
             Some(session)
         );
-        let hours = session.window().split(' ').nth(4).unwrap().to_owned();
+        let hours = session
+            .window(&calendar.zone)
+            .split(' ')
+            .nth(4)
+            .unwrap()
+            .to_owned();
         format!("{} {hours}", session.id)
     });
     shown.collect()

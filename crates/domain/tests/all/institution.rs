@@ -2,6 +2,7 @@
 
 use crate::world::*;
 use domain::access::policy::Policy;
+use domain::apply::outcome::Result as Came;
 use domain::apply::rules;
 use domain::auth::institution::{Institution, Offer};
 use domain::auth::login::Proof;
