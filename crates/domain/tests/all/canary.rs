@@ -261,6 +261,22 @@ fn canary_logs_in_between_sessions_and_people_do_not() {
 }
 
 #[test]
+fn canary_token_has_no_scope_and_needs_no_offered_option() {
+    let mut world = ready();
+    initiate(&mut world, &first());
+    let token = log_in(&mut world, "old").unwrap();
+    let token = canary::token(&world.state, &token, world.now).unwrap();
+    assert!(token.scopes(&world.state).is_empty());
+
+    let london = include_str!("../../../../deploy/london/institution.toml");
+    world.set_policy(domain::access::policy::Policy {
+        institution: Some(Box::new(toml::from_str(london).unwrap())),
+        ..Default::default()
+    });
+    assert!(log_in(&mut world, "old").is_some());
+}
+
+#[test]
 fn branch_change_of_a_canary_is_discarded_whatever_the_session_restricts() {
     let mut main = enabled();
     let restricted = "id = \"S2\"\ninitiation = \"deny\"\nenrolled_only = true";

@@ -411,7 +411,10 @@ fn begin(
     if let Err(rejection) = canary::admit_method(state, context, method) {
         return Effect::rejected(rejection, event);
     }
-    if let Err(rejection) = crate::auth::institution::check_offered(state, login.option) {
+    // Canaries use one fixed option, which the institution need not offer.
+    if let Err(rejection) = crate::auth::institution::check_offered(state, login.option)
+        && !login.front_end.is_canary()
+    {
         return Effect::rejected(rejection, event);
     }
     if state.short.logins.len() >= LOGINS_MAX {

@@ -43,13 +43,17 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
     let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let offer = state.policy().institution().offer(option.as_str());
-    let option = offer.ok_or_else(unknown)?.option();
+    let is_canary = matches!(ask.caller, Caller::Script(_));
+    let option = match is_canary {
+        true => LandingOption::OtpOnline,
+        false => offer.ok_or_else(unknown)?.option(),
+    };
     let claimed = canary::claimed_user(edge, &ask, &state, &body.user_id)?;
     let method = option.method();
     // A fact of the whole service, told before anything of the person is looked at. That it was
     // tried is recorded all the same: by the line, which says the same.
     if let Err(rejection) = migration::admit(&state, method, now)
-        && !matches!(ask.caller, Caller::Script(_))
+        && !is_canary
     {
         if edge.throttle().refused.recorded_singly(address) {
             note_refused(edge, &ask, &line, option, &claimed, (key, address)).await?;
