@@ -11,12 +11,12 @@ use proto::operator::v1::canary_service_client::CanaryServiceClient;
 use proto::operator::v1::{Answer, BeginCanaryInitiationRequest, LogInCanaryRequest};
 use tests::calls::send;
 use tests::cast::{CCMS_OTP, CHAN, OTP};
-use tests::cluster::{S2, refused, until};
+use tests::cluster::{S2, WEST, refused, until};
 use tests::{Cluster, Token};
 use tidemark::commands::access::{canary as command, script};
 use tidemark::commands::sessions::drill::canary::Canary;
 use tidemark::commands::sessions::drill::prober::{Measurements, Prober};
-use tidemark::drill::report::run::Probe;
+use tidemark::drill::report::run::{Probe, Sample};
 use tidemark::exit::Exit;
 use tidemark::profile::Identity;
 use tonic::transport::Channel;
@@ -294,5 +294,51 @@ async fn canary_calls_need_two_operators_and_a_grant_and_reach_no_real_account()
     })
     .await;
     assert_eq!(refusal(3, "_CANARY-00").await, "NOT_ALLOWED");
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prober_finds_the_writes_that_the_secondary_never_received() {
+    let mut cluster = Box::pin(Cluster::start()).await;
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path();
+    cluster.shut_at("2023-06-10 21:50").await;
+    Box::pin(prepare(&cluster)).await;
+    cluster.approved().await;
+    canary(&cluster, dir).set_up().await.unwrap();
+    cluster.at("2023-06-10 22:00").await;
+    let prober = Prober::start(&canary(&cluster, dir), Prober::INTERVAL).unwrap();
+    logged_in(&cluster, &prober, dir).await;
+
+    // Replication degrades, and the primary acknowledges a login alone.
+    for node in 4..=6 {
+        cluster.stop(node).await;
+    }
+    assert!(prober.wait_for_login(LIMIT).await);
+    // The clock needs a running node. A lone follower replicates nothing.
+    let leader = cluster.main_leader().await;
+    let followers: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
+    cluster.stop(followers[0]).await;
+    cluster.stop(leader).await;
+    cluster.restart(4).await;
+    cluster.stop(followers[1]).await;
+    cluster.restart(5).await;
+    cluster.restart(6).await;
+    cluster.send_to(WEST);
+    until("the secondary opens the session", async || {
+        super::unplanned::open(&cluster, WEST).await.ok()
+    })
+    .await;
+    // The first login may have to wait for the next TOTP step.
+    assert!(prober.wait_for_login(3 * LIMIT).await);
+    prober.stop().await.unwrap();
+
+    let measured = Measurements::read(dir).unwrap();
+    let mut survived: Vec<bool> = measured.writes.iter().map(|it| it.survived).collect();
+    survived.dedup();
+    assert_eq!(survived, [true, false], "{measured:?}");
+    let failed = |it: &Sample| it.probe == Probe::Login && it.error.is_some();
+    assert!(measured.samples.iter().any(failed), "{measured:?}");
+    assert_eq!(measured.notes, [] as [&str; 0], "the prober never paused");
     cluster.end().await;
 }

@@ -8,14 +8,12 @@ use std::path::{Path, PathBuf};
 use domain::UnixMs;
 use serde::{Deserialize, Serialize};
 
-use crate::drill::report::run::{ProbeWrite, Sample};
+use crate::drill::report::run::{ProbeWrite, Sample, gaps};
 use crate::exit::{Failure, file_failure};
 
 const FILE_NAME: &str = "probes.jsonl";
 /// Enough for about a day at one probe a second. The prober stops when the file has this size.
 const FILE_BYTES_MAX: u64 = 32 << 20;
-/// A longer pause between two probes means that no prober ran.
-const GAP_MS: u64 = 3_000;
 /// Most gaps that the notes list.
 const GAPS_LISTED_MAX: usize = 20;
 
@@ -150,17 +148,10 @@ impl Measurements {
 
 /// Reports the times without probes, which are neither available nor an outage.
 fn gap_notes(samples: &[Sample]) -> Vec<String> {
-    let mut notes = Vec::new();
-    let mut covered_until: Option<UnixMs> = None;
-    for sample in samples {
-        if let Some(from) = covered_until.filter(|from| sample.at.since(*from) > GAP_MS) {
-            let seconds = sample.at.since(from) / 1_000;
-            notes.push(format!(
-                "unmeasured: no prober ran for {seconds} s from {from}"
-            ));
-        }
-        covered_until = covered_until.max(Some(sample.at.plus(sample.latency_us / 1_000)));
-    }
+    let note = |(from, ms): (UnixMs, u64)| {
+        format!("unmeasured: no prober ran for {} s from {from}", ms / 1_000)
+    };
+    let mut notes: Vec<String> = gaps(samples).into_iter().map(note).collect();
     if notes.len() > GAPS_LISTED_MAX {
         let more = notes.split_off(GAPS_LISTED_MAX).len();
         notes.push(format!("unmeasured: {more} more gaps"));
