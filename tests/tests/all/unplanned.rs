@@ -23,7 +23,7 @@ use tidemark::render::{Format, Output};
 use tonic::Status;
 
 /// An operator orders the opening at the first node that answers, of one centre.
-async fn open(cluster: &Cluster, centre: &str) -> Result<Session, Status> {
+pub(super) async fn open(cluster: &Cluster, centre: &str) -> Result<Session, Status> {
     let running: Vec<u64> = cluster.running().collect();
     let doors: Vec<Endpoint> = cluster
         .operators_at(centre)

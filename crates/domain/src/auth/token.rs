@@ -93,6 +93,9 @@ impl Token {
     /// The ids of its scopes. `state` is the state that holds the token.
     #[must_use]
     pub fn scopes<'a>(&self, state: &'a State) -> &'a [String] {
+        if self.account.is_canary() {
+            return &[];
+        }
         state.policy.institution().scopes(self.option)
     }
 }

@@ -60,6 +60,11 @@ impl Objective {
             failed.count(),
             samples.len()
         );
+        let gaps = super::run::gaps(samples).into_iter();
+        let method = match gaps.map(|(_, ms)| ms / 1_000).fold(0, u64::saturating_add) {
+            0 => method,
+            seconds => format!("{method}; {seconds} s are unmeasured and may hide a longer outage"),
+        };
         Self::new(Some(longest), Basis::Runner, method)
     }
 

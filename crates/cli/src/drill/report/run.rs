@@ -84,6 +84,21 @@ pub struct Sample {
     pub error: Option<String>,
 }
 
+/// The start and length in milliseconds of each time in which no prober ran.
+#[must_use]
+pub fn gaps(samples: &[Sample]) -> Vec<(UnixMs, u64)> {
+    /// A running prober never pauses for longer.
+    const PAUSE_MS_MAX: u64 = 3_000;
+    let mut gaps = Vec::new();
+    let mut covered_until: Option<UnixMs> = None;
+    for sample in samples {
+        let pause = covered_until.map(|from| (from, sample.at.since(from)));
+        gaps.extend(pause.filter(|(_, ms)| *ms > PAUSE_MS_MAX));
+        covered_until = covered_until.max(Some(sample.at.plus(sample.latency_us / 1_000)));
+    }
+    gaps
+}
+
 /// A write that the prober made before a failover, and looked for afterwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProbeWrite {
