@@ -91,6 +91,8 @@ fn a_drill_that_nobody_opens_closes_the_service_until_it_ends_or_is_removed() {
     let due = |world: &World, at| due_session(&world.state, at).unwrap().id;
     assert_eq!(due(&world, SATURDAY_2300.minus(1)), session("S2"));
     assert_eq!(due(&world, SATURDAY_2300), session(RESUMED));
+    let findings = lint_for_cluster(&world.state, world.state.calendar(), world.now);
+    assert_eq!(findings[0].code, "SESSION_NOT_OPENED");
     world.done(&operator("ann"), set(ALWAYS));
     assert_eq!(start_due(&mut world).as_deref(), Some("open"));
 }

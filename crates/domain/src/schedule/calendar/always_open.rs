@@ -86,3 +86,13 @@ pub(super) fn closed_by_operator(state: &State, now: UnixMs) -> Option<&SessionI
     let closed = sessions.find(|one| calendar.is_continuous(&one.id) && one.holds(now))?;
     due_session(state, now).is_none().then_some(&closed.id)
 }
+
+/// The session at the secondary that keeps the service closed, because nobody has opened it.
+pub(super) fn awaiting_opening(state: &State, now: UnixMs) -> Option<SessionId> {
+    let primary = &state
+        .primary()
+        .filter(|_| state.calendar().always_open)?
+        .name;
+    let due = due_session(state, now)?;
+    (due.centre != *primary && state.plan(&due.id).is_none()).then_some(due.id)
+}

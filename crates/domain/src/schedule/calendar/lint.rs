@@ -343,6 +343,13 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
         );
         findings.push(Finding::new(Severity::Warning, "CLOSED_BY_OPERATOR", what));
     }
+    if let Some(session) = always_open::awaiting_opening(state, now) {
+        let what = format!(
+            "session {session} is due but not open, so nobody can log in; run tidemark session \
+             open {session}, or remove it from the timetable"
+        );
+        findings.push(Finding::new(Severity::Warning, "SESSION_NOT_OPENED", what));
+    }
     // What has begun stands where it does.
     let coming = calendar.timetable.iter();
     let coming = coming.filter(|one| one.closes > now && state.plan(&one.id).is_none());
