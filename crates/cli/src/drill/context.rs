@@ -45,6 +45,9 @@ impl DrillContext {
             let listed: Vec<String> = problems.iter().map(ToString::to_string).collect();
             Failure::pre_check(format!("{}:\n  {}", path.display(), listed.join("\n  ")))
         })?;
+        if let Some(zone) = &timetable.zone {
+            crate::render::local_time::set_zone(zone.name());
+        }
         let connections = Connections::from_profile(&setting.profile)?;
         Ok(Self {
             clock: Clock::new(connections.operator(None)?.to_vec()),

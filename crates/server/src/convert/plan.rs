@@ -66,7 +66,7 @@ pub(crate) fn session(
         centre: centre.to_string(),
         centre_role: role.into(),
         open_time: Some(convert::time(started.opens)),
-        close_time: Some(convert::time(of.closes)),
+        close_time: Some(convert::time(of.closes.max(started.opens))),
         business_day: started.day.to_string(),
         purpose: of.purpose.word().to_owned(),
         source: of.source.clone().unwrap_or_default(),

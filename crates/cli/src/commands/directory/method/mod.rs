@@ -40,7 +40,7 @@ pub async fn run(flags: &Method, output: Output) -> Result<(), Failure> {
     crate::commands::already(change, done, output)
 }
 
-/// A switch in words: `otp off from 2023-06-12 00:00 HKT`.
+/// A switch in words: `otp off from 2023-06-12 00:00:00+08:00`.
 pub(crate) fn switch(of: &account::MethodSwitch) -> String {
     let method = match of.method() {
         account::Method::Smartcard => "smartcard",
