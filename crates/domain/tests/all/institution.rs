@@ -115,6 +115,8 @@ fn token_has_its_options_scopes_and_survives_a_snapshot() {
     assert!(!issued(&world.login("AU2", admin, "friday")));
     assert_eq!(scopes(&world, "AU1"), ["margin-calls"]);
     assert_eq!(scopes(&world, "AD1"), ["manage-users"]);
+    let mut details = world.rows.iter().filter_map(|row| row.detail.as_deref());
+    assert!(details.any(|detail| detail == "option margin-otp-view"));
 
     let rows = world.state.rows().map(|row| encoding::encode(&row));
     let rows = rows.map(|bytes| encoding::decode::<domain::Row>(&bytes).unwrap());

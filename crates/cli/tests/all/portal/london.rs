@@ -83,6 +83,7 @@ fn check_cli_logins(cluster: &Cluster) {
     }
     let (_, text) = login(cluster, "OLIVIA", &[PASSWORD]);
     assert_has(&text, "scopes   margin-calls, collateral-transfers\n");
+    assert!(text.is_ascii() && !text.contains("+08:00"), "{text}");
     let (code, text) = login(cluster, "OLIVIA --option ccms-otp-online", &[]);
     assert_eq!(code, 2, "{text}");
     assert_has(&text, "statements-otp (application statements)");
@@ -183,7 +184,10 @@ async fn check_portal_login(browser: &mut Browser, mailbox: &mut Mailbox) {
     assert_has(&browser.page, ">Statements<");
     let allowed = browser.open("/forward-auth/statements");
     assert_has(allowed, "x-tidemark-scopes: statements\r\n");
-    assert_eq!(status_code(browser.open("/forward-auth/margin")), "401");
+    // The browser follows the refusal's `Location`, to the options that reach that application.
+    let landing = browser.open("/forward-auth/margin");
+    assert_has(landing, "Margin calls only");
+    assert!(!landing.contains("Daily statements"), "{landing}");
 }
 
 /// Two operators remove the application `statements`.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::access::policy::Policy;
 use crate::apply::envelope::Command;
 use crate::apply::outcome::Rejection;
+use crate::audit::Event;
 use crate::auth::factor::Method;
 use crate::auth::portal::{LandingOption, OptionId, Portal};
 use crate::primitives::id::LoginId;
@@ -231,6 +232,14 @@ pub(crate) fn check_offered(state: &State, option: LandingOption) -> Result<(), 
         return Err(Rejection::BadValues(vec![problem]));
     }
     Ok(())
+}
+
+/// Names the option in a login's audit record. The preset's records keep their released form.
+pub(crate) fn with_option(event: Event, option: LandingOption) -> Event {
+    if matches!(option, LandingOption::Configured { .. }) {
+        return event.detail(format!("option {}", option.id()));
+    }
+    event
 }
 
 /// Refuses a policy that omits the cluster's institution. A policy file from before the institution

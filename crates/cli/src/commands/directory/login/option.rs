@@ -8,8 +8,10 @@ use proto::auth::v1::{LandingOption, ListLandingOptionsRequest};
 use super::args::Portal;
 use super::{FrontEnd, failure};
 use crate::exit::Failure;
+use crate::render::local_time;
 
-/// Returns the first option with a one-time code that matches the flags.
+/// Returns the first option with a one-time code that matches the flags. Also adopts the cluster's
+/// time zone, which only this response reports to a front end.
 pub(super) async fn choose(front: &FrontEnd<'_>) -> Result<LandingOption, Failure> {
     let call = |channel, request| async move {
         AuthServiceClient::new(channel)
@@ -27,7 +29,9 @@ pub(super) async fn choose(front: &FrontEnd<'_>) -> Result<LandingOption, Failur
         Portal::Ccms => (account::Portal::Ccms, PresetOption::OtpOnline, "ccms"),
         Portal::Dms => (account::Portal::Dms, PresetOption::OtpSecurity, "dms"),
     };
-    let scopes = listed.institution.unwrap_or_default().scopes;
+    let institution = listed.institution.unwrap_or_default();
+    local_time::set_zone(&institution.time_zone);
+    let scopes = institution.scopes;
     let is_preset = scopes.is_empty() || scopes.iter().any(|one| one.application == application);
     if options.is_empty() && is_preset && flags.option.is_none() && flags.application.is_none() {
         // The method is off. BeginLogin reports since when, and audits the attempt.
