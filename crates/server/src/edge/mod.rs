@@ -17,6 +17,7 @@ use credential::pki::card::Anchors;
 use domain::access::policy::Support;
 use domain::apply::outcome;
 use domain::apply::request::Key;
+use domain::auth::institution::Language;
 use domain::directory::account::Email;
 use domain::topology::cluster;
 use domain::{Actor, Answer, Command, Digest, Envelope, LogId, Outcome, SessionId, State, UnixMs};
@@ -224,6 +225,16 @@ impl Edge {
     #[must_use]
     pub fn support(&self) -> Support {
         self.node().main().state().policy().support()
+    }
+
+    /// States in the institution's languages whether a change survives the rollover.
+    pub(crate) fn notice_text(&self, carry: domain::Carry) -> String {
+        let state = self.node().main().state();
+        let languages = &state.policy().institution().languages;
+        match languages.contains(&Language::Chinese) {
+            true => crate::convert::notice_text(carry),
+            false => crate::convert::notice(carry).0.to_owned(),
+        }
     }
 
     /// The status of a refusal.

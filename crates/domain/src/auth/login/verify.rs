@@ -268,6 +268,7 @@ fn issue(
     if planted::take(Fault::DivergentToken) {
         state.short.tokens.touch(id, ends_at);
     }
+    let event = crate::auth::institution::with_option(event, login.option);
     let mut effect = Effect::done(
         Answer::TokenIssued(Box::new(Issued {
             account: account.id.clone(),

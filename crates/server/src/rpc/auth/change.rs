@@ -66,7 +66,7 @@ pub(super) async fn password(
     let carry = carry_forward::carry(&settled)?;
     Ok(auth::ChangePasswordResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }
 
@@ -295,6 +295,6 @@ pub(super) async fn confirm_replacement(
     let carry = carry_forward::carry(&settled)?;
     Ok(auth::ConfirmReplaceChannelResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }

@@ -251,7 +251,7 @@ pub(super) async fn verify(
     let scopes = login.map_or_else(Vec::new, |login| {
         state.policy().institution().scopes(login.option).to_vec()
     });
-    Ok(issued_token(&line.state(), &token, &issued, scopes))
+    Ok(issued_token(edge, &line.state(), &token, &issued, scopes))
 }
 
 /// The login, if it is the caller's and has not ended. It ends after as many tries for everybody.
@@ -352,6 +352,7 @@ fn code_proof(
 }
 
 fn issued_token(
+    edge: &Edge,
     state: &State,
     token: &Token,
     issued: &Issued,
@@ -365,7 +366,7 @@ fn issued_token(
         scopes,
         function_status: convert::function_status(issued.functions),
         carry_forward: convert::carry(issued.carry).into(),
-        notice: convert::notice_text(issued.carry),
+        notice: edge.notice_text(issued.carry),
         initiation_required: issued.initiation_required,
     }
 }

@@ -133,6 +133,6 @@ async fn set_on_branch(
     Ok(operator::SetRevocationListOnBranchResponse {
         revocation_list: Some(list),
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }

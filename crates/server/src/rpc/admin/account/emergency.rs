@@ -27,7 +27,7 @@ service! {
 /// What an operator is told after an act on the main line, and is to do where people log in on
 /// another.
 fn main_line_notice(edge: &Edge, there: &str) -> String {
-    let said = convert::notice_text(Carry::CarriedForward);
+    let said = edge.notice_text(Carry::CarriedForward);
     match edge.node().main().state().header().fence.clone() {
         None => said,
         Some(session) => format!(

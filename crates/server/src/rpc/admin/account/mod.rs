@@ -180,7 +180,7 @@ async fn suspend(
     let carry = carry_forward::propose(edge, &ask, &line, request, command).await?;
     Ok(admin::SuspendAccountResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }
 
@@ -210,7 +210,7 @@ async fn update(
     let carry = carry_forward::propose(edge, &ask, &line, request, command).await?;
     Ok(admin::UpdateAccountResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }
 
@@ -232,7 +232,7 @@ async fn revoke_card(
     let carry = carry_forward::propose(edge, &ask, &line, request, command).await?;
     Ok(admin::RevokeCardResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }
 
@@ -258,7 +258,7 @@ async fn disable_method(
     let carry = carry_forward::propose(edge, &ask, &line, request, command).await?;
     Ok(admin::DisableMethodResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }
 
@@ -289,7 +289,7 @@ async fn issue_activation(
     Ok(admin::IssueActivationCodeResponse {
         second_half: told.unwrap_or_default(),
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }
 

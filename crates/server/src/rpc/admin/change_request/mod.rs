@@ -133,7 +133,7 @@ async fn create(
     Ok(admin::CreateChangeRequestResponse {
         name: name_of(id),
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }
 
@@ -409,7 +409,7 @@ async fn approve(
     };
     Ok(admin::ApproveChangeRequestResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }
 
@@ -432,7 +432,7 @@ async fn reject(
     let carry = decide(edge, &ask, call, command).await?;
     Ok(admin::RejectChangeRequestResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }
 
@@ -454,6 +454,6 @@ async fn withdraw(
     let carry = decide(edge, &ask, call, command).await?;
     Ok(admin::WithdrawChangeRequestResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }

@@ -106,6 +106,6 @@ pub(super) async fn review(
     let carry = decide(edge, &ask, call, domain::Command::Account(command)).await?;
     Ok(admin::ReviewActResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }

@@ -52,7 +52,7 @@ pub(super) async fn suspend(
     Ok(admin::SuspendParticipantResponse {
         participant,
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }
 

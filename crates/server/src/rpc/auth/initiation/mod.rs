@@ -184,7 +184,7 @@ pub(super) async fn begin(
         authenticator: begun.authenticator,
         set_up: convert::set_up(begun.set_up).into(),
         carry_forward: convert::carry(carry).into(),
-        notice: convert::notice_text(carry),
+        notice: edge.notice_text(carry),
     })
 }
 
@@ -327,7 +327,7 @@ pub(super) async fn confirm(
         notice: format!(
             "{} The code that you just entered cannot be used to log in: use a new code. \
                  剛輸入的驗證碼不能用作登入，請使用新的驗證碼。",
-            convert::notice_text(carry)
+            edge.notice_text(carry)
         ),
     })
 }
