@@ -65,6 +65,8 @@ fn init_and_node_prepare_write_names_where_they_wrote_ip_addresses() {
     assert_eq!(peer.to_string(), format!("b.localhost:{}", peer.port()));
     let read = |file| fs::read_to_string(cluster.path(file)).unwrap();
     assert!(read("nodes/1/founding.json").contains(&peer.to_string()));
+    let chain = credential::pki::certificate::from_pem(&read("nodes/2/node.pem")).unwrap();
+    assert!(String::from_utf8_lossy(&chain[0]).contains("b.localhost"));
     assert!(read("profile.toml").contains("operator = \"a.localhost:"));
     assert!(read("profile.toml").contains("operator = \"[::1]:"));
 

@@ -143,7 +143,7 @@ pub(crate) async fn settle(
             // The cluster begins, or this disk was lost, which the first message shows (`service`).
             (None, _) if is_first => return Ok((place, directory)),
             (None, _) => {
-                tracing::warn!(slot = %place, "waiting for a peer to report this node's id");
+                tracing::warn!(slot = %place, "waiting for a peer to report this node's id; if the original nodes have moved, list current ones under [[peer]] in node.toml");
             }
             (Some(_), None) => {
                 tracing::warn!(slot = %place, "this node is not a member of any centre: register it with tidemark node add");

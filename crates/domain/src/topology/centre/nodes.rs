@@ -68,16 +68,17 @@ impl Change {
     /// What a person is shown is what is signed.
     #[must_use]
     pub fn arguments(&self) -> Vec<(&'static str, String)> {
+        if let Some(movement) = self.movement() {
+            return vec![("centre", self.centre.to_string()), ("move", movement)];
+        }
         let tail = self.tail.as_ref();
         let tail = tail.map_or_else(|| "nothing".to_owned(), |tail| tail.told());
-        let mut arguments = vec![
+        vec![
             ("centre", self.centre.to_string()),
             ("add", self.added()),
             ("remove", listed(self.remove.iter())),
             ("dropped", tail),
-        ];
-        arguments.extend(self.movement().map(|text| ("move", text)));
-        arguments
+        ]
     }
 
     fn movement(&self) -> Option<String> {
