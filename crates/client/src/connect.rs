@@ -7,8 +7,8 @@ use tonic::transport::{self, Certificate, Channel, ClientTlsConfig, Identity};
 
 /// How long a node may take to accept a TCP connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// A machine that has moved or failed sends no error. A connection that is in use and silent for
-/// the sum of these two is closed, and the next call resolves the node's name again.
+/// A machine that has moved or failed sends no error. A connection that is silent for the sum of
+/// these two is closed, and the next call resolves the node's name again.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -63,6 +63,7 @@ impl Tls {
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+            .keep_alive_while_idle(true)
             .tcp_nodelay(true))
     }
 
