@@ -392,16 +392,11 @@ impl Writer<'_> {
     ) -> Result<(), Failure> {
         let peer_name = server::peer_name(node.id);
         let host = node.listen[0].host();
-        let addresses = Vec::from_iter(host.ip());
+        let mut names = vec![self.plan.server_name.as_str(), &peer_name];
+        names.extend(host.name());
         let issued = all
             .peer
-            .issue_node(
-                cluster,
-                node.id,
-                &[&self.plan.server_name, &peer_name],
-                &addresses,
-                validity,
-            )
+            .issue_node(cluster, node.id, &names, host.ip().as_slice(), validity)
             .map_err(not_made)?;
         let folder = format!("nodes/{}", node.id);
         let json = serde_json::to_string_pretty(founding)

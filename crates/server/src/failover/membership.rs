@@ -66,10 +66,15 @@ pub async fn check_new_address(node: &Node, state: &State, change: &Change) -> R
     };
     node.peers().probe(&peer).await.map_err(|cause| {
         let problem = format!(
-            "the peer listener of node {} does not respond at {}: {cause}; start the node there first",
+            "the peer listener of node {} does not respond at {}",
             peer.node, peer.address
         );
-        rejected(node, state, Rejection::BadValues(vec![problem]))
+        let next = "start the node there first, and check the port".to_owned();
+        rejected(
+            node,
+            state,
+            Rejection::BadValues(vec![problem, cause, next]),
+        )
     })
 }
 

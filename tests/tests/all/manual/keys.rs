@@ -69,6 +69,10 @@ fn serde_names(code: &str) -> BTreeSet<String> {
         if !head.contains("Deserialize") || head.contains([';', '}']) {
             continue;
         }
+        // Such a type is written as one string, so its fields are no keys.
+        if attribute(head, "try_from") == Some("String") && head.contains(" struct ") {
+            continue;
+        }
         let table = TABLES
             .iter()
             .find(|(name, _)| head.ends_with(&format!("struct {name}")));
