@@ -149,6 +149,13 @@ pub(crate) fn valid_for(days: u16, now: UnixMs) -> Validity {
     }
 }
 
+/// Formats a certificate's date. It is in UTC, because offline commands know no time zone.
+pub(crate) fn utc(at: UnixMs) -> String {
+    let seconds = i64::try_from(at.0 / 1_000).unwrap_or(i64::MAX);
+    let time = jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX);
+    time.to_string()
+}
+
 pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<String>, Failure> {
     let text = InputFile::Pem.read_text(path).map(Zeroizing::new);
     text.map_err(|error| file_failure("read", path, &error))
@@ -228,7 +235,7 @@ impl Ca {
         let ca = Self::Local(Box::new(authority));
         match ca.not_after() {
             Some(end) if end <= now => {
-                let what = format!("the {} CA expired at {end}", role.name());
+                let what = format!("the {} CA expired at {}", role.name(), utc(end));
                 Err(Failure::pre_check(what).next(rotation_hint(dir)))
             }
             Some(_) | None => Ok(ca),

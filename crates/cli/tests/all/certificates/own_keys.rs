@@ -98,7 +98,11 @@ fn operators_keep_rsa_and_p384_keys_and_their_approvals_verify_offline() {
 
     let export = format!("audit export audit.bin --profile {BOB}");
     expect(&cluster, &export, 0, "");
-    expect(&cluster, "audit verify audit.bin", 0, "");
+    let list = format!("key list --output json --profile {BOB}");
+    let keys = expect(&cluster, &list, 0, "");
+    let (_, key) = keys.split_once("\"checkpoint_key\": \"").unwrap();
+    let verify = format!("audit verify audit.bin --key {}", &key[..64]);
+    expect(&cluster, &verify, 0, "2 operators' approvals good");
 }
 
 #[test]

@@ -9,6 +9,7 @@ use domain::UnixMs;
 use proto::operator::v1::{GetStatusResponse, NodeCertificate};
 
 use super::{Check, Level, NodeProbe};
+use crate::bootstrap::certificates::utc;
 use crate::commands::setup::init;
 use crate::profile::{Identity, Profile};
 use crate::render::wire;
@@ -41,9 +42,10 @@ pub(super) fn level(now: UnixMs, not_after: UnixMs) -> Level {
 }
 
 fn until(now: UnixMs, not_after: UnixMs) -> String {
+    let date = utc(not_after);
     match not_after.since(now) {
-        0 => format!("expired at {not_after}"),
-        left => format!("expires at {not_after}, in {} days", left / DAY_MS),
+        0 => format!("expired at {date}"),
+        left => format!("expires at {date}, in {} days", left / DAY_MS),
     }
 }
 
@@ -71,7 +73,10 @@ fn summarise(
         .collect();
     match (near.is_empty(), soonest) {
         (true, Some(soonest)) => {
-            let found = format!("{count} certificates, the first expires at {soonest}");
+            let found = format!(
+                "{count} certificates, the first expires at {}",
+                utc(soonest)
+            );
             vec![Check::ok(name, found)]
         }
         (true, None) => Vec::new(),
@@ -134,6 +139,12 @@ fn ending(
         machine
     };
     let (whose, next) = match one.name.strip_prefix("anchor/") {
+        Some("cards") => (
+            format!("node {node}'s trust anchor for cards"),
+            "update the card issuers in anchors.cards, and send the node SIGHUP; for the card CA \
+             from tidemark init, see docs/runbooks/rotate-ca.md"
+                .to_owned(),
+        ),
         Some(role) => (
             format!("node {node}'s trust anchor for {role}"),
             ROTATE.to_owned(),

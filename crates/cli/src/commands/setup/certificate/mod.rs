@@ -16,7 +16,7 @@ use credential::pki::subject::Subject;
 
 pub(crate) use crate::bootstrap::certificates::not_made;
 use crate::bootstrap::certificates::{
-    Ca, CaRole, certificate_path, read_request, rotation_hint, valid_for,
+    Ca, CaRole, certificate_path, read_request, rotation_hint, utc, valid_for,
 };
 use crate::bootstrap::create;
 use crate::commands::setup::certificate::args::{Certificate, Issue};
@@ -50,8 +50,9 @@ pub(crate) fn node_ca(dir: &Path, csr: bool) -> Result<Ca, Failure> {
 fn warn_if_capped(ca: &Ca, role: CaRole, wanted: Validity, dir: &Path, output: Output) {
     if let Some(end) = ca.not_after().filter(|end| *end < wanted.not_after) {
         output.note(&format!(
-            "warning: the {} CA expires at {end}, and its certificates end with it\n  next: {}",
+            "warning: the {} CA expires at {}, and its certificates end with it\n  next: {}",
             role.name(),
+            utc(end),
             rotation_hint(dir)
         ));
     }

@@ -12,7 +12,7 @@ use credential::pki::certificate::Holder;
 use super::args::Renew;
 use super::files::{CertificateFile, parse_holder, read_key, replace};
 use crate::bootstrap::certificates::{
-    Ca, CaRole, certificate_path, not_made, rotation_hint, unusable, valid_for,
+    Ca, CaRole, certificate_path, not_made, rotation_hint, unusable, utc, valid_for,
 };
 use crate::commands::setup::init::now;
 use crate::exit::Failure;
@@ -86,7 +86,7 @@ fn write_certificates(
             return Err(Failure::pre_check(format!(
                 "cannot extend the certificate of {holder}: the {} CA expires at {}",
                 role.name(),
-                new.not_after
+                utc(new.not_after)
             ))
             .next(rotation_hint(&flags.dir)));
         }
@@ -102,7 +102,7 @@ fn write_certificates(
             let mut files = new.files(&old.path).into_iter();
             files.try_for_each(|(path, text, mode)| replace(&path, text, mode))?;
         }
-        let (holder, expires) = (old.subject.holder.to_string(), new.not_after.to_string());
+        let (holder, expires) = (old.subject.holder.to_string(), utc(new.not_after));
         document.push(serde_json::json!({
             "holder": holder, "certificate": old.path, "expires": expires,
             "key": new.key.to_string(),

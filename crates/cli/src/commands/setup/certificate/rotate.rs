@@ -14,7 +14,7 @@ use domain::UnixMs;
 use super::args::{BeginRotation, RotateCa, Rotation};
 use super::files::{CertificateFile, node_folders, replace};
 use crate::bootstrap::certificates::{
-    CA_DAYS, CaRole, not_made, read_bundle, read_external_ca, unusable, valid_for,
+    CA_DAYS, CaRole, not_made, read_bundle, read_external_ca, unusable, utc, valid_for,
 };
 use crate::commands::setup::init::now;
 use crate::exit::{Exit, Failure, file_failure};
@@ -107,7 +107,7 @@ fn generate(role: CaRole, now: UnixMs) -> Result<Authority, Failure> {
         // Cards are validated by the cluster's clock, which may be simulated.
         validity.not_before = UnixMs(0);
     }
-    let name = format!("tidemark {} CA {now}", role.name());
+    let name = format!("tidemark {} CA {}", role.name(), utc(now));
     Authority::create(&name, validity).map_err(not_made)
 }
 
