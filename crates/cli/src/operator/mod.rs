@@ -174,7 +174,10 @@ impl Operator {
             Exit::PreCheck,
             format!("no node answers:\n  {}", failures.join("\n  ")),
         )
-        .next("start the nodes with `tidemark serve`, or check the addresses in the profile"))
+        .next(
+            "start the nodes with `tidemark serve`, or check the addresses and certificates in \
+             the profile; `tidemark doctor` finds expired ones",
+        ))
     }
 
     fn check_id(&self, status: &GetStatusResponse) -> Result<(), Failure> {
