@@ -315,15 +315,7 @@ async fn prober_finds_the_writes_that_the_secondary_never_received() {
         cluster.stop(node).await;
     }
     assert!(prober.wait_for_login(LIMIT).await);
-    // The clock needs a running node. A lone follower replicates nothing.
-    let leader = cluster.main_leader().await;
-    let followers: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
-    cluster.stop(followers[0]).await;
-    cluster.stop(leader).await;
-    cluster.restart(4).await;
-    cluster.stop(followers[1]).await;
-    cluster.restart(5).await;
-    cluster.restart(6).await;
+    cluster.stop_all_and_start(&[4, 5, 6]).await;
     cluster.send_to(WEST);
     until("the secondary opens the session", async || {
         super::unplanned::open(&cluster, WEST).await.ok()
