@@ -344,10 +344,27 @@ impl Cluster {
         self.look_again().await;
     }
 
+    /// Stops every node before it starts these, so that the two groups never meet.
+    pub async fn stop_all_and_start(&mut self, ids: &[u64]) {
+        let known = self.clock.now().await.unwrap();
+        for running in self.nodes.iter_mut().filter_map(Option::take) {
+            running.stop().await;
+        }
+        for id in ids {
+            let started = node(self.folder.path(), *id, self.params).await;
+            self.nodes[usize::try_from(id - 1).unwrap()] = Some(started);
+        }
+        self.follow_clock_from(known).await;
+    }
+
     /// The clock asks the running nodes alone. One that has just started may have yet to follow,
     /// so its time is taken only once it is not behind what was known.
     async fn look_again(&mut self) {
         let known = self.clock.now().await.unwrap();
+        self.follow_clock_from(known).await;
+    }
+
+    async fn follow_clock_from(&mut self, known: UnixMs) {
         let running: Vec<u64> = self.running().collect();
         let doors = self.operators(1).iter();
         let doors = doors.filter(|door| running.contains(&door.node));
