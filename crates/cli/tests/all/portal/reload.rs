@@ -8,7 +8,8 @@ use crate::cluster::{Cluster, until_said};
 fn config(listen: &str, scheme: &str) -> String {
     format!(
         "listen = '{listen}'\npublic_url = '{scheme}://localhost'\n\
-         profile = 'cluster/profile.toml'\ncookie_key = 'portal.key'\n"
+         profile = 'cluster/profile.toml'\ncookie_key = 'portal.key'\n\
+         trusted_proxies = ['127.0.0.1']\n"
     )
 }
 
