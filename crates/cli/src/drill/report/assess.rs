@@ -105,10 +105,13 @@ impl Assessment {
                 add_run_claims(&mut claims, &run, (&facts, keys), drill);
             }
         }
-        let (rto, rpo) = (
-            rto.against(run.targets.rto_ms),
-            rpo.against(run.targets.rpo_ms),
-        );
+        // A drill's runner can tighten the policy's targets, but not loosen them.
+        let is_drill = !matches!(facts.subject, BundleSubject::RoleChange { .. });
+        let target = |policy: Option<u64>, own: Option<u64>| {
+            policy.filter(|_| is_drill).into_iter().chain(own).min()
+        };
+        let rto = rto.against(target(facts.drill_rto_ms, run.targets.rto_ms));
+        let rpo = rpo.against(target(facts.drill_rpo_ms, run.targets.rpo_ms));
         claims.extend(rto.claim("rto", "The outage was within its target (RTO)"));
         claims.extend(rpo.claim("rpo", "The data loss was within its target (RPO)"));
 
@@ -151,11 +154,31 @@ impl Assessment {
         by_severity.into_iter().find(occurs).unwrap_or(Exit::Done)
     }
 
+    /// The verdict's CSS class and its headline.
+    pub(super) fn verdict(&self) -> (&'static str, &'static str) {
+        let is_drill = !matches!(self.facts.subject, BundleSubject::RoleChange { .. });
+        let exit = self.exit();
+        match (is_drill, self.loss_list) {
+            (true, _) if exit == Exit::Done => ("pass", "Passed"),
+            (true, _) if exit == Exit::Internal => ("fail", "Not completed"),
+            (true, _) => ("fail", "Failed"),
+            (false, _) if exit == Exit::Done => ("pass", "Completed without loss"),
+            (false, _) if exit != Exit::Loss => ("fail", "Evidence inconsistent"),
+            (false, Some(LossList::NotListed | LossList::Provisional)) => {
+                ("warn", "Completed; loss not yet established")
+            }
+            (false, Some(LossList::Final)) if !self.contents.lost.is_empty() => {
+                ("warn", "Completed with loss")
+            }
+            (false, _) => ("warn", "Completed; target missed"),
+        }
+    }
+
     fn text(&self) -> String {
-        let mut table = Table::new(&["RESULT", "CLAIM", "BASIS"]);
+        let mut table = Table::new(&["RESULT", "BASIS", "CLAIM"]);
         let mut failures = String::new();
         for claim in &self.claims {
-            table.row([claim.result.word(), &claim.what, claim.basis.word()]);
+            table.row([claim.result.word(), claim.basis.word(), &claim.what]);
             if !claim.holds() {
                 failures.push_str(&format!("{}: {}\n", claim.id, claim.detail));
             }
@@ -165,9 +188,10 @@ impl Assessment {
             format!("{measured}, target {target} ({})", of.method)
         };
         format!(
-            "{}  {}\n{failures}\n{}\n\nRTO: {}\nRPO: {}\nsignature: valid, key {}\nsubmitted by {}, signed {}",
+            "{}  {}: {}\n{failures}\n{}\n\nRTO: {}\nRPO: {}\nsignature: valid, key {}\nsubmitted by {}, signed {}",
             self.result.word(),
             self.title,
+            self.verdict().1.to_lowercase(),
             table.text(),
             objective(&self.rto),
             objective(&self.rpo),

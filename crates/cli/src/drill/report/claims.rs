@@ -86,7 +86,11 @@ impl Claim {
                 values.join("; ")
             }
         };
-        Self::new(&proof.id, &proof.what, basis, found(holds, detail))
+        let mut what = proof.what.clone();
+        if let Some(first) = what.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        Self::new(&proof.id, &what, basis, found(holds, detail))
     }
 
     pub(super) fn exits_with(self, exit: Exit) -> Self {
@@ -103,6 +107,13 @@ impl Claim {
 /// The same finding, whether the claim holds or not.
 pub(super) fn found(holds: bool, detail: String) -> Result<String, String> {
     if holds { Ok(detail) } else { Err(detail) }
+}
+
+fn listed<T: std::borrow::Borrow<str>>(names: &[T]) -> String {
+    match names {
+        [] => "none".to_owned(),
+        [..] => names.join(", "),
+    }
 }
 
 /// The claims that follow from the node's part of the bundle.
@@ -178,10 +189,7 @@ fn signed_by_two<'a>(
     }
     names.sort();
     names.dedup();
-    found(
-        names.len() >= 2,
-        format!("signed by [{}]", names.join(", ")),
-    )
+    found(names.len() >= 2, format!("signatures: {}", listed(&names)))
 }
 
 fn plan_approvals(facts: &ClusterFacts, plan: &Plan) -> Claim {
@@ -225,7 +233,7 @@ fn session(facts: &ClusterFacts, plan: &Plan, audit: &AuditSummary, claims: &mut
     // Without the primary, the main line is not paused until it returns.
     if plan.unplanned.is_none() && plan.phase == Phase::RolledOver {
         let (logins, changes) = (audit.logins_while_paused, audit.changed_while_paused.len());
-        let detail = format!("{logins} logins and {changes} changes until the rollover");
+        let detail = format!("until the rollover, logins: {logins}; changes: {changes}");
         let what = "The paused main line served no login";
         let paused = found(logins == 0, detail);
         claims.push(Claim::new(
@@ -272,7 +280,7 @@ fn discard_list(evidence: &Evidence, audit: &AuditSummary) -> Claim {
     };
     recounted.count(audit.discarded.iter());
     let counts = format!(
-        "{} changes of {} accounts",
+        "changes: {}; accounts: {}",
         audit.discarded.len(),
         recounted.accounts
     );
@@ -281,8 +289,8 @@ fn discard_list(evidence: &Evidence, audit: &AuditSummary) -> Claim {
     } else if recounted != *evidence {
         let recorded: u64 = evidence.forgotten.values().sum();
         Err(format!(
-            "the records show {counts} and {} must-repeat items; the rollover recorded {recorded} \
-             changes of {} accounts and {} items",
+            "in the records, {counts}; items: {}. At rollover, changes: {recorded}; accounts: {}; \
+             items: {}",
             recounted.must_repeat.len(),
             evidence.accounts,
             evidence.must_repeat.len()
@@ -307,7 +315,7 @@ fn there_and_back(audit: &AuditSummary) -> Claim {
     let primaries: Vec<&str> = audit.on_main(Kind::SwitchDone).map(new_primary).collect();
     // Each switchover swaps the roles.
     let returned = !primaries.is_empty() && primaries.len().is_multiple_of(2);
-    let detail = format!("switchovers to [{}]", primaries.join(", "));
+    let detail = format!("new primaries: {}", listed(&primaries));
     let what = "The primary role moved to the other centre and back";
     Claim::new(
         "switchovers",
@@ -387,7 +395,7 @@ impl LossList {
 
     pub(super) fn claim(self, audit: &AuditSummary) -> Claim {
         let (lost, rows) = (audit.lost.len(), audit.dropped.count);
-        let counts = format!("{lost} changes among {rows} dropped audit records");
+        let counts = format!("lost changes: {lost}; dropped audit records: {rows}");
         let (basis, found) = match self {
             Self::NothingLost => (
                 Basis::Nodes,

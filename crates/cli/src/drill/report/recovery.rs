@@ -85,7 +85,7 @@ impl Objective {
         }
         let lost = writes.iter().filter(|write| !write.survived).count();
         let method = format!(
-            "{lost} of the prober's {} acknowledged writes were lost",
+            "the prober's acknowledged writes: {} checked, {lost} lost",
             writes.len()
         );
         Self::new(Some(longest), Basis::Runner, method)
@@ -166,6 +166,8 @@ pub(super) fn duration(ms: u64) -> String {
         1..1_000 => format!("{ms} ms"),
         1_000..120_000 if ms.is_multiple_of(1_000) => format!("{} s", ms / 1_000),
         1_000..120_000 => format!("{}.{} s", ms / 1_000, ms % 1_000 / 100),
+        120_000.. if ms.is_multiple_of(3_600_000) => format!("{} h", ms / 3_600_000),
+        120_000..7_200_000 if ms.is_multiple_of(60_000) => format!("{} min", ms / 60_000),
         120_000..7_200_000 => format!("{} min {} s", ms / 60_000, ms % 60_000 / 1_000),
         7_200_000.. => format!("{} h {} min", ms / 3_600_000, ms % 3_600_000 / 60_000),
     }

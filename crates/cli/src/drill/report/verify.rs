@@ -61,7 +61,8 @@ fn is_bundle(path: &Path) -> bool {
 }
 
 fn verify_report(path: &Path, output: Output) -> Result<(), Failure> {
-    let report = Report::read(path)?;
+    let hint = "for a live drill or a role change, verify its evidence.tmk with --key HEX";
+    let report = Report::read(path).map_err(|failure| failure.next(hint))?;
     let found = report.contradictions();
     let document = serde_json::json!({ "drill": report.drill, "contradictions": found });
     output.data(&document, || {

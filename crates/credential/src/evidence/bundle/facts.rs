@@ -35,6 +35,10 @@ pub struct ClusterFacts {
     pub secondary: Option<CentreName>,
     /// What the bundle is about.
     pub subject: BundleSubject,
+    /// The policy's limit for a drill's outage.
+    pub drill_rto_ms: Option<u64>,
+    /// The policy's limit for a drill's data loss.
+    pub drill_rpo_ms: Option<u64>,
     /// The grants under which a script ran it.
     pub grants: Vec<Grant>,
     /// The participants that could take part, with their names.

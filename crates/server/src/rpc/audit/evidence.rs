@@ -327,6 +327,8 @@ pub(super) async fn export(
         run_digest,
         primary: centres.primary.name.clone(),
         secondary: centres.secondary.as_ref().map(|centre| centre.name.clone()),
+        drill_rto_ms: state.policy().drill_rto_ms,
+        drill_rpo_ms: state.policy().drill_rpo_ms,
         grants: grants(&state, &subject, &ask.caller, since..until),
         participants: participants(&state, &subject),
         subject,

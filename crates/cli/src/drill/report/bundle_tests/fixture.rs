@@ -259,6 +259,8 @@ impl Drill {
             primary: "east".parse().unwrap(),
             secondary: Some("west".parse().unwrap()),
             subject: BundleSubject::Session(Box::new(self.plan.clone())),
+            drill_rto_ms: Some(10_000),
+            drill_rpo_ms: None,
             grants: Vec::new(),
             participants: participants
                 .map(|(id, name)| (id.parse().unwrap(), name.to_owned()))

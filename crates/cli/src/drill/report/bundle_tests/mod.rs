@@ -73,7 +73,7 @@ fn the_lists_and_the_matrix_come_from_the_audit_records() {
 #[test]
 fn a_signed_bundle_fails_the_claim_that_its_contents_contradict() {
     type Fault = fn(&mut Drill);
-    let cases: [(&str, Exit, Fault); 10] = [
+    let cases: [(&str, Exit, Fault); 11] = [
         ("approvals", Exit::Mismatch, |drill| {
             drill.plan.session.title = None
         }),
@@ -102,6 +102,11 @@ fn a_signed_bundle_fails_the_claim_that_its_contents_contradict() {
         ("statements", Exit::Mismatch, |drill| {
             drill.run.statements = fixture::statements(domain::LogId::default());
         }),
+        // The policy's target holds, whatever the runner claims.
+        ("rto", Exit::Loss, |drill| {
+            drill.run.targets.rto_ms = Some(60_000);
+            drill.run.samples = vec![sample(0, false), sample(20, true)];
+        }),
         ("rto", Exit::Loss, |drill| {
             drill.run.targets.rto_ms = Some(2_039)
         }),
@@ -125,11 +130,11 @@ fn the_runners_own_proofs_do_not_replace_the_nodes_statements() {
         (assessment.result, assessment.exit()),
         (Verdict::Fail, Exit::Mismatch)
     );
-    let mut claimed = assessment
+    let claimed = assessment
         .claims
         .iter()
-        .filter(|claim| claim.what == "trust me");
-    assert!(claimed.all(|claim| claim.basis == Basis::Runner));
+        .filter(|claim| claim.what == "Trust me");
+    assert!(claimed.map(|claim| claim.basis).eq([Basis::Runner; 6]));
 }
 
 #[test]
@@ -183,6 +188,7 @@ fn the_html_report_does_not_grow_with_the_number_of_accounts() {
         bundle.len(),
         began.elapsed()
     );
+    std::fs::write(folder.join("evidence.tmk"), bundle).unwrap();
     assert_eq!(assessment.contents.matrix.len(), accounts);
     assert!(std::fs::metadata(folder.join("report.html")).unwrap().len() < 100_000);
 }

@@ -15,7 +15,7 @@ const WIDTH: u64 = 620;
 const LATENCY_BASE: f64 = 135.0;
 const DECADE: f64 = 25.0;
 /// The width of the time slot that one point and one bar summarise.
-const SLOT: u64 = 5;
+const SLOT: u64 = 10;
 /// The height of a full availability bar.
 const BAR: u64 = 24;
 /// The least distance between two event markers.

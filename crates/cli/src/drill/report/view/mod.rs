@@ -3,8 +3,12 @@
 mod chart;
 pub(super) mod timeline;
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use askama::Template;
 use credential::evidence::bundle::BundleSubject;
+use domain::primitives::id::CANARY;
 use domain::primitives::text::misleads;
 
 use self::chart::Chart;
@@ -14,7 +18,7 @@ use super::contents::{LocalTime, ParticipantRow, Participation};
 use super::recovery::{Objective, duration};
 use super::run::Probe;
 use super::{Change, Verdict};
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 
 /// The most rows of a list of changes. `report.json` has all of them.
 const ROWS_MAX: usize = 100;
@@ -26,7 +30,9 @@ struct ChangeList<'a> {
     heading: &'static str,
     explanation: &'static str,
     count: usize,
-    rows: &'a [Change],
+    /// The canaries' set-ups, which would crowd out those of people.
+    canaries: usize,
+    rows: Vec<&'a Change>,
 }
 
 /// The prober's calls of one kind.
@@ -47,26 +53,6 @@ struct HtmlReport<'a> {
 }
 
 impl HtmlReport<'_> {
-    /// The verdict's CSS class and its headline.
-    fn verdict(&self) -> (&'static str, &'static str) {
-        let is_drill = !matches!(self.a.facts.subject, BundleSubject::RoleChange { .. });
-        let exit = self.a.exit();
-        match (is_drill, self.a.loss_list) {
-            (true, _) if exit == Exit::Done => ("pass", "Passed"),
-            (true, _) if exit == Exit::Internal => ("fail", "Not completed"),
-            (true, _) => ("fail", "Failed"),
-            (false, _) if exit == Exit::Done => ("pass", "Completed without loss"),
-            (false, _) if exit != Exit::Loss => ("fail", "Evidence inconsistent"),
-            (false, Some(LossList::NotListed | LossList::Provisional)) => {
-                ("warn", "Completed; loss not yet established")
-            }
-            (false, Some(LossList::Final)) if !self.a.contents.lost.is_empty() => {
-                ("warn", "Completed with loss")
-            }
-            (false, _) => ("warn", "Completed; target missed"),
-        }
-    }
-
     fn failed(&self) -> Vec<&Claim> {
         self.a.failed().collect()
     }
@@ -162,6 +148,20 @@ impl HtmlReport<'_> {
         .into()
     }
 
+    /// The most frequent errors of the failed calls, with their counts.
+    fn errors(&self) -> Vec<(&str, usize)> {
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        for sample in &self.a.run.samples {
+            if let Some(error) = &sample.error {
+                *counts.entry(error.as_str()).or_default() += 1;
+            }
+        }
+        let mut counts = Vec::from_iter(counts);
+        counts.sort_by_key(|(_, count)| Reverse(*count));
+        counts.truncate(5);
+        counts
+    }
+
     /// The participants that tried to log in, or those that did not.
     fn participants(&self, tried: bool) -> Vec<&ParticipantRow> {
         let all = self.a.contents.participants.iter();
@@ -229,12 +229,14 @@ impl HtmlReport<'_> {
             ),
         ];
         let shown = all.into_iter().filter(|(is_shown, ..)| *is_shown);
+        let is_listed = |row: &&Change| row.kind != "Initiated" || !row.account.starts_with(CANARY);
         shown
             .map(|(_, heading, explanation, rows)| ChangeList {
                 heading,
                 explanation,
                 count: rows.len(),
-                rows: rows.get(..ROWS_MAX).unwrap_or(rows),
+                canaries: rows.len() - rows.iter().filter(is_listed).count(),
+                rows: rows.iter().filter(is_listed).take(ROWS_MAX).collect(),
             })
             .collect()
     }
