@@ -253,7 +253,7 @@ fn a_script_killed_with_a_switchover_under_way_uses_one_run_of_its_grant() {
     // Only the way back is refused, whether or not the first request arrived.
     there(&cluster, REFUSED, &["switchover to east failed"]);
     primary(&cluster, "west");
-    let audit = cluster.expect(&["audit", "list", "--output", "json"], 0, &[]);
+    let audit = cluster.expect(&["audit", "list"], 0, &[]);
     assert_eq!(audit.matches("SwitchDone").count(), 1, "{audit}");
 }
 

@@ -30,11 +30,14 @@ fn local(minutes: u64) -> (String, String) {
     (text[..10].to_owned(), text[11..16].to_owned())
 }
 
-/// A timetable with one session, which has just opened.
+/// A timetable whose only session today has just opened.
 fn timetable(folder: &Path, id: &str, centre: &str) -> String {
     let ((day, opens), (_, closes)) = (local(0), local(TEST_MINUTES / 2));
     let text = format!(
-        "[[day]]\ndate = {day}\n[[day.session]]\nid = \"{id}\"\ncentre = \"{centre}\"\n\
+        "[[weekly]]\nid = \"late\"\nweekdays = [\"Mon\", \"Tue\", \"Wed\", \"Thu\", \"Fri\"]\n\
+         opens = \"23:00\"\ncloses = \"23:30\"\n\
+         [[day]]\ndate = {day}\nbusiness = false\n\
+         [[day.session]]\nid = \"{id}\"\ncentre = \"{centre}\"\n\
          opens = \"{opens}\"\ncloses = \"{closes}\"\npurpose = \"drill\"\nsource = \"test\"\n"
     );
     let path = folder.join("timetable.toml");
@@ -51,6 +54,10 @@ fn found() -> Cluster {
         &[&init[..], &["--timetable", &timetable]].concat(),
     ));
     assert_eq!(code, DONE, "{told}");
+    // The clients log in by card. A profile for the real clock does not name the card authority.
+    let profile = std::fs::read_to_string(cluster.profile()).unwrap();
+    let cards = "[cards]\ncert = \"ca/card.pem\"\nkey = \"ca/card.key\"\n";
+    std::fs::write(cluster.profile(), format!("{profile}\n{cards}")).unwrap();
     cluster
 }
 

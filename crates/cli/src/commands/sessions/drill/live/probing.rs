@@ -5,6 +5,7 @@ use std::time::Duration;
 use domain::UnixMs;
 
 use super::runner::{Runner, Step};
+use super::statements::boundary_failed;
 use crate::commands::sessions::drill::canary::{Canary, CanaryCheck};
 use crate::commands::sessions::drill::prober::{Measurements, Prober};
 use crate::drill::report::Proof;
@@ -136,12 +137,7 @@ impl Probing {
         let mut is_failure = runner.flags.require_canary;
         let why = if runner.has_done(ON_BRANCH) {
             match self.canary.verify_after_rollover().await {
-                Ok(checks) => {
-                    if let Some(prober) = &self.prober {
-                        prober.wait_for_login(TOTP_PAUSE).await;
-                    }
-                    return keep(runner, step, &checks);
-                }
+                Ok(checks) => return keep(runner, step, &checks),
                 // For example, the grant ended while a must-repeat item waited for a person.
                 Err(failure) if failure.exit == Exit::Refused => failure.what,
                 Err(failure) => return Err(failure),
@@ -167,6 +163,10 @@ impl Probing {
         closed: &[(UnixMs, UnixMs)],
     ) -> Result<Measurements, Failure> {
         if let Some(prober) = self.prober.take() {
+            // An outage is measured only once it has ended.
+            if !boundary_failed(runner) {
+                prober.wait_for_login(TOTP_PAUSE).await;
+            }
             prober.stop().await?;
         }
         let mut measured = Measurements::read(runner.folder.path())?;

@@ -160,7 +160,14 @@ async fn open_unplanned(
         (Err(failure), _) => return Err(failure),
     }
     let step = begin_opening(runner, session, "Open the session without the primary");
-    open.perform(runner).await?;
+    let mut poller = runner.poller(runner.flags.settle);
+    while let Err(failure) = open.perform(runner).await {
+        // The centre's nodes notice that the primary is off at slightly different times.
+        let is_early = is_on(&failure) || failure.reason.as_deref() == Some("NOT_OPENED");
+        if !(is_early && runner.flags.wait_for_off.is_some() && poller.tick().await) {
+            return Err(failure);
+        }
+    }
     runner.end(step, true, &format!("{centre} starts the branch"))
 }
 
