@@ -342,7 +342,7 @@ fn given_up(cluster: &Cluster) {
     let unconfirmed = ["session", "abandon", S2, "--reason", "the disks are gone"];
     cluster.expect(&unconfirmed, USAGE, &["--confirm S2-2023-06-10"]);
     let dry = with(&abandon, &["--dry-run"]);
-    cluster.expect(&dry, 0, &["would give S2-2023-06-10 up"]);
+    cluster.expect(&dry, 0, &["would abandon S2-2023-06-10"]);
     assert!(stage(cluster).contains(" closed "));
     cluster.expect(&abandon, 0, &["is abandoned"]);
     assert!(stage(cluster).contains(" abandoned "));
