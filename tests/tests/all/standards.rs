@@ -189,7 +189,17 @@ fn no_administrator_s_call_takes_or_gives_a_password_s25() {
             "tidemark.admin.v1.NewCard.verifier"
         ]
     );
-    assert_eq!(secret_fields("tidemark.operator.v1"), Vec::<String>::new());
+    // A drill script is the canaries' own user. `canaries.rs` shows that it reaches nobody else.
+    assert_eq!(
+        secret_fields("tidemark.operator.v1"),
+        [
+            "tidemark.operator.v1.BeginCanaryInitiationResponse.secret_base32",
+            "tidemark.operator.v1.ChangeCanaryPasswordRequest.current_password",
+            "tidemark.operator.v1.ChangeCanaryPasswordRequest.new_password",
+            "tidemark.operator.v1.ConfirmCanaryInitiationRequest.new_password",
+            "tidemark.operator.v1.LogInCanaryRequest.password"
+        ]
+    );
     assert_eq!(secret_fields("tidemark.audit.v1"), Vec::<String>::new());
 }
 
