@@ -215,13 +215,13 @@ impl Line {
             start.log.clone(),
             stopped.subscribe(),
         );
-        let raft = Raft::new(
+        let raft = Box::pin(Raft::new(
             start.peers.me().0,
             Arc::new(config),
             network,
             start.log,
             start.machine,
-        )
+        ))
         .await?;
         let (forwards, to_forward) = mpsc::channel(PROPOSALS_MAX);
         let (reads, waiting) = mpsc::channel(read::READS_QUEUED_MAX);
