@@ -57,7 +57,7 @@ fn the_migration_is_driven_from_the_command_line_r1_r6_r8_s36() {
         "circular",
     ];
     let dry = [&schedule[..], &["--dry-run"]].concat();
-    cluster.expect(&dry, 0, &["would say: go-live on 2023-06-12"]);
+    cluster.expect(&dry, 0, &["would approve: go-live on 2023-06-12"]);
     cluster.expect(&schedule, 0, &["1 of 2 operators"]);
     cluster.expect(
         &["method", "show"],

@@ -93,7 +93,7 @@ fn a_participant_is_suspended_by_one_operator_and_resumed_or_deleted_by_two_s34(
     let path = folder.path().join("main.audit");
     let file = path.to_str().unwrap();
     let told = cluster.expect(&["audit", "export", file], 0, &["head "]);
-    let head = told.trim().rsplit(' ').next().unwrap();
+    let head = &told.split_once("head ").unwrap().1[..64];
     let verify = || said(&tidemark(&["audit", "verify", file, "--head", head]));
     let (code, told) = verify();
     assert_eq!(code, 0, "{told}");

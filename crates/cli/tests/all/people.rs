@@ -205,7 +205,7 @@ fn a_checker_sees_all_that_a_new_account_begins_with_and_nothing_that_forges_it_
         rows.to_str().unwrap(),
         "--dry-run",
     ];
-    cluster.expect(&import, PRE_CHECK, &["marks of direction"]);
+    cluster.expect(&import, PRE_CHECK, &["direction marks"]);
 }
 
 #[test]

@@ -63,7 +63,7 @@ fn a_change_whose_outcome_is_unknown_ends_with_5_and_is_done_once_when_it_is_rep
     let told = cluster.expect(&create, UNKNOWN, &["repeat the command", "at most"]);
     let mut words = told.split_whitespace();
     words.find(|word| *word == "--request-id").unwrap();
-    let id = words.next().unwrap().trim_end_matches(':').to_owned();
+    let id = words.next().unwrap().trim_end_matches(';').to_owned();
     let again = [&create[..], &["--request-id", &id]].concat();
     // Nobody knows more as long as nobody confirms it.
     let (code, told) = cluster.operator(&again);
