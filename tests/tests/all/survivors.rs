@@ -228,6 +228,6 @@ async fn a_lone_survivor_tells_what_it_has_beside_a_new_machine_i12() {
     let (done, ()) = tokio::join!(said(&second), comes);
     let done = done.unwrap_err();
     assert_eq!(done.exit, Exit::Loss, "{done}");
-    assert!(done.what.contains("only node 2, 3"), "{done}");
+    assert!(done.what.contains("only by node 2, 3"), "{done}");
     assert_eq!(cluster.node(1).lines().id(), NodeId(1_001));
 }
