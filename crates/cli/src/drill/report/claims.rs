@@ -45,11 +45,11 @@ impl Basis {
 pub struct Claim {
     /// Its stable name.
     pub id: String,
-    /// What is claimed.
+    /// The statement that is checked.
     pub what: String,
     /// Whether it holds.
     pub result: Verdict,
-    /// What it rests on.
+    /// The source that a reader must trust.
     pub basis: Basis,
     /// What was found.
     pub detail: String,

@@ -89,7 +89,7 @@ pub enum Participation {
     Completed,
 }
 
-/// What a report describes, besides its claims.
+/// The content of a report, apart from its claims.
 #[derive(Debug, Default, Serialize)]
 pub struct Contents {
     /// The plan or the order, as labelled values for people.

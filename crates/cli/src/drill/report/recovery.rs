@@ -16,7 +16,7 @@ pub struct Objective {
     pub measured_ms: Option<u64>,
     /// The target; absent if none was set.
     pub target_ms: Option<u64>,
-    /// What the measurement rests on.
+    /// The source of the measurement.
     pub basis: Basis,
     /// How it was measured, or why it was not.
     pub method: String,

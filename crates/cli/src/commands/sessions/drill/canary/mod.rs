@@ -53,7 +53,7 @@ pub struct CanaryCheck {
     pub name: String,
     /// False if the cluster broke the boundary rule.
     pub passed: bool,
-    /// What was observed.
+    /// The observed result.
     pub detail: String,
     /// When, by the cluster's clock.
     pub at: UnixMs,

@@ -15,7 +15,7 @@ const FILE_NAME: &str = "canary-secrets.json";
 const TEMPORARY_NAME: &str = "canary-secrets.json.new";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// What one canary logs in with.
+/// One canary's credentials.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Credentials {
     pub(crate) user_id: String,

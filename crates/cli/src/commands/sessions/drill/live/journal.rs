@@ -22,7 +22,7 @@ const JOURNAL: &str = "journal.json";
 pub(super) struct Journal {
     /// The cluster and the drill, so that a folder is never used for another one.
     pub(super) subject: String,
-    /// What goes into the evidence bundle.
+    /// The record for the evidence bundle.
     pub(super) record: RunRecord,
     /// The id and time of each request whose outcome is not known yet.
     pub(super) requests: BTreeMap<String, (String, UnixMs)>,
