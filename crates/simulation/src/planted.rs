@@ -27,7 +27,7 @@ const fn planted(name: &'static str, fault: Fault, shows: &'static [&'static str
 }
 
 /// All of them.
-pub(crate) static ALL: [Planted; 19] = [
+pub(crate) static ALL: [Planted; 20] = [
     planted(
         "early-acknowledgement",
         Fault::EarlyAcknowledgement,
@@ -83,6 +83,11 @@ pub(crate) static ALL: [Planted; 19] = [
         &["is not in its evidence"],
     ),
     planted("stuck-opening", Fault::StuckOpening, &["does not open"]),
+    planted(
+        "eviction-without-floor",
+        Fault::EvictionWithoutFloor,
+        &["ran twice"],
+    ),
 ];
 
 impl Planted {

@@ -109,6 +109,7 @@ pub(crate) fn main() -> ExitCode {
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     let _clocks = SimClocksGuard::init();
     domain::apply::planted::plant(planted.map(|planted| planted.fault));
+    crate::client::overload::set_limits(seed);
     let mut run = match World::new(seed, Trace::new(asked.trace)) {
         Some(world) => Run {
             world,

@@ -6,6 +6,8 @@ pub mod planted;
 pub mod request;
 pub mod rules;
 
+use std::sync::Arc;
+
 use crate::access::approval::Approval;
 use crate::access::{keys, registration, script};
 use crate::apply::envelope::{Actor, Command, Envelope};
@@ -46,6 +48,8 @@ pub(crate) struct Context<'a> {
     pub(crate) at: LogId,
     /// Who asks.
     pub(crate) actor: &'a Actor,
+    /// The actor as request records and the audit name it.
+    caller: Arc<str>,
     /// The approval that came with the command, if one did.
     pub(crate) approval: Option<&'a Approval>,
     /// The full digest of the state before the first entry of a branch, or of a restored cluster.
@@ -134,6 +138,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         now,
         at,
         actor: &envelope.actor,
+        caller: envelope.actor.to_string().into(),
         approval,
         genesis,
     };
@@ -165,6 +170,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
             state,
             line,
             envelope,
+            context.caller,
             &outcome,
             effect.token,
             effect.holds_secret,
@@ -249,15 +255,13 @@ fn answer(
     command: &Command,
 ) -> Effect {
     if let Some(key) = envelope.request {
-        let known = state.requests.look_up(&RequestLookup {
-            actor: &envelope.actor,
+        let lookup = RequestLookup {
+            caller: &context.caller,
             method: envelope.command.method(),
             key,
             line,
-            line_since: state.header.line_since,
-            now: context.now,
-            remembered_from: state.header.requests_from,
-        });
+        };
+        let known = state.requests.look_up(&state.header, &lookup);
         let kind = kind_of(command);
         match known {
             RequestStatus::New => {}
@@ -265,7 +269,7 @@ fn answer(
                 return Effect::rejected(rejection, Event::new(kind));
             }
             RequestStatus::Answered(record) => {
-                let event = Event::new(Kind::Repeated).detail(record.method.clone());
+                let event = Event::new(Kind::Repeated).detail(&*record.method.0);
                 let unseen = record.token;
                 let result = record.outcome.result.clone();
                 let secret = record.held_secret;
@@ -336,7 +340,9 @@ fn remove_ended(state: &mut State, now: UnixMs) {
     state.grants.remove_ended(now, REMOVALS_AN_ENTRY);
     state.outbox.remove_ended(now, REMOVALS_AN_ENTRY);
     state.unknown.remove_ended(now, REMOVALS_AN_ENTRY);
-    state.requests.remove_ended(now, REMOVALS_AN_ENTRY);
+    state
+        .requests
+        .remove_ended(&state.header, REMOVALS_AN_ENTRY);
 }
 
 /// Chains the events to the audit.
@@ -356,7 +362,7 @@ fn record(
     let done = verdict == Verdict::Done;
     let mut rows = Vec::with_capacity(events.len());
     for event in events {
-        let actor = context.actor.to_string();
+        let actor = String::from(&*context.caller);
         let row = audit::Row {
             sequence: state.header.audit.sequence,
             previous: state.header.audit.hash,
@@ -387,6 +393,7 @@ fn note_request(
     state: &mut State,
     line: &LineId,
     envelope: &Envelope,
+    caller: Arc<str>,
     outcome: &Outcome,
     token: Option<TokenId>,
     held_secret: bool,
@@ -411,9 +418,9 @@ fn note_request(
         | outcome::Result::FailedAttempt(_) => false,
     };
     let answered = Answered {
-        caller: envelope.actor.to_string(),
+        caller,
         id: key.id,
-        method: envelope.command.method().to_owned(),
+        method: envelope.command.method().into(),
         body: key.body,
         line: line.clone(),
         outcome: outcome.clone(),
@@ -426,8 +433,9 @@ fn note_request(
             .max(state.header.clock)
             .plus(state.policy.request_life_ms),
     };
-    if !refused && !state.requests.has(&answered) {
-        state.requests.note(answered);
+    if !refused {
+        let limits = planted::request_limits();
+        state.requests.note(&state.header, answered, limits);
     }
 }
 

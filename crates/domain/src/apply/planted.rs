@@ -2,6 +2,7 @@
 //! with the `planted-faults` feature, which tests and the simulation enable.
 
 use crate::apply::envelope::Command;
+use crate::apply::request::{LIMITS, RecordLimits};
 use crate::schedule::session;
 use crate::state::State;
 
@@ -67,6 +68,8 @@ pub enum Fault {
     StuckOpening = 28,
     /// A node's state machine changes an account after a rollover, outside `apply`.
     UnloggedRolloverChange = 29,
+    /// A request record is evicted, and its id is still accepted.
+    EvictionWithoutFloor = 30,
 }
 
 /// Turns on the fault with this name, for a node that runs as a process. It does nothing without
@@ -128,6 +131,26 @@ pub(crate) fn take(fault: Fault) -> bool {
 #[cfg(not(feature = "planted-faults"))]
 pub(crate) const fn take(_fault: Fault) -> bool {
     false
+}
+
+#[cfg(feature = "planted-faults")]
+static REQUEST_LIMITS: std::sync::OnceLock<RecordLimits> = std::sync::OnceLock::new();
+
+/// Lowers the limits on request records for the rest of this process, so that a simulation reaches
+/// them. Only the first call counts.
+#[cfg(feature = "planted-faults")]
+pub fn lower_request_limits(limits: RecordLimits) {
+    REQUEST_LIMITS.get_or_init(|| limits);
+}
+
+/// The limits on request records.
+#[must_use]
+pub fn request_limits() -> RecordLimits {
+    #[cfg(feature = "planted-faults")]
+    if let Some(limits) = REQUEST_LIMITS.get() {
+        return *limits;
+    }
+    LIMITS
 }
 
 /// Applies [`Fault::AlteredGenesis`] if it is on. Other crates cannot change a state themselves.

@@ -1,22 +1,41 @@
 //! Request deduplication: a repeated request id returns the first result and is not executed again.
+//!
+//! A record lives for the policy's `request_life_ms`, and the number of records is limited. From
+//! rules version 4 on, a caller at a limit loses its oldest record, and its [`RequestFloor`] rises
+//! to that id's time. Ids at or below the floor are refused, so no request runs twice. Earlier
+//! rules refuse new requests instead.
+
+use std::borrow::Cow;
+use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Outcome, Rejection};
 use crate::apply::planted::{self, Fault};
+use crate::apply::rules;
 use crate::auth::token::TokenId;
 use crate::line::LineId;
-use crate::primitives::digest::Digest;
+use crate::primitives::digest::{Digest, SetHash};
 use crate::primitives::id::RequestId;
 use crate::primitives::table::{Expires, Expiring, Record};
 use crate::primitives::time::UnixMs;
+use crate::state::Header;
 
-/// Most records of one caller.
-pub const RECORDS_A_CALLER_MAX: u32 = 100_000;
-/// Most records on a line.
-pub const RECORDS_MAX: usize = 1_000_000;
+/// Limits on the number of request records.
+#[derive(Debug, Clone, Copy)]
+pub struct RecordLimits {
+    /// The limit for one caller.
+    pub per_caller: usize,
+    /// The limit for a line.
+    pub total: usize,
+}
+
+/// The limits that `apply` enforces.
+pub const LIMITS: RecordLimits = RecordLimits {
+    per_caller: 100_000,
+    total: 1_000_000,
+};
 /// How far ahead of the line's clock a request's own time may be. Short, since an id that is ahead
 /// of a change of lines cannot be told from one that came after it.
 pub const AHEAD_MS_MAX: u64 = 5_000;
@@ -30,15 +49,26 @@ pub struct Key {
     pub body: Digest,
 }
 
+/// The name of a method. Only names that were read from a snapshot are allocated.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct MethodName(pub(crate) Cow<'static, str>);
+
+impl From<&'static str> for MethodName {
+    fn from(name: &'static str) -> Self {
+        Self(Cow::Borrowed(name))
+    }
+}
+
 /// A request that was answered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answered {
     /// Who sent it.
-    pub caller: String,
+    pub caller: Arc<str>,
     /// The id.
     pub id: RequestId,
     /// What was asked.
-    pub method: String,
+    pub method: MethodName,
     /// The hash of its body.
     pub body: Digest,
     /// The line that it was executed on.
@@ -53,8 +83,9 @@ pub struct Answered {
     pub ends_at: UnixMs,
 }
 
-/// Caller, id, method.
-type RecordKey = (String, RequestId, String);
+/// Caller, id, method. A UUIDv7 begins with its time, so a caller's records sort by age. Cloning a
+/// key must not allocate, because the maps copy whole nodes of keys.
+type RecordKey = (Arc<str>, RequestId, MethodName);
 
 impl Record for Answered {
     type Key = RecordKey;
@@ -70,44 +101,56 @@ impl Expires for Answered {
     }
 }
 
-/// The requests that were answered lately.
-#[derive(Debug, Clone, Default)]
-pub struct Requests {
-    records: Expiring<Answered>,
-    by_caller: OrdMap<String, u32>,
+/// The latest creation time of a caller's request ids whose records were dropped early.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestFloor {
+    caller: Arc<str>,
+    through: UnixMs,
 }
 
-impl FromIterator<Answered> for Requests {
-    fn from_iter<I: IntoIterator<Item = Answered>>(records: I) -> Self {
-        let mut all = Self::default();
-        for record in records {
-            all.note(record);
-        }
-        all
+impl Record for RequestFloor {
+    type Key = Arc<str>;
+    const TABLE: &'static str = "request floor";
+    fn key(&self) -> Arc<str> {
+        self.caller.clone()
     }
 }
 
-/// What is known of a request.
+/// A floor is compared with `Header::requests_from`, which makes it redundant once it gets there.
+impl Expires for RequestFloor {
+    fn expires(&self) -> UnixMs {
+        self.through
+    }
+}
+
+/// The records of recent requests.
+#[derive(Debug, Clone, Default)]
+pub struct Requests {
+    records: Expiring<Answered>,
+    floors: Expiring<RequestFloor>,
+    counts: OrdMap<Arc<str>, usize>,
+}
+
+/// The result of looking a request up.
 pub(crate) enum RequestStatus<'a> {
     /// It is new.
     New,
-    /// It was answered so.
+    /// It was executed before.
     Answered(&'a Answered),
     /// It may not be executed.
     Refused(Rejection),
 }
 
-/// What `Requests::look_up` judges a request by.
+/// A request to look up.
 pub(crate) struct RequestLookup<'a> {
-    pub(crate) actor: &'a Actor,
+    pub(crate) caller: &'a Arc<str>,
     pub(crate) method: &'static str,
     pub(crate) key: Key,
     pub(crate) line: &'a LineId,
-    /// When the line became what it is: an older id may have been sent to another line first.
-    pub(crate) line_since: UnixMs,
-    pub(crate) now: UnixMs,
-    /// Records of requests minted before this may be gone.
-    pub(crate) remembered_from: UnixMs,
+}
+
+fn evicts(header: &Header) -> bool {
+    header.rules_version >= rules::V4
 }
 
 impl Requests {
@@ -115,11 +158,24 @@ impl Requests {
         &self.records
     }
 
-    pub(crate) fn look_up(&self, asked: &RequestLookup<'_>) -> RequestStatus<'_> {
+    pub(crate) fn floors(&self) -> impl Iterator<Item = &RequestFloor> {
+        self.floors.iter()
+    }
+
+    pub(crate) fn hashes(&self) -> [&SetHash; 2] {
+        [self.records.hash(), self.floors.hash()]
+    }
+
+    pub(crate) fn look_up(&self, header: &Header, asked: &RequestLookup<'_>) -> RequestStatus<'_> {
         let any_line = planted::is(Fault::AnyLine);
-        let caller = asked.actor.to_string();
-        let key = (caller, asked.key.id, asked.method.to_owned());
-        if let Some(record) = self.records.get(&key, asked.now) {
+        let key = (asked.caller.clone(), asked.key.id, asked.method.into());
+        // An expired record raises the floor only when it is removed, so it counts until then.
+        let as_of = if evicts(header) {
+            UnixMs(0)
+        } else {
+            header.clock
+        };
+        if let Some(record) = self.records.get(&key, as_of) {
             return if record.body != asked.key.body {
                 RequestStatus::Refused(Rejection::RequestBodyDiffers)
             } else if record.line != *asked.line && !any_line {
@@ -130,42 +186,159 @@ impl Requests {
         }
         let refused = match asked.key.id.minted_at() {
             None => Some(Rejection::RequestIdMalformed),
-            Some(minted) if minted <= asked.remembered_from => Some(Rejection::RequestTooOld),
-            Some(minted) if minted.since(asked.now) > AHEAD_MS_MAX => {
+            Some(minted) if minted <= self.floor(header, asked.caller) => {
+                Some(Rejection::RequestTooOld)
+            }
+            Some(minted) if minted.since(header.clock) > AHEAD_MS_MAX => {
                 Some(Rejection::RequestFromTheFuture)
             }
-            Some(minted) if minted < asked.line_since && !any_line => Some(Rejection::LineChanged),
-            Some(_) if self.records.len() >= RECORDS_MAX => Some(Rejection::TooMany),
-            Some(_) => self
-                .by_caller
-                .get(&key.0)
-                .is_some_and(|count| *count >= RECORDS_A_CALLER_MAX)
+            // An id from before the line began may have been sent to another line first.
+            Some(minted) if minted < header.line_since && !any_line => Some(Rejection::LineChanged),
+            Some(_) if evicts(header) => None,
+            Some(_) => (self.records.len() >= LIMITS.total
+                || self.count(asked.caller) >= LIMITS.per_caller)
                 .then_some(Rejection::TooMany),
         };
         refused.map_or(RequestStatus::New, RequestStatus::Refused)
     }
 
-    /// Whether there is a record of the same request already.
-    pub(crate) fn has(&self, answered: &Answered) -> bool {
-        self.records.get(&answered.key(), UnixMs(0)).is_some()
+    /// Records of the caller's ids from this time or earlier may be gone.
+    fn floor(&self, header: &Header, caller: &Arc<str>) -> UnixMs {
+        let own = self.floors.get(caller, header.requests_from);
+        own.map_or(header.requests_from, |floor| floor.through)
     }
 
-    pub(crate) fn note(&mut self, record: Answered) {
-        *self.by_caller.entry(record.caller.clone()).or_insert(0) += 1;
+    fn count(&self, caller: &str) -> usize {
+        self.counts.get(caller).copied().unwrap_or(0)
+    }
+
+    /// Keeps the record unless the request has one, and evicts another if a limit is exceeded.
+    pub(crate) fn note(&mut self, header: &Header, record: Answered, limits: RecordLimits) {
+        if self.records.get(&record.key(), UnixMs(0)).is_some() {
+            return;
+        }
+        let caller = record.caller.clone();
+        self.restore(record);
+        let loser = if !evicts(header) {
+            None
+        } else if self.count(&caller) > limits.per_caller {
+            Some(caller)
+        } else if self.records.len() > limits.total {
+            // Only the largest user of the table pays, so it cannot shorten the others' window.
+            let largest = self.counts.iter().max_by_key(|(_, count)| **count);
+            largest.map(|(caller, _)| caller.clone())
+        } else {
+            None
+        };
+        let oldest = loser.and_then(|caller| {
+            let first = (caller, RequestId([0; 16]), "".into());
+            self.records.iter_from(&first).next().map(Record::key)
+        });
+        if let Some(evicted) = oldest.and_then(|key| self.records.remove(&key)) {
+            self.removed(header, &evicted);
+        }
+    }
+
+    pub(crate) fn restore(&mut self, mut record: Answered) {
+        // All records of a caller share one copy of its name.
+        if let Some((caller, _)) = self.counts.get_key_value(&record.caller) {
+            record.caller = caller.clone();
+        }
+        *self.counts.entry(record.caller.clone()).or_insert(0) += 1;
         self.records.set(record);
     }
 
-    pub(crate) fn remove_ended(&mut self, now: UnixMs, limit: usize) {
-        for record in self.records.remove_ended(now, limit) {
-            let left = self
-                .by_caller
-                .get(&record.caller)
-                .map_or(0, |count| count.saturating_sub(1));
-            if left == 0 {
-                self.by_caller.remove(&record.caller);
-            } else {
-                self.by_caller.insert(record.caller.clone(), left);
-            }
+    pub(crate) fn restore_floor(&mut self, floor: RequestFloor) {
+        self.floors.set(floor);
+    }
+
+    pub(crate) fn remove_ended(&mut self, header: &Header, limit: usize) {
+        for record in self.records.remove_ended(header.clock, limit) {
+            self.removed(header, &record);
         }
+        self.floors.remove_ended(header.requests_from, limit);
+    }
+
+    /// Drops the records and floors that a wrong clock has put beyond `horizon`. They would
+    /// otherwise fill a caller's quota, or refuse all its ids, until that time comes.
+    pub(crate) fn drop_beyond(&mut self, header: &Header, horizon: UnixMs) {
+        if !evicts(header) {
+            return;
+        }
+        let before = std::mem::take(self);
+        let records = before.records.iter();
+        for record in records.filter(|record| record.id.minted_at() <= Some(horizon)) {
+            self.restore(record.clone());
+        }
+        let floors = before
+            .floors
+            .iter()
+            .filter(|floor| floor.through <= horizon);
+        self.floors = floors.cloned().collect();
+    }
+
+    /// Accounts for a removed record, and makes sure that its id is refused from now on.
+    fn removed(&mut self, header: &Header, record: &Answered) {
+        let caller = record.caller.clone();
+        match self.count(&caller).saturating_sub(1) {
+            0 => self.counts.remove(&caller),
+            left => self.counts.insert(caller.clone(), left),
+        };
+        if let Some(through) = record.id.minted_at()
+            && evicts(header)
+            && through > self.floor(header, &caller)
+            && !planted::is(Fault::EvictionWithoutFloor)
+        {
+            self.floors.set(RequestFloor { caller, through });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::apply::outcome::{self, Answer};
+    use crate::state::State;
+
+    fn record(caller: &str, minted: u8) -> Answered {
+        Answered {
+            caller: caller.into(),
+            id: RequestId([0, 0, 0, 0, 0, minted, 0x70, 0, 0x80, 0, 0, 0, 0, 0, 0, 0]),
+            method: "Suspend".into(),
+            body: Digest::ZERO,
+            line: LineId::Main,
+            outcome: Outcome {
+                at: crate::LogId::default(),
+                clock: UnixMs(0),
+                result: outcome::Result::Done(Answer::Nothing),
+            },
+            token: None,
+            held_secret: false,
+            ends_at: UnixMs(u64::MAX),
+        }
+    }
+
+    #[test]
+    fn full_table_evicts_from_the_largest_caller_only() {
+        let header = Header {
+            rules_version: rules::V4,
+            ..State::unfounded().header().clone()
+        };
+        let limits = RecordLimits {
+            per_caller: 8,
+            total: 10,
+        };
+        let mut requests = Requests::default();
+        requests.note(&header, record("quiet", 1), limits);
+        for minted in 2..100 {
+            let caller = if minted % 2 == 0 { "busy-a" } else { "busy-b" };
+            requests.note(&header, record(caller, minted), limits);
+        }
+        requests.note(&header, record("quiet", 2), limits);
+        let counts = ["busy-a", "busy-b", "quiet"].map(|caller| requests.count(caller));
+        assert_eq!(counts, [4, 4, 2]);
+        let floors =
+            ["busy-a", "busy-b", "quiet"].map(|caller| requests.floor(&header, &caller.into()));
+        assert_eq!(floors, [UnixMs(90), UnixMs(91), UnixMs(0)]);
     }
 }

@@ -13,6 +13,8 @@ pub const V1: u32 = 1;
 pub const V2: u32 = 2;
 /// Adds canary accounts, drill records, and the settings that adapt a cluster to an institution.
 pub const V3: u32 = 3;
+/// Evicts a caller's oldest request records at a limit, instead of refusing its new requests.
+pub const V4: u32 = 4;
 
 /// Each feature's test for a command that needs [`V3`].
 const NEEDS_V3: &[fn(&Command) -> bool] = &[

@@ -202,7 +202,8 @@ impl AccountId {
     }
 
     /// What sorts before every user id.
-    pub(crate) fn first() -> Self {
+    #[must_use]
+    pub fn first() -> Self {
         Self(Arc::from(""))
     }
 }

@@ -201,6 +201,14 @@ impl<V: Expires> Expiring<V> {
 
     /// Takes out at most `limit` records that ended by `now`; gives them.
     pub fn remove_ended(&mut self, now: UnixMs, limit: usize) -> Vec<Arc<V>> {
+        // The usual case, at every entry and for every table: skip building an iterator.
+        if self
+            .by_expiry
+            .get_min()
+            .is_none_or(|(expires, _)| *expires > now)
+        {
+            return Vec::new();
+        }
         let ended: Vec<V::Key> = self
             .by_expiry
             .iter()
@@ -214,6 +222,11 @@ impl<V: Expires> Expiring<V> {
     /// All records, ended or not, in the order of their keys.
     pub fn iter(&self) -> impl Iterator<Item = &V> {
         self.table.iter()
+    }
+
+    /// The records from this key on, ended or not.
+    pub fn iter_from<'a>(&'a self, key: &V::Key) -> impl Iterator<Item = &'a V> + use<'a, V> {
+        self.table.iter_from(key)
     }
 
     /// How many records there are, ended or not.

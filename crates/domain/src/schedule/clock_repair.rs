@@ -53,6 +53,8 @@ impl ClockRepair {
         header.requests_from = self.to;
         header.line_since = self.to;
         header.totp_floor = 0;
+        let horizon = self.to.plus(state.policy.request_life_ms);
+        state.requests.drop_beyond(&state.header, horizon);
         line::end_short_lived(state, self.to);
         self.repair_accounts(state, ahead_ms);
         self.repair_unknown_ids(state, ahead_ms);

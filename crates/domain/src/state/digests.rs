@@ -21,7 +21,7 @@ pub struct Digests {
 #[derive(Debug, Clone)]
 pub struct Undigested {
     account: [SetHash; 4],
-    rest: [SetHash; 19],
+    rest: [SetHash; 20],
     header: Header,
     founding: Digest,
     centres: Digest,
@@ -46,6 +46,7 @@ fn sum(hashes: &[SetHash]) -> Digest {
 impl Undigested {
     pub(super) fn from_state(state: &State) -> Self {
         let [notices, told] = state.outbox.hashes();
+        let [requests, request_floors] = state.requests.hashes();
         let account = [
             state.participants.hash(),
             state.accounts.hash(),
@@ -66,7 +67,8 @@ impl Undigested {
             state.holds.hash(),
             state.drills.hash(),
             state.unknown.hash(),
-            state.requests.records().hash(),
+            requests,
+            request_floors,
             state.short.tokens.live().hash(),
             state.short.logins.hash(),
             state.short.activations.hash(),

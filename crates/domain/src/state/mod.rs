@@ -50,7 +50,7 @@ use crate::topology::promotion::Certificate;
 use crate::topology::protection::Protection;
 
 /// The newest rules that this binary knows. The leader raises a line to them once all nodes do.
-pub const RULES_VERSION: u32 = rules::V3;
+pub const RULES_VERSION: u32 = rules::V4;
 
 /// The small facts of a line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -287,12 +287,26 @@ impl State {
         self.accounts.len()
     }
 
+    /// The accounts from the id `from` on.
+    pub fn accounts_from<'a>(
+        &'a self,
+        from: &AccountId,
+    ) -> impl Iterator<Item = &'a Account> + use<'a> {
+        self.accounts.iter_from(from)
+    }
+
+    /// The number of rows in the tables that dominate the size of a snapshot.
+    #[must_use]
+    pub fn bulk_rows(&self) -> usize {
+        self.accounts.len() + self.requests.records().len() + self.short.tokens.live().len()
+    }
+
     /// The firm's accounts that were not deleted, from the id `from` on.
     pub fn accounts_of<'a>(
         &'a self,
         participant: &'a ParticipantId,
         from: &AccountId,
-    ) -> impl Iterator<Item = &'a Account> + 'a {
+    ) -> impl Iterator<Item = &'a Account> + use<'a> {
         self.by_participant
             .range((participant.clone(), from.clone())..)
             .take_while(move |(owner, _)| owner == participant)

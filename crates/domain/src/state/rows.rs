@@ -8,7 +8,7 @@ use crate::access::keys::Key;
 use crate::access::policy::Policy;
 use crate::access::registration::Registration;
 use crate::access::script::Grant;
-use crate::apply::request::Answered;
+use crate::apply::request::{Answered, RequestFloor};
 use crate::auth::change::Procedure;
 use crate::auth::initiation::Activation;
 use crate::auth::login::{Login, Mailed, Unknown};
@@ -96,6 +96,8 @@ pub enum Row {
     Review(Box<Review>),
     /// A past drill.
     Drill(Box<DrillRecord>),
+    /// The time up to which a caller's request ids are refused.
+    RequestFloor(RequestFloor),
 }
 
 /// The rows are no state.
@@ -143,6 +145,7 @@ impl State {
             .chain(self.holds.iter().cloned().map(Row::Hold))
             .chain(self.unknown.iter().cloned().map(Row::Unknown))
             .chain(boxed(self.requests.records().iter(), Row::Request))
+            .chain(self.requests.floors().cloned().map(Row::RequestFloor))
             .chain(boxed(self.short.tokens.live().iter(), Row::Token))
             .chain(boxed(self.short.logins.iter(), Row::Login))
             .chain(boxed(self.short.activations.iter(), Row::Activation))
@@ -188,7 +191,8 @@ impl State {
                 Row::Approvals(approvals) => drop(state.approvals.set(approvals)),
                 Row::Hold(hold) => drop(state.holds.set(hold)),
                 Row::Unknown(unknown) => state.unknown.set(unknown),
-                Row::Request(answered) => state.requests.note(*answered),
+                Row::Request(answered) => state.requests.restore(*answered),
+                Row::RequestFloor(floor) => state.requests.restore_floor(floor),
                 Row::Token(token) => state.short.tokens.issue(*token),
                 Row::Endings(endings) => state.short.tokens.set_endings(endings),
                 Row::Login(login) => state.short.logins.set(*login),

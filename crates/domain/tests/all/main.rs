@@ -40,6 +40,7 @@ mod policy;
 mod portals;
 mod reminder;
 mod request;
+mod request_limits;
 mod reschedule;
 mod review;
 mod revocation;

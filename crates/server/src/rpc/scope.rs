@@ -106,22 +106,10 @@ pub(crate) fn accounts<'a>(
             && !account.id.is_canary()
             && after.is_none_or(|after| account.id > *after)
     };
-    match (participant, AccountId::parse("0")) {
-        (Some(participant), Ok(first)) => {
-            let from = after.cloned().unwrap_or(first);
-            let found: Vec<&Account> = state.accounts_of(participant, &from).collect();
-            Box::new(
-                found
-                    .into_iter()
-                    .filter(later)
-                    .filter(|account| scope.holds(account)),
-            )
-        }
-        (Some(_) | None, _) => Box::new(
-            state
-                .accounts()
-                .filter(later)
-                .filter(|account| scope.holds(account)),
-        ),
-    }
+    let from = after.cloned().unwrap_or_else(AccountId::first);
+    let found: Box<dyn Iterator<Item = &Account> + Send> = match participant {
+        Some(participant) => Box::new(state.accounts_of(participant, &from)),
+        None => Box::new(state.accounts_from(&from)),
+    };
+    Box::new(found.filter(later).filter(|account| scope.holds(account)))
 }

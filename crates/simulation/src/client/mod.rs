@@ -2,6 +2,7 @@
 //! they asked and what they were told. A mark is a firm that is entered, or one that is suspended:
 //! the former is refused by a main line whose session is at the secondary, the latter is not.
 
+pub(crate) mod overload;
 pub(crate) mod registers;
 pub(crate) mod requests;
 
@@ -21,6 +22,7 @@ use domain::{
 };
 use futures::future::join_all;
 
+use crate::client::overload::RequestLog;
 use crate::client::registers::History;
 use crate::client::requests::Sent;
 use crate::world::Shared;
@@ -140,6 +142,7 @@ pub(crate) struct Record {
     pub(crate) history: History,
     /// What was asked for under request ids, the latest last.
     pub(crate) sent: Vec<Sent>,
+    pub(crate) requests: RequestLog,
     /// What no client should ever hear.
     pub(crate) wrong: Option<String>,
 }
@@ -256,6 +259,7 @@ pub(crate) async fn on_main(id: u64, node: Node, shared: Arc<Shared>) {
         let state = line.state();
         if dice::once_in(AGAIN_ONCE_IN) {
             requests::again(id, &line, &shared).await;
+            overload::repeat(&line, &shared).await;
         }
         let mark = {
             let mut record = shared.record();
@@ -291,6 +295,7 @@ pub(crate) async fn on_branch(id: u64, node: Node, shared: Arc<Shared>) {
         }
         if dice::once_in(AGAIN_ONCE_IN) {
             requests::again(id, &line, &shared).await;
+            overload::repeat(&line, &shared).await;
         }
         let mark = {
             let mut record = shared.record();
@@ -315,8 +320,9 @@ pub(crate) async fn on_branch(id: u64, node: Node, shared: Arc<Shared>) {
 async fn ask(id: u64, line: &Line, mark: Mark, shared: &Shared) -> Option<Told> {
     let reference = line.reference();
     let request = dice::once_in(NAMED_ONCE_IN).then(|| requests::key(mark, shared.time()));
+    let caller = overload::pick_caller(shared, request.is_some());
     let proposal = Proposal {
-        actor: Actor::Operator(OperatorId::parse("op1").ok()?),
+        actor: Actor::Operator(OperatorId::parse(caller).ok()?),
         request,
         command: mark.command()?,
     };
@@ -331,6 +337,9 @@ async fn ask(id: u64, line: &Line, mark: Mark, shared: &Shared) -> Option<Told> 
     let is_silent = is_main && shared.desk().promotions.silent.contains(&reference.epoch);
     shared.note(&format!("node {id}: {mark:?} is asked for on {name}"));
     let answer = line.propose(proposal).await;
+    if let (Ok(outcome), Some(key)) = (&answer, request) {
+        overload::note(shared, line, (caller, mark, key), outcome);
+    }
     let told = match &answer {
         Ok(outcome) => told(outcome, &reference, request.is_some()),
         Err(error) => Ok(told_of(error)),

@@ -101,6 +101,10 @@ impl Line {
         let mut unclear = false;
         while Instant::now() < deadline {
             match self.attempt(&proposal, deadline).await {
+                // The earlier attempt may have run, and lost its record since.
+                Attempt::Done(_, outcome) if unclear && is_too_old(&outcome) => {
+                    return Err(Error::OutcomeUnknown);
+                }
                 Attempt::Done(log_id, outcome) => {
                     // The outcome stands even if this node is slow to apply it.
                     if !self.wait_applied(log_id.index, deadline).await {
@@ -272,6 +276,10 @@ impl Line {
             Ok(Err(RaftError::Fatal(_))) | Err(_) => Attempt::Unclear,
         }
     }
+}
+
+fn is_too_old(outcome: &Outcome) -> bool {
+    outcome.result == outcome::Result::Rejected(outcome::Rejection::RequestTooOld)
 }
 
 /// Whether the leader certainly did not see the message, or refused it before looking inside.

@@ -52,7 +52,8 @@ fn tombstones<'a>(
     participant: Option<&'a ParticipantId>,
     after: Option<&'a AccountId>,
 ) -> Box<dyn Iterator<Item = &'a Account> + Send + 'a> {
-    let left = state.accounts().filter(move |account| {
+    let from = after.cloned().unwrap_or_else(AccountId::first);
+    let left = state.accounts_from(&from).filter(move |account| {
         account.deleted()
             && after.is_none_or(|after| account.id > *after)
             && participant.is_none_or(|participant| account.participant == *participant)
