@@ -34,6 +34,12 @@ pub fn store(data: &Path) -> PathBuf {
     data.join("store")
 }
 
+/// The store's write-ahead journal.
+#[must_use]
+pub fn journal(data: &Path) -> PathBuf {
+    store(data).join("journal")
+}
+
 /// The file that says how much the store has acknowledged.
 #[must_use]
 pub fn witness(data: &Path) -> PathBuf {

@@ -277,6 +277,11 @@ impl LineStore {
         }))
     }
 
+    /// Whether an append has gone into the trees since the line was opened.
+    pub(super) fn has_written(&self) -> bool {
+        self.index().written > 0
+    }
+
     /// Whether something is noted as committed that is not on the disk.
     pub(super) fn committed_waits(&self) -> bool {
         self.index().committed_waits

@@ -3,6 +3,7 @@
 //! sled stays inside this module, which is small enough to be replaced (docs/decisions/003).
 //! Deliberately absent: state, snapshots and audit rows, which are plain files.
 
+mod journal;
 mod line;
 mod log;
 mod pin;
@@ -30,6 +31,7 @@ pub use self::pin::Pin;
 pub use self::queue::Durable;
 pub use self::record::ENTRY_BYTES_MAX;
 
+use self::journal::Journal;
 use self::line::LineStore;
 use self::queue::{Done, Queue, Task, Work};
 use self::rows::Rows;
@@ -88,7 +90,7 @@ pub enum Error {
     },
     /// Records that were acknowledged are not there any more: sled dropped damaged ones.
     #[error(
-        "the log in {file} is damaged: {acknowledged} batches of records were acknowledged, and \
+        "the log in {file} or its journal is damaged: {acknowledged} batches of records were acknowledged, and \
          {there} are there; restore this node from its peers"
     )]
     Lost {
@@ -225,7 +227,12 @@ impl Disk {
         let queue = Arc::new(Queue::default());
         let syncs = Arc::new(AtomicU64::new(0));
         let beside = layout::witness(data);
-        let witness = match at(&beside, Witness::open(&beside, rows.nameless()))? {
+        let stored = at(&path, Witness::stored(rows.nameless()))?;
+        let journal_path = layout::journal(data);
+        let journal = at(&journal_path, Journal::open(&journal_path))?;
+        at(&journal_path, layout::sync_folder(&layout::store(data)))?;
+        let there = at(&journal_path, journal.replay(&rows, stored))?;
+        let witness = match at(&beside, Witness::open(&beside, there))? {
             Found::Whole(witness) => witness,
             Found::Lost {
                 acknowledged,
@@ -238,11 +245,17 @@ impl Disk {
                 });
             }
         };
+        if there > stored {
+            at(&path, witness.store(rows.nameless()))?;
+            at(&path, sync.sync())?;
+        }
         let batches_at_open = witness.count();
         let writer = Writer {
             rows: rows.clone(),
             sync,
             witness,
+            journal,
+            journaled: Vec::new(),
             queue: Arc::clone(&queue),
             syncs: Arc::clone(&syncs),
             leftovers: Vec::new(),

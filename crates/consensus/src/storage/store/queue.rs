@@ -55,6 +55,19 @@ pub(super) enum Task {
 }
 
 impl Task {
+    /// The size of its entries.
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::Append { entries, .. } => entries.iter().map(|(_, bytes)| bytes.len()).sum(),
+            Self::Fact { .. }
+            | Self::Truncate { .. }
+            | Self::Purge { .. }
+            | Self::Forget { .. }
+            | Self::Commit { .. }
+            | Self::Barrier => 0,
+        }
+    }
+
     /// Whether there is something to be synced after it.
     pub(super) fn changes(&self) -> bool {
         match self {
@@ -86,20 +99,6 @@ pub(super) enum Done {
 pub(super) struct Work {
     pub(super) task: Task,
     pub(super) done: Done,
-}
-
-impl Work {
-    fn bytes(&self) -> usize {
-        match &self.task {
-            Task::Append { entries, .. } => entries.iter().map(|(_, bytes)| bytes.len()).sum(),
-            Task::Fact { .. }
-            | Task::Truncate { .. }
-            | Task::Purge { .. }
-            | Task::Forget { .. }
-            | Task::Commit { .. }
-            | Task::Barrier => 0,
-        }
-    }
 }
 
 /// Resolves when what was asked is durable. Dropping it does not take the request back.
@@ -253,7 +252,7 @@ impl Waiting {
             let Some(work) = self.works.pop_front() else {
                 break;
             };
-            bytes += work.bytes();
+            bytes += work.task.bytes();
             batch.push(work);
         }
         batch

@@ -32,18 +32,18 @@ use crate::storage::layout;
 use crate::storage::raft::{Entry, TypeConfig, Vote, raft_log_id};
 use crate::storage::sample;
 
-fn open(data: &Path) -> Log {
+pub(super) fn open(data: &Path) -> Log {
     Disk::open(data).unwrap().log(&sample::main_line()).unwrap()
 }
 
 /// The rows of a store that was closed a moment ago.
-fn rows(data: &Path) -> sled::Db {
+pub(super) fn rows(data: &Path) -> sled::Db {
     let folder = layout::store(data);
     super::wait_until_free(data, &folder.join("db")).unwrap();
     sled::open(folder).unwrap()
 }
 
-async fn append(log: &mut Log, entries: Vec<Entry>) -> io::Result<()> {
+pub(super) async fn append(log: &mut Log, entries: Vec<Entry>) -> io::Result<()> {
     let (sender, receiver) = TypeConfig::oneshot();
     log.append(entries, IOFlushed::signal(sender)).await?;
     receiver.await.unwrap()
@@ -53,6 +53,8 @@ async fn append(log: &mut Log, entries: Vec<Entry>) -> io::Result<()> {
 async fn append_one_by_one(log: &mut Log, entries: Vec<Entry>) {
     for entry in entries {
         append(log, vec![entry]).await.unwrap();
+        // Any write but an append moves the journal into sled.
+        log.release(sample::at(u64::MAX)).await.unwrap();
     }
 }
 
@@ -169,7 +171,7 @@ async fn a_purge_removes_whole_entries_a_few_at_a_time() {
     append(&mut log, large.collect()).await.unwrap();
     drop(log);
 
-    let rows = Rows::open(&layout::store(folder.path())).unwrap();
+    let rows = Rows::from(rows(folder.path()));
     let line = LineStore::open(&rows, folder.path(), &sample::main_line()).unwrap();
     let line = Arc::new(line);
     let mut leftover = Leftover::of(Arc::clone(&line), sample::at(4), Kept::default());
@@ -238,7 +240,7 @@ async fn what_is_committed_is_on_the_disk_soon_after_the_last_entry() {
     assert_eq!(open(copy.path()).committed(), Some(sample::at(2)));
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+pub(super) fn copy_folder(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let (from, name) = entry.map(|one| (one.path(), one.file_name())).unwrap();

@@ -20,6 +20,10 @@ const COUNT: &[u8] = b"batches";
 /// What the frame is checked with, besides the number.
 const CONTEXT: &[u8] = b"witness";
 
+/// Follows the count in sled while the journal is in use. A version without a journal would miss
+/// its entries; this makes it report data of a newer version instead.
+const JOURNAL_IN_USE: &[u8] = b"journal";
+
 const FRAMED_BYTES: usize = frame::HEAD_BYTES + 8;
 
 /// The file that knows how many batches there must be.
@@ -42,12 +46,19 @@ pub(super) enum Found {
 }
 
 impl Witness {
-    /// Opens the witness, which is created when it is not there, and compares it with the store.
+    /// The number of the last batch that sled holds.
     ///
     /// # Errors
-    /// The disk's; `InvalidData` when the witness itself or the store's count is damaged, or a
-    /// later program's.
-    pub(super) fn open(path: &Path, rows: &Tree) -> io::Result<Found> {
+    /// The disk's; `InvalidData` when the count is damaged, or a newer version's.
+    pub(super) fn stored(rows: &Tree) -> io::Result<u64> {
+        rows.get(COUNT)?.map_or(Ok(0), |framed| read(&framed))
+    }
+
+    /// Opens or creates the witness, and compares it with the number of batches that are `there`.
+    ///
+    /// # Errors
+    /// The disk's; `InvalidData` when the witness is damaged, or a newer version's.
+    pub(super) fn open(path: &Path, there: u64) -> io::Result<Found> {
         let file = File::options()
             .read(true)
             .write(true)
@@ -60,10 +71,6 @@ impl Witness {
         // A power cut before its bytes arrived leaves it short, or zeros.
         let arrived = framed.len() >= FRAMED_BYTES && framed.iter().any(|byte| *byte != 0);
         let acknowledged = if arrived { read(&framed)? } else { 0 };
-        let there = match rows.get(COUNT)? {
-            Some(framed) => read(&framed)?,
-            None => 0,
-        };
         Ok(if there < acknowledged {
             Found::Lost {
                 acknowledged,
@@ -80,9 +87,22 @@ impl Witness {
         self.count
     }
 
-    /// Puts the next number into the store, as the last of its batch.
-    pub(super) fn number(&mut self, rows: &Tree) -> io::Result<()> {
+    /// Counts a new batch, and returns its number.
+    pub(super) fn advance(&mut self) -> u64 {
         self.count += 1;
+        self.count
+    }
+
+    /// Puts the latest number into sled, after the rows of its batch.
+    pub(super) fn store(&self, rows: &Tree) -> io::Result<()> {
+        let payload = [&self.count.to_le_bytes(), JOURNAL_IN_USE].concat();
+        rows.insert(COUNT, frame::seal(CONTEXT, &payload))?;
+        Ok(())
+    }
+
+    /// As `store`, for the last batch before a clean stop.
+    #[cfg(not(feature = "simulation"))]
+    pub(super) fn store_final(&self, rows: &Tree) -> io::Result<()> {
         rows.insert(COUNT, self.framed())?;
         Ok(())
     }
@@ -101,6 +121,8 @@ fn read(framed: &[u8]) -> io::Result<u64> {
     let wrong = |why: Unreadable| io::Error::new(io::ErrorKind::InvalidData, why);
     let payload = frame::open(CONTEXT, framed).map_err(wrong)?;
     payload
+        .strip_suffix(JOURNAL_IN_USE)
+        .unwrap_or(payload)
         .try_into()
         .map(u64::from_le_bytes)
         .map_err(|_| wrong(Later(format!("a count of {} bytes", payload.len())).into()))

@@ -1,6 +1,10 @@
 //! The one thread that writes to a node's store, for all its lines: it takes a batch, applies it,
 //! syncs once and then tells everybody who waits, in order.
 //!
+//! A batch of appends goes to the journal. Any other batch, a full journal or an idle moment causes
+//! a checkpoint, which moves the journaled entries into sled. sled is written only right before a
+//! sync, because it reuses space as soon as it believes the new copy to be durable.
+//!
 //! sled's `flush` does not sync the file on Linux (docs/decisions/003), so the thread does, through a
 //! handle of its own. After the first error nothing is acknowledged any more: what a failed sync
 //! left on the disk is unknown, and a retry that succeeds would prove nothing.
@@ -14,10 +18,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use domain::LogId;
 use domain::apply::planted::{self, Fault};
 
+use super::journal::{self, Appends, Journal};
 use super::line::{self, LineStore};
 use super::pin::Kept;
 use super::queue::{Done, Queue, Task, Work};
-use super::record::{self, Encoded};
+use super::record;
 use super::rows::{self, Batch, Rows};
 use super::witness::Witness;
 
@@ -28,6 +33,9 @@ pub(super) struct Writer {
     pub(super) rows: Rows,
     pub(super) sync: rows::Sync,
     pub(super) witness: Witness,
+    pub(super) journal: Journal,
+    /// What is in the journal and not yet in sled.
+    pub(super) journaled: Vec<Pending>,
     pub(super) queue: Arc<Queue>,
     pub(super) syncs: Arc<AtomicU64>,
     /// What was purged and is still on the disk.
@@ -44,11 +52,18 @@ pub(super) struct Leftover {
 }
 
 /// What is to be applied to a line's trees in one go.
-struct Pending {
+pub(super) struct Pending {
     line: Arc<LineStore>,
-    entries: Vec<Encoded>,
+    appends: Appends,
     meta: Batch,
     ticket: u64,
+}
+
+/// Where a batch was written.
+#[derive(Clone, Copy)]
+enum Destination {
+    Journal,
+    Sled,
 }
 
 /// A writer at work.
@@ -127,6 +142,9 @@ impl Writer {
             }
             let batch = self.queue.take();
             if batch.is_empty() {
+                if failed.before().is_ok() {
+                    failed.tell(guarded(|| self.close()), Vec::new());
+                }
                 return;
             }
             let (tasks, dones) = split(batch);
@@ -139,10 +157,21 @@ impl Writer {
 
     #[cfg(not(feature = "simulation"))]
     fn carry_out(&mut self, tasks: Vec<Task>) -> io::Result<()> {
-        if self.put(tasks)? {
-            self.sync()?;
+        self.put(tasks)?
+            .map_or(Ok(()), |written| self.sync(written))
+    }
+
+    /// Leaves everything in sled, where a version without a journal can open it.
+    #[cfg(not(feature = "simulation"))]
+    fn close(&mut self) -> io::Result<()> {
+        if self.syncs.load(Ordering::Relaxed) == 0 {
+            return Ok(());
         }
-        Ok(())
+        self.checkpoint()?;
+        self.witness.advance();
+        self.witness.store_final(self.rows.nameless())?;
+        self.sync.sync()?;
+        self.witness.note()
     }
 
     /// Between what is put and what is synced, time passes: the power may go.
@@ -162,9 +191,9 @@ impl Writer {
                 failed.tell(Ok(()), std::mem::take(&mut dones));
             }
             let mut result = failed.before().and_then(|()| self.put(tasks));
-            if let Ok(true) = result {
+            if let Ok(Some(written)) = result {
                 self.sync.takes().await;
-                result = self.sync().map(|()| true);
+                result = self.sync(written).map(|()| None);
             }
             failed.tell(result.map(drop), dones);
         }
@@ -184,8 +213,66 @@ impl Writer {
         true
     }
 
-    /// Puts what is asked into the rows, and says whether there is something to be synced.
-    fn put(&mut self, tasks: Vec<Task>) -> io::Result<bool> {
+    /// Writes the batch, and returns what must be synced.
+    fn put(&mut self, tasks: Vec<Task>) -> io::Result<Option<Destination>> {
+        // A line's first append goes to sled, whose sync makes the new line itself durable.
+        let is_plain = |task: &Task| match task {
+            Task::Append { line, .. } => line.has_written(),
+            Task::Barrier => true,
+            Task::Fact { .. }
+            | Task::Truncate { .. }
+            | Task::Purge { .. }
+            | Task::Forget { .. }
+            | Task::Commit { .. } => false,
+        };
+        let is_small = tasks.iter().map(Task::bytes).sum::<usize>() as u64 <= journal::BYTES_MAX;
+        if is_small && !self.journal.is_full() && tasks.iter().all(is_plain) {
+            return Ok(self.put_in_journal(tasks)?.then_some(Destination::Journal));
+        }
+        let moved = self.checkpoint()?;
+        let changed = self.put_in_sled(tasks)?;
+        Ok((moved || changed).then_some(Destination::Sled))
+    }
+
+    /// Journals the appends, and returns whether there were any.
+    fn put_in_journal(&mut self, tasks: Vec<Task>) -> io::Result<bool> {
+        let mut pendings = Vec::new();
+        for task in tasks {
+            if let Task::Append {
+                line,
+                entries,
+                ticket,
+            } = task
+            {
+                pending(&mut pendings, &line).append(entries, ticket);
+            }
+        }
+        if pendings.is_empty() {
+            return Ok(false);
+        }
+        let batch: Vec<Appends> = pendings.iter_mut().map(Pending::take_appends).collect();
+        self.journal.write(self.witness.advance(), &batch)?;
+        for (new, appends) in pendings.into_iter().zip(batch) {
+            let journaled = pending(&mut self.journaled, &new.line);
+            journaled.appends.extend(appends);
+            journaled.ticket = new.ticket;
+        }
+        Ok(true)
+    }
+
+    /// Moves the journaled entries into sled, and returns whether there were any. Their number
+    /// follows at once, so that a recovery never replays them over a later truncation.
+    fn checkpoint(&mut self) -> io::Result<bool> {
+        if self.journaled.is_empty() {
+            return Ok(false);
+        }
+        self.journaled.drain(..).try_for_each(apply)?;
+        self.witness.store(self.rows.nameless())?;
+        Ok(true)
+    }
+
+    /// Puts the batch into the rows, and returns whether it changed any.
+    fn put_in_sled(&mut self, tasks: Vec<Task>) -> io::Result<bool> {
         let mut pendings: Vec<Pending> = Vec::new();
         let mut changed = false;
         for task in tasks {
@@ -195,11 +282,7 @@ impl Writer {
                     line,
                     entries,
                     ticket,
-                } => {
-                    let pending = pending(&mut pendings, &line);
-                    pending.entries.extend(entries);
-                    pending.ticket = ticket;
-                }
+                } => pending(&mut pendings, &line).append(entries, ticket),
                 Task::Fact { line, key, value } => {
                     let pending = pending(&mut pendings, &line);
                     match value {
@@ -240,10 +323,19 @@ impl Writer {
         Ok(changed)
     }
 
-    fn sync(&mut self) -> io::Result<()> {
-        self.witness.number(self.rows.nameless())?;
-        if !planted::is(Fault::SkipSync) {
-            self.sync.sync()?;
+    fn sync(&mut self, written: Destination) -> io::Result<()> {
+        let syncs = !planted::is(Fault::SkipSync);
+        match written {
+            Destination::Journal if syncs => self.journal.sync()?,
+            Destination::Journal => {}
+            Destination::Sled => {
+                self.witness.advance();
+                self.witness.store(self.rows.nameless())?;
+                if syncs {
+                    self.sync.sync()?;
+                }
+                self.journal.rewind();
+            }
         }
         self.witness.note()?;
         self.syncs.fetch_add(1, Ordering::Relaxed);
@@ -270,7 +362,10 @@ fn pending<'a>(pendings: &'a mut Vec<Pending>, line: &Arc<LineStore>) -> &'a mut
         .unwrap_or_else(|| {
             pendings.push(Pending {
                 line: Arc::clone(line),
-                entries: Vec::new(),
+                appends: Appends {
+                    line: line.name.clone(),
+                    ..Appends::default()
+                },
                 meta: Batch::default(),
                 ticket: 0,
             });
@@ -294,21 +389,28 @@ fn settle(pendings: &mut Vec<Pending>, line: &Arc<LineStore>) -> io::Result<()> 
     }
 }
 
-/// Entries first: what says "committed" must not survive them.
 fn apply(mut pending: Pending) -> io::Result<()> {
-    let line = &pending.line;
-    let mut entries = Batch::default();
-    for (key, value) in record::rows(&line.name, &pending.entries)? {
-        entries.insert(&key, value);
-    }
-    line.log.apply_batch(entries)?;
-    if let Some(committed) = line.take_committed(pending.ticket) {
-        let value = record::seal_fact(&line.name, line::COMMITTED, &committed);
-        pending.meta.insert(line::COMMITTED, value);
-    }
+    let appends = pending.take_appends();
+    let line = pending.line;
+    appends.store(&line.log, &line.meta)?;
     line.meta.apply_batch(pending.meta)?;
     line.written(pending.ticket);
     Ok(())
+}
+
+impl Pending {
+    fn append(&mut self, entries: Vec<record::Encoded>, ticket: u64) {
+        let entries = entries.into_iter().map(|(at, bytes)| (at, bytes.into()));
+        self.appends.entries.extend(entries);
+        self.ticket = ticket;
+    }
+
+    /// Takes the entries, with the latest commit mark that they cover.
+    fn take_appends(&mut self) -> Appends {
+        let mut appends = std::mem::take(&mut self.appends);
+        appends.committed = self.line.take_committed(self.ticket).or(appends.committed);
+        appends
+    }
 }
 
 impl Leftover {
