@@ -14,9 +14,13 @@ const ENTRIES_BASE: u64 = 10_000;
 /// The addition is a multiple of this, by node.
 const ENTRIES_STEP: u64 = 1_700;
 const STEPS: u64 = 7;
-/// One entry more for so many accounts: what a snapshot costs grows with them, and its share of each
-/// entry does not.
-const ACCOUNTS_EACH_ENTRY: u64 = 16;
+/// A snapshot's cost grows with the state, so the distance between two grows by one entry for this
+/// many rows.
+const ROWS_PER_ENTRY: u64 = 16;
+/// The same under heavy load, where throughput matters more than the replay after a crash.
+const ROWS_PER_ENTRY_BUSY: u64 = 2;
+/// The number of entries between two checks from which the load counts as heavy.
+const BUSY_ENTRIES: u64 = 1_000;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long a builder is waited for before another line may have its turn.
 const BUILD_MAX: Duration = Duration::from_secs(120);
@@ -25,11 +29,14 @@ const BUILD_MAX: Duration = Duration::from_secs(120);
 pub(crate) async fn snapshots(line: Line, builders: Arc<Semaphore>) {
     let mut clock = tokio::time::interval(LOOK_EVERY);
     clock.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut previous = 0;
     loop {
         clock.tick().await;
         let applied = line.applied().borrow().map_or(0, |log_id| log_id.index);
         let since = applied.saturating_sub(line.snapshot_index().unwrap_or(0));
-        if since < due_after(&line) {
+        let is_busy = applied.saturating_sub(previous) >= BUSY_ENTRIES;
+        previous = applied;
+        if since < due_after(&line, is_busy) {
             continue;
         }
         let Ok(_permit) = builders.acquire().await else {
@@ -53,15 +60,19 @@ async fn built(line: &Line, at_least: u64) {
     }
 }
 
-fn due_after(line: &Line) -> u64 {
+fn due_after(line: &Line, is_busy: bool) -> u64 {
     let line_shift = match line.reference().line {
         LineId::Main => 0,
         LineId::Branch { .. } => ENTRIES_STEP / 2,
     };
     let step = line.inner.peers.me().0 % STEPS;
-    let accounts = u64::try_from(line.state().accounts_count()).unwrap_or(u64::MAX);
+    let rows = u64::try_from(line.state().bulk_rows()).unwrap_or(u64::MAX);
+    let rows_per_entry = match is_busy {
+        true => ROWS_PER_ENTRY_BUSY,
+        false => ROWS_PER_ENTRY,
+    };
     ENTRIES_BASE
-        .saturating_add(accounts / ACCOUNTS_EACH_ENTRY)
+        .saturating_add(rows / rows_per_entry)
         .saturating_add(step.saturating_mul(ENTRIES_STEP))
         .saturating_add(line_shift)
 }

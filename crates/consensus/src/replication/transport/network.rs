@@ -31,6 +31,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{oneshot, watch};
 use tonic::{Code, Status};
 
+use crate::replication::transport::heartbeat::HeartbeatStream;
 use crate::replication::transport::peers::{self, Client, Peers};
 use crate::replication::transport::transfer;
 use crate::storage::raft::{self, Snapshot, TypeConfig, Vote};
@@ -106,6 +107,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             target,
             log: self.log.clone(),
             heartbeats_until: None,
+            heartbeats: None,
         }
     }
 
@@ -125,6 +127,8 @@ pub(crate) struct Link {
     log: Log,
     /// Set on a link that carries heartbeats: whether the line is stopped on this node.
     heartbeats_until: Option<watch::Receiver<bool>>,
+    /// The stream that the last heartbeat left open.
+    heartbeats: Option<HeartbeatStream>,
 }
 
 impl Link {
@@ -205,6 +209,19 @@ impl RaftNetworkV2<TypeConfig> for Link {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
+            let mut input = until_deposed(input, self.log.clone(), self.peers.me());
+            if let Some(stopped) = self.heartbeats_until.clone() {
+                let Some(request) = input.next().await else {
+                    return Ok(stream::empty().boxed());
+                };
+                let response = self.heartbeat(&request).await;
+                // openraft's heartbeat worker outlives the engine, and logs an error if it then
+                // has a response to report.
+                if *stopped.borrow() {
+                    return Err(self.unreachable("the line is stopped on this node"));
+                }
+                return Ok(stream::iter([response]).boxed());
+            }
             let mut client = match self.client() {
                 Ok(client) => client,
                 Err(error) => {
@@ -219,7 +236,6 @@ impl RaftNetworkV2<TypeConfig> for Link {
             // The transport reads the requests by itself, and would go on waiting for one after
             // the answers are gone: with it, openraft's place in the log would stay taken.
             let (unanswered, dropped) = oneshot::channel::<()>();
-            let input = until_deposed(input, self.log.clone(), self.peers.me());
             let requests = until_purged(input).take_until(dropped).map(move |request| {
                 counted.fetch_add(1, Ordering::SeqCst);
                 peer::AppendRequest {
@@ -246,20 +262,11 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 received: 0,
                 _unanswered: unanswered,
             };
-            let answers: BoxStream<'s, _> =
-                Box::pin(stream::unfold(Some(answers), |answers| async move {
-                    answers?.next().await
-                }));
-            let Some(stopped) = &link.heartbeats_until else {
-                return Ok(answers);
-            };
-            // openraft's heartbeat worker outlives the engine, and logs an error if it then has a
-            // response to report. It reads the stream to its end first, so check after the end.
-            let responses: Vec<_> = answers.collect().await;
-            if *stopped.borrow() {
-                return Err(link.unreachable("the line is stopped on this node"));
-            }
-            Ok(stream::iter(responses).boxed())
+            let answers = stream::unfold(
+                Some(answers),
+                |answers| async move { answers?.next().await },
+            );
+            Ok(answers.boxed())
         })
     }
 
@@ -339,6 +346,37 @@ impl RaftNetworkV2<TypeConfig> for Link {
 }
 
 impl Link {
+    /// Sends one heartbeat. openraft limits the wait.
+    async fn heartbeat(
+        &mut self,
+        request: &AppendEntriesRequest<TypeConfig>,
+    ) -> Answer<StreamAppendResult<TypeConfig>> {
+        let message = peer::AppendRequest {
+            line: Some(self.line.clone()),
+            request: encoding::encode(request).into(),
+        };
+        let reused = match self.heartbeats.take() {
+            Some(open) => open.exchange(message.clone()).await.ok(),
+            None => None,
+        };
+        // The follower may have ended the old stream, for example by a restart.
+        let exchanged = match reused {
+            Some(exchanged) => Ok(exchanged),
+            None => HeartbeatStream::open(self.client()?, message).await,
+        };
+        let (open, response) = match exchanged {
+            Ok(exchanged) => exchanged,
+            Err(status) => {
+                tokio::time::sleep(STREAM_AGAIN_AFTER).await;
+                return Err(failed(self.target, &status));
+            }
+        };
+        let result: StreamAppendResult<TypeConfig> = decoded(&response.result)?;
+        // The follower ends the stream after a rejection.
+        self.heartbeats = result.is_ok().then_some(open);
+        Ok(result)
+    }
+
     async fn ask_for_vote(
         &self,
         request: &VoteRequest<TypeConfig>,
@@ -367,7 +405,7 @@ pub(crate) fn snapshot_limit(length: u64) -> Duration {
 
 /// The requests until this node follows another. The transport may ask for one long after, when the
 /// log has become shorter than what was sent: openraft asserts that it has not before it looks who leads.
-fn until_deposed<S>(mut requests: S, log: Log, me: NodeId) -> impl Stream<Item = S::Item>
+fn until_deposed<S>(mut requests: S, log: Log, me: NodeId) -> impl Stream<Item = S::Item> + Unpin
 where
     S: Stream + Unpin,
 {
@@ -514,6 +552,7 @@ mod tests {
             target: NodeId(1_003),
             log,
             heartbeats_until: None,
+            heartbeats: None,
         };
         let began = Instant::now();
         let option = RPCOption::new(STREAM_SETUP_MAX);
