@@ -509,7 +509,7 @@ impl Row {
     /// The record's hash, which the next one holds.
     #[must_use]
     pub fn hash(&self) -> Digest {
-        Digest::of("tidemark audit", &[&encoding::encode(self)])
+        self.head().hash
     }
 
     /// Whether it changed what an account is, or took access away in another way.
@@ -525,9 +525,15 @@ impl Row {
     /// The head of a chain that ends with this record.
     #[must_use]
     pub fn head(&self) -> Head {
+        self.head_from_encoding(&encoding::encode(self))
+    }
+
+    /// As `head`, for a caller that has already encoded the record.
+    #[must_use]
+    pub fn head_from_encoding(&self, encoded: &[u8]) -> Head {
         Head {
             sequence: self.sequence + 1,
-            hash: self.hash(),
+            hash: Digest::of("tidemark audit", &[encoded]),
         }
     }
 

@@ -233,7 +233,7 @@ pub(super) fn check(
                         why: "the record does not chain to the previous one".to_owned(),
                     });
                 }
-                known.head = row.head();
+                known.head = row.head_from_encoding(&rows.written);
                 known.bytes = rows.good;
                 known.backup = backed_up(std::slice::from_ref(&*row)).or(known.backup);
             }

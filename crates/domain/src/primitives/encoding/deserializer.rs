@@ -13,6 +13,9 @@ type Result<T> = std::result::Result<T, Error>;
 
 /// Bounds the recursion on hostile input. Stored types nest far less deeply.
 const DEPTH_MAX: u8 = 128;
+/// The markers of strings of up to 31 bytes.
+const FIXSTR_FIRST: u8 = 0xa0;
+const FIXSTR_LAST: u8 = 0xbf;
 
 /// A scalar, or the header of an array or map. Floats and extension types are never written.
 enum Token<'de> {
@@ -91,11 +94,17 @@ impl<'de> Deserializer<'de> {
         })
     }
 
-    fn str(&mut self) -> Result<&'de str> {
+    /// Reads the name of a field or variant. These are most of all tokens, so short ones take a
+    /// fast path. They are only compared with known names, and need no UTF-8 validation.
+    fn identifier(&mut self) -> Result<&'de [u8]> {
+        if let Some((marker @ FIXSTR_FIRST..=FIXSTR_LAST, rest)) = self.input.split_first() {
+            self.input = rest;
+            return self.take((marker - FIXSTR_FIRST).into());
+        }
         let Token::Str(text) = self.token()? else {
             return Err(error("expected a string"));
         };
-        Ok(text)
+        Ok(text.as_bytes())
     }
 
     fn array_length(&mut self) -> Result<u32> {
@@ -160,7 +169,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        visitor.visit_borrowed_str(self.str()?)
+        visitor.visit_borrowed_bytes(self.identifier()?)
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
