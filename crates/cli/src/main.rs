@@ -32,7 +32,11 @@ fn main() -> ExitCode {
 }
 
 fn run(flags: Tidemark) -> io::Result<Exit> {
-    let _log = logging::init(matches!(flags.command, Command::Serve(_)))?;
+    let is_node = matches!(flags.command, Command::Serve(_));
+    if is_node {
+        server::admission::hashing::restrict_huge_pages();
+    }
+    let _log = logging::init(is_node)?;
     domain::apply::planted::plant_named(|| std::env::var("TIDEMARK_PLANTED_FAULT").ok());
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -112,6 +112,15 @@ impl<J> FairQueue<J> {
         }
     }
 
+    /// As `pop`, but none also once `limit` has passed.
+    #[cfg(not(feature = "simulation"))]
+    pub(super) fn pop_within(&self, limit: std::time::Duration) -> Option<J> {
+        let is_idle = |room: &mut QueueState<J>| room.open && room.queue.count == 0;
+        let woken = self.arrived.wait_timeout_while(self.room(), limit, is_idle);
+        let (mut room, _) = woken.unwrap_or_else(PoisonError::into_inner);
+        room.queue.take()
+    }
+
     /// As `pop`, for the one task that works in a simulation.
     #[cfg(feature = "simulation")]
     pub(super) async fn next(&self) -> Option<J> {

@@ -1,7 +1,7 @@
 //! The thread pool that hashes passwords.
 //!
 //! A hash takes 19 MiB and tens of milliseconds (S20). Dedicated threads keep it off the async
-//! runtime, and each reuses one block of memory. Jobs that do not fit the queue are refused at
+//! runtime, and each reuses one block of memory, which it frees when idle. Jobs that do not fit the queue are refused at
 //! once.
 
 use std::sync::Arc;
@@ -14,10 +14,17 @@ use credential::password::{self, Memory, Verdict, Verifier};
 use credential::secret::Password;
 use tokio::sync::oneshot;
 
+mod huge_pages;
 mod lanes;
 
+pub use huge_pages::restrict_huge_pages;
+use huge_pages::with_huge_pages;
 pub use lanes::Lane;
 use lanes::{FairQueue, PushError};
+
+/// How long a thread without work keeps its memory.
+#[cfg(not(feature = "simulation"))]
+const KEEP_MEMORY: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Why a password was not hashed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -104,7 +111,7 @@ impl HashingPool {
             hashed: Arc::clone(&hashed),
         }));
         for index in 0..count {
-            let mut memory = Memory::new(params)?;
+            let mut memory = with_huge_pages(|| Memory::new(params))?;
             let nobodys = Verifier::dummy(params, entropy.as_ref(), &mut memory)?;
             let worker = Worker {
                 waiting: Arc::clone(&waiting),
@@ -186,7 +193,7 @@ impl Worker {
     #[cfg(not(feature = "simulation"))]
     fn begin(mut self, index: usize) -> Result<(), Error> {
         let run = move || {
-            while let Some(job) = self.waiting.pop() {
+            while let Some(job) = self.next_job(KEEP_MEMORY) {
                 // A panic fails this one request. The thread keeps no state between jobs.
                 let _logged = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
                     self.work(job);
@@ -195,6 +202,20 @@ impl Worker {
         };
         let thread = thread::Builder::new().name(format!("hashing-{index}"));
         thread.spawn(run).map(drop).map_err(|_| Error::Stopped)
+    }
+
+    /// Waits for a job, and frees the memory if that takes longer than `keep_memory`. The first job
+    /// after a pause pays for the allocation, whichever account it is for (S23).
+    #[cfg(not(feature = "simulation"))]
+    fn next_job(&mut self, keep_memory: std::time::Duration) -> Option<Job> {
+        if let Some(job) = self.waiting.pop_within(keep_memory) {
+            return Some(job);
+        }
+        self.memory = Memory::default();
+        let job = self.waiting.pop()?;
+        // If this fails, the hash tries again and reports the error.
+        self.memory = with_huge_pages(|| Memory::new(self.params)).unwrap_or_default();
+        Some(job)
     }
 
     /// In a task: a simulation has one thread, and says how long a password takes.
@@ -354,6 +375,32 @@ mod tests {
                 assert_eq!(worked, forms * ours().work_kib());
             }
         }
+    }
+
+    #[cfg(not(feature = "simulation"))]
+    #[test]
+    fn idle_thread_frees_its_memory_and_busy_one_keeps_it() {
+        let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(1));
+        let mut memory = Memory::new(ours()).unwrap();
+        let nobodys = Verifier::dummy(ours(), entropy.as_ref(), &mut memory);
+        let mut worker = Worker {
+            waiting: Arc::new(FairQueue::new(1)),
+            hashed: Arc::default(),
+            params: ours(),
+            nobodys: nobodys.ok().unwrap(),
+            memory,
+            entropy,
+        };
+        let job = Job::Hash(Box::new(password("low tide at noon")), oneshot::channel().0);
+        assert!(worker.waiting.push(&lane(), job).is_ok());
+        assert!(worker.next_job(KEEP_MEMORY).is_some());
+        assert_eq!(worker.memory.worked_kib(), ours().work_kib());
+        worker.waiting.close();
+        assert!(worker.next_job(KEEP_MEMORY).is_none());
+        assert_eq!(worker.memory.worked_kib(), 0, "the memory was replaced");
+        let verifier = kept(ours());
+        let verdict = worker.verify(&password("low tide at noon"), Some(&verifier));
+        assert_eq!(verdict, Ok(Verdict::Right));
     }
 
     #[tokio::test]
