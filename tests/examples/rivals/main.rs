@@ -11,6 +11,7 @@
 
 mod echo;
 mod etcd;
+mod rounds;
 mod table;
 
 use std::path::PathBuf;
@@ -54,6 +55,10 @@ enum Rival {
         title: String,
         files: Vec<PathBuf>,
     },
+    /// The median ratio and the range of each `.rounds` file.
+    Summary { files: Vec<PathBuf> },
+    /// The same as an SVG plot.
+    Plot { files: Vec<PathBuf> },
     /// A number of a measurement, by its place in the JSON.
     Number { file: PathBuf, place: String },
 }
@@ -119,6 +124,8 @@ async fn main() {
         }
         Rival::ServeEcho { node, address } => echo::serve(&node, &address).await,
         Rival::Table { title, files } => table::print(&title, &files),
+        Rival::Summary { files } => rounds::print(&files),
+        Rival::Plot { files } => println!("{}", rounds::plot(&files)),
         Rival::Number { file, place } => println!("{}", table::number(&file, &place)),
     }
 }
