@@ -34,7 +34,7 @@ pub(super) struct Writer {
     pub(super) sync: rows::Sync,
     pub(super) witness: Witness,
     pub(super) journal: Journal,
-    /// What is in the journal and not yet in sled.
+    /// Journaled appends that the next checkpoint moves into sled.
     pub(super) journaled: Vec<Pending>,
     pub(super) queue: Arc<Queue>,
     pub(super) syncs: Arc<AtomicU64>,
