@@ -7,3 +7,4 @@ pub mod manual;
 pub(crate) mod notify;
 pub mod portal;
 pub mod serve;
+mod stop;

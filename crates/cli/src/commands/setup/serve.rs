@@ -116,7 +116,7 @@ async fn serve(
         notify(ServiceState::Stopping);
     }
     output.note("stopping");
-    if tokio::time::timeout(STOP_TIMEOUT, node.stop())
+    if tokio::time::timeout(STOP_TIMEOUT, super::stop::node(node))
         .await
         .is_err()
     {

@@ -7,7 +7,6 @@ use std::path::Path;
 
 use credential::pki::authority::{Authority, Validity};
 use portal::{Config, CookieKeys, Portal};
-use server::node::Node;
 use tokio::net::TcpListener;
 
 use super::cluster;
@@ -15,7 +14,7 @@ use super::page::{self, DemoSite, SamplePerson};
 use super::stages::DemoOperators;
 use crate::bootstrap::{self, Plan};
 use crate::commands::setup::certificate::not_made;
-use crate::commands::setup::{init, serve};
+use crate::commands::setup::{init, serve, stop};
 use crate::drill::Drill;
 use crate::drill::file::Class;
 use crate::exit::{Failure, file_failure};
@@ -67,7 +66,7 @@ pub(super) async fn run(
         result = Box::pin(demo) => result,
         signal = serve::stopped() => signal,
     };
-    Node::stop_cluster(nodes).await;
+    stop::cluster(nodes).await;
     result
 }
 

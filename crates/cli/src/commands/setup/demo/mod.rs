@@ -9,10 +9,9 @@ mod stages;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use server::node::Node;
 
 use self::cluster::{plan, start_all};
-use super::serve;
+use super::{serve, stop};
 use crate::bootstrap::{self, Plan};
 use crate::commands::sessions::drill as verb;
 use crate::drill::{self, BuiltinDrill, Drill, Report};
@@ -84,7 +83,7 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
         output.note(&how_to_go_on(&plan, &drill, &folder));
         serve::stopped().await?;
     }
-    Node::stop_cluster(nodes).await;
+    stop::cluster(nodes).await;
     if flags.keep
         && let Some(temporary) = temporary
     {
