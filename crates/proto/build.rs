@@ -31,6 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(out.join("kept.rs"), kept.debug)?;
     tonic_prost_build::configure()
         .include_file("modules.rs")
+        .codec_path("crate::codec::SmallBuffers")
         .skip_debug(kept.paths)
         // Raft payloads are large; they are taken out of the receive buffer, not copied.
         .bytes(".tidemark.peer")

@@ -1,7 +1,9 @@
 //! The generated gRPC types, one module a package (`proto::auth::v1`).
 //!
-//! The sources are in `/proto`; nothing is written by hand here but the way to
-//! the descriptors. Conversions to and from domain types live at the edge.
+//! The sources are in `/proto`; only the codec and the access to the descriptors are
+//! written by hand. Conversions to and from domain types live at the edge.
+
+mod codec;
 
 #[allow(
     missing_docs,

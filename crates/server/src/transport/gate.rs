@@ -186,7 +186,7 @@ impl<S> Layer<S> for Gate {
 
     fn layer(&self, inner: S) -> GatedService<S> {
         GatedService {
-            gate: self.clone(),
+            gate: Arc::new(self.clone()),
             inner,
         }
     }
@@ -227,7 +227,7 @@ pin_project! {
     pub struct GatedResponse<F> {
         #[pin]
         answer: F,
-        gate: Gate,
+        gate: Arc<Gate>,
         rpc: Option<Arc<Rpc>>,
         looked: Arc<OnceLock<ReadConsistency>>,
         began: Instant,
@@ -294,7 +294,7 @@ where
 /// A service behind its gate.
 #[derive(Debug, Clone)]
 pub struct GatedService<S> {
-    gate: Gate,
+    gate: Arc<Gate>,
     inner: S,
 }
 
@@ -321,7 +321,7 @@ where
                 request.extensions_mut().insert(call);
                 Either::Left(GatedResponse {
                     answer: self.inner.call(request),
-                    gate: self.gate.clone(),
+                    gate: Arc::clone(&self.gate),
                     rpc,
                     looked,
                     began: Instant::now(),

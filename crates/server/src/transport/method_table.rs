@@ -30,6 +30,8 @@ pub enum Error {
 pub struct Rpc {
     /// `/package.Service/Method`, as in the request's path.
     pub path: String,
+    /// The path without `/tidemark.`, which names the method in metrics.
+    pub(crate) label: Arc<String>,
     /// `package.Service`.
     pub service: String,
     /// The line.
@@ -99,6 +101,7 @@ impl MethodTable {
                 let path = format!("/{}/{}", service.full_name(), method.name());
                 let rpc = Rpc {
                     service: service.full_name().to_owned(),
+                    label: Arc::new(path.trim_start_matches("/tidemark.").to_owned()),
                     line: target(&method, &line).ok_or_else(|| Error::NoLine(path.clone()))?,
                     writes: method.options().get_extension(&writes).as_bool() == Some(true),
                     path: path.clone(),

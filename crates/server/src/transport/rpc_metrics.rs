@@ -1,9 +1,11 @@
 //! Response counts and latencies per gRPC method.
 
+use std::fmt::{self, Write as _};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderMap;
-use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
@@ -18,13 +20,22 @@ const BOUNDS: [f64; 10] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 2.5,
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ResponseLabels {
-    call: String,
-    code: String,
+    call: Arc<String>,
+    code: CodeLabel,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct CodeLabel(Code);
+
+impl EncodeLabelValue for CodeLabel {
+    fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> fmt::Result {
+        write!(encoder, "{:?}", self.0)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct MethodLabel {
-    call: String,
+    call: Arc<String>,
 }
 
 /// Counts and latencies of responses since the node started. Clones share them. Only known methods
@@ -50,12 +61,12 @@ impl RpcMetrics {
         let code = head
             .get(Status::GRPC_STATUS)
             .map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
-        let call = rpc.path.trim_start_matches("/tidemark.").to_owned();
+        let call = Arc::clone(&rpc.label);
         let of_call = MethodLabel { call: call.clone() };
         self.seconds
             .get_or_create(&of_call)
             .observe(took.as_secs_f64());
-        let code = format!("{code:?}");
+        let code = CodeLabel(code);
         self.counts
             .get_or_create(&ResponseLabels { call, code })
             .inc();

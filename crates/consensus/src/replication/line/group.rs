@@ -75,8 +75,10 @@ impl Group {
     pub fn is_not_led_by(&self, mut nodes: impl Iterator<Item = NodeId>) -> bool {
         let metrics = self.raft.server_metrics();
         let stored = Arc::clone(&metrics.borrow_watched().membership_config);
-        let votes = |id: NodeId| stored.voter_ids().any(|voter| voter == id.0);
-        stored.voter_ids().next().is_some() && nodes.all(|node| !votes(node))
+        // Every call checks this, and `voter_ids` would build a set each time.
+        let configs = stored.membership().get_joint_config();
+        let votes = |id: NodeId| configs.iter().any(|voters| voters.contains(&id.0));
+        configs.iter().any(|voters| !voters.is_empty()) && nodes.all(|node| !votes(node))
     }
 
     /// Forms the group with these voters, unless it was formed before. Several nodes may do so
