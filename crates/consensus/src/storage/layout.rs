@@ -52,6 +52,20 @@ pub fn snapshots(data: &Path, line: &LineRef) -> PathBuf {
     data.join("snapshots").join(line_name(line))
 }
 
+/// The size of the largest snapshot of any line in the data folder; 0 without one.
+#[must_use]
+pub fn largest_snapshot_bytes(data: &Path) -> u64 {
+    let paths = |folder: PathBuf| {
+        let entries = files::read_dir(folder).into_iter().flatten().flatten();
+        entries.map(|entry| entry.path())
+    };
+    paths(data.join("snapshots"))
+        .flat_map(paths)
+        .filter_map(|path| Some(File::open(&path).ok()?.metadata().ok()?.len()))
+        .max()
+        .unwrap_or(0)
+}
+
 /// The snapshots of a session's branches that are here, whatever these began with.
 #[must_use]
 pub fn branch_snapshots(data: &Path, session: &SessionId) -> Vec<PathBuf> {
@@ -241,4 +255,25 @@ pub fn remove_file(file: &Path) -> io::Result<()> {
 
 pub(crate) fn create_parent(file: &Path) -> io::Result<()> {
     file.parent().map_or(Ok(()), create_folder)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+
+    #[test]
+    fn the_largest_snapshot_is_found_among_all_lines() {
+        let data = tempfile::tempdir().unwrap();
+        assert_eq!(largest_snapshot_bytes(data.path()), 0);
+        for (name, bytes) in [("main/1", 3), ("main/2", 5), ("branch/1", 7)] {
+            let path = data.path().join("snapshots").join(name);
+            create_parent(&path).unwrap();
+            let mut file = File::create(&path).unwrap();
+            file.write_all(&vec![0; bytes]).unwrap();
+        }
+        assert_eq!(largest_snapshot_bytes(data.path()), 7);
+    }
 }

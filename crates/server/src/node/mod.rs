@@ -155,6 +155,8 @@ impl Node {
         if consensus::cluster::membership::needs_id(&config.data) {
             (environment.on_joining)();
         }
+        let snapshot_bytes = consensus::storage::layout::largest_snapshot_bytes(&config.data);
+        crate::admission::hashing::allow_huge_pages_for(snapshot_bytes);
         let node = consensus::Node::open(consensus::cluster::node::Config {
             data: config.data.clone(),
             node: NodeId(config.node),

@@ -1,17 +1,29 @@
-//! Limits transparent huge pages to the memory of password hashes.
+//! Limits transparent huge pages to where they pay off.
 //!
-//! The allocator asks for huge pages everywhere, which nearly doubles a small node's memory. Only
-//! Argon2 gains much from them, because it reads its blocks at random.
+//! The allocator asks for huge pages everywhere, which nearly doubles a small node's memory. Argon2
+//! gains from them because it reads its blocks at random, and a large state loads faster.
 
 use std::sync::{Mutex, PoisonError};
 
-/// Whether `restrict_huge_pages` was called. Also serialises changes of the process-wide setting.
+/// A state whose snapshot has this size outweighs what huge pages waste.
+const LARGE_SNAPSHOT_BYTES: u64 = 64 << 20;
+
+/// Whether huge pages are restricted. Also serialises changes of the process-wide setting.
 static IS_RESTRICTED: Mutex<bool> = Mutex::new(false);
 
 /// Turns huge pages off for this process, except for password hashing. Call it early.
 pub fn restrict_huge_pages() {
     *IS_RESTRICTED.lock().unwrap_or_else(PoisonError::into_inner) = true;
     allow(false);
+}
+
+/// Lifts the restriction if the node is about to load a large snapshot.
+pub(crate) fn allow_huge_pages_for(snapshot_bytes: u64) {
+    let mut is_restricted = IS_RESTRICTED.lock().unwrap_or_else(PoisonError::into_inner);
+    if *is_restricted && snapshot_bytes >= LARGE_SNAPSHOT_BYTES {
+        *is_restricted = false;
+        allow(true);
+    }
 }
 
 /// Runs `allocate` with huge pages allowed. It must touch the memory that it allocates.

@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 mod huge_pages;
 mod lanes;
 
+pub(crate) use huge_pages::allow_huge_pages_for;
 pub use huge_pages::restrict_huge_pages;
 use huge_pages::with_huge_pages;
 pub use lanes::Lane;
