@@ -9,6 +9,7 @@ pub mod propose;
 pub(crate) mod protection;
 pub(crate) mod read;
 pub(crate) mod snapshot_policy;
+mod ticks;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -214,6 +215,7 @@ impl Line {
             wire::line_ref_from(&start.reference, beginning),
             start.log.clone(),
             stopped.subscribe(),
+            protection::heartbeat_pacing(&start.reference.line, Arc::clone(&shared)),
         );
         let raft = Box::pin(Raft::new(
             start.peers.me().0,
@@ -264,6 +266,7 @@ impl Line {
             tasks.spawn("replication progress", watched);
             tasks.spawn("protection", protection::guard(line.clone()));
         }
+        tasks.spawn("ticks", ticks::suspend_while_following(line.clone()));
         tasks.spawn("election log", group::log_elections(line.clone()));
         Ok(line)
     }

@@ -4,6 +4,7 @@
 //! the log records a degrade to asynchronous replication. Only the leader knows the replication
 //! progress, so forwarded proposals and reads wait there too.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
@@ -16,6 +17,8 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::replication::line::propose::{Attempt, Proposal};
 use crate::replication::line::{Error, Line, PATIENCE};
+use crate::replication::machine::Shared;
+use crate::replication::transport::heartbeat::Pacing;
 use crate::storage::raft;
 
 /// How often the leader looks whether the secondary confirms.
@@ -123,6 +126,18 @@ pub(crate) async fn followed_since(
     }
 }
 
+/// Spaces out the heartbeats that no read waits for: those of the main line to the secondary centre,
+/// unless the policy is `strict` (see `followed_since`).
+pub(crate) fn heartbeat_pacing(line: &LineId, shared: Arc<Shared>) -> Pacing {
+    let is_main = *line == LineId::Main;
+    Pacing::new(move |target| {
+        let state = shared.state();
+        is_main
+            && state.policy().protection != Mode::Strict
+            && state.secondary_nodes().any(|node| node == target)
+    })
+}
+
 /// Keeps `Line::persisted` true for as long as the line runs.
 pub(crate) async fn watch_secondary(line: Line, persisted: watch::Sender<Persisted>) {
     let mut metrics = line.inner.raft.metrics();
@@ -190,6 +205,10 @@ pub(crate) async fn guard(line: Line) {
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut seen = SecondaryProgress::now(&line);
     loop {
+        if !line.is_leader() {
+            until_leader(&line).await;
+            seen = SecondaryProgress::now(&line);
+        }
         clock.tick().await;
         seen.look(&line);
         let Some(command) = seen.due(&line) else {
@@ -211,6 +230,17 @@ pub(crate) async fn guard(line: Line) {
             }
         }
         seen = SecondaryProgress::now(&line);
+    }
+}
+
+/// Resolves once this node leads.
+async fn until_leader(line: &Line) {
+    let mut metrics = line.inner.raft.server_metrics();
+    while metrics.borrow_and_update().state != ServerState::Leader {
+        if metrics.changed().await.is_err() {
+            // Stopping the line cancels this task.
+            std::future::pending::<()>().await;
+        }
     }
 }
 

@@ -3,12 +3,56 @@
 //! openraft starts a new exchange for every heartbeat, and every round of linearizable reads causes
 //! one. Opening a gRPC stream each time would cost several times as much as the message.
 
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use domain::NodeId;
 use proto::peer::v1 as peer;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::replication::transport::peers::Client;
+
+/// The shortest time between two paced heartbeats. It is well below the regular interval, so it
+/// only merges the extra heartbeats that reads cause.
+const PACED_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Limits the rate of heartbeats to members whose responses no read waits for. Each link has a clone.
+#[derive(Clone)]
+pub(crate) struct Pacing {
+    applies_to: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
+    last_sent: Option<Instant>,
+}
+
+impl Pacing {
+    pub(crate) fn new(applies_to: impl Fn(NodeId) -> bool + Send + Sync + 'static) -> Self {
+        Self {
+            applies_to: Arc::new(applies_to),
+            last_sent: None,
+        }
+    }
+
+    /// Waits until the next heartbeat to `target` may be sent. openraft meanwhile keeps only the
+    /// newest of the heartbeats that follow.
+    pub(super) async fn wait(&mut self, target: NodeId) {
+        if let Some(due) = self.last_sent.map(|sent| sent + PACED_INTERVAL)
+            && Instant::now() < due
+            && (self.applies_to)(target)
+        {
+            tokio::time::sleep_until(due).await;
+        }
+        self.last_sent = Some(Instant::now());
+    }
+}
+
+impl fmt::Debug for Pacing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pacing").finish_non_exhaustive()
+    }
+}
 
 /// An `Append` stream with no request outstanding. Each method consumes it, so an exchange that is
 /// cancelled closes the stream, and a late response cannot be taken for the next request's.
@@ -50,5 +94,29 @@ impl HeartbeatStream {
     async fn receive(mut self) -> Exchange {
         let response = self.responses.message().await?.ok_or_else(ended)?;
         Ok((self, response))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn time_of_three(target: NodeId, round_trip: Duration) -> Duration {
+        let mut pacing = Pacing::new(|node| node == NodeId(4));
+        let began = Instant::now();
+        for _ in 0..3 {
+            pacing.wait(target).await;
+            tokio::time::sleep(round_trip).await;
+        }
+        began.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_rapid_heartbeats_to_a_paced_member_are_delayed() {
+        let (near, far) = (Duration::from_millis(1), Duration::from_millis(30));
+        assert_eq!(time_of_three(NodeId(2), near).await, near * 3);
+        assert_eq!(time_of_three(NodeId(4), far).await, far * 3);
+        let paced = time_of_three(NodeId(4), near).await;
+        assert_eq!(paced, PACED_INTERVAL * 2 + near);
     }
 }

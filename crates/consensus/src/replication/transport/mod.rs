@@ -1,6 +1,6 @@
 //! Peer transport: the node directory, gRPC channels and message conversion.
 
-mod heartbeat;
+pub(crate) mod heartbeat;
 pub(crate) mod network;
 pub mod peers;
 pub(crate) mod transfer;

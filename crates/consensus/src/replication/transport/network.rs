@@ -31,7 +31,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{oneshot, watch};
 use tonic::{Code, Status};
 
-use crate::replication::transport::heartbeat::HeartbeatStream;
+use crate::replication::transport::heartbeat::{HeartbeatStream, Pacing};
 use crate::replication::transport::peers::{self, Client, Peers};
 use crate::replication::transport::transfer;
 use crate::storage::raft::{self, Snapshot, TypeConfig, Vote};
@@ -60,6 +60,7 @@ pub(crate) struct Network {
     line: peer::LineRef,
     log: Log,
     stopped: watch::Receiver<bool>,
+    pacing: Pacing,
 }
 
 impl Network {
@@ -70,12 +71,14 @@ impl Network {
         line: peer::LineRef,
         log: Log,
         stopped: watch::Receiver<bool>,
+        pacing: Pacing,
     ) -> Self {
         Self {
             peers,
             line,
             log,
             stopped,
+            pacing,
         }
     }
 }
@@ -108,6 +111,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             log: self.log.clone(),
             heartbeats_until: None,
             heartbeats: None,
+            pacing: self.pacing.clone(),
         }
     }
 
@@ -129,6 +133,7 @@ pub(crate) struct Link {
     heartbeats_until: Option<watch::Receiver<bool>>,
     /// The stream that the last heartbeat left open.
     heartbeats: Option<HeartbeatStream>,
+    pacing: Pacing,
 }
 
 impl Link {
@@ -355,6 +360,7 @@ impl Link {
             line: Some(self.line.clone()),
             request: encoding::encode(request).into(),
         };
+        self.pacing.wait(self.target).await;
         let reused = match self.heartbeats.take() {
             Some(open) => open.exchange(message.clone()).await.ok(),
             None => None,
@@ -553,6 +559,7 @@ mod tests {
             log,
             heartbeats_until: None,
             heartbeats: None,
+            pacing: Pacing::new(|_| false),
         };
         let began = Instant::now();
         let option = RPCOption::new(STREAM_SETUP_MAX);

@@ -9,6 +9,7 @@ use domain::Command;
 use domain::apply::outcome;
 use domain::schedule::session;
 use futures::future::join_all;
+use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use crate::cluster::{Node, events, node};
 use crate::replication::line::propose;
@@ -43,7 +44,10 @@ impl Lane {
     /// Does what there is to do, while a main line runs here. A branch that has failed does not end
     /// this: it is left to its other nodes, and dropped in its time. Nor does a main line that stands
     /// still end what a branch does by the timetable (replication.md, Close).
-    async fn follow(self, node: &Node) {
+    async fn follow(self, node: &Node, start: Instant) {
+        // All lanes share one schedule, so that an idle node wakes once for all of them.
+        let mut clock = tokio::time::interval_at(start + LOOK_EVERY, LOOK_EVERY);
+        clock.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             let main = node.main();
             if main.running().is_err() && self.needs_main() {
@@ -57,7 +61,7 @@ impl Lane {
                 tracing::debug!(task = self.name(), %error, "background step failed; retrying");
                 tokio::time::sleep(PAUSE).await;
             }
-            changed(node).await;
+            changed(node, &mut clock).await;
         }
     }
 
@@ -101,11 +105,12 @@ pub(crate) async fn follow(node: Node) {
         Lane::Evidence,
         Lane::Telling,
     ];
-    join_all(lanes.map(|lane| lane.follow(&node))).await;
+    let start = Instant::now();
+    join_all(lanes.map(|lane| lane.follow(&node, start))).await;
 }
 
 /// Resolves when there may be something to do.
-async fn changed(node: &Node) {
+async fn changed(node: &Node, clock: &mut Interval) {
     let (main, branch) = (node.main(), node.branch());
     let branch_changed = async {
         match &branch {
@@ -116,7 +121,7 @@ async fn changed(node: &Node) {
     tokio::select! {
         () = main.changed() => {}
         () = branch_changed => {}
-        () = tokio::time::sleep(LOOK_EVERY) => {}
+        _ = clock.tick() => {}
     }
 }
 

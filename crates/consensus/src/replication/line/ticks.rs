@@ -1,0 +1,52 @@
+//! Suspends openraft's timer on a node that hears from its leader.
+//!
+//! openraft ticks five times per heartbeat interval, which is most of an idle node's work. A
+//! follower uses the ticks only to notice its election timeout, so it needs none until the shortest
+//! timeout has passed since the leader's last message.
+
+use std::time::Duration;
+
+use openraft::Instant as _;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::sync::oneshot;
+
+use crate::replication::line::{ELECTION_MIN_MS, Line};
+
+const SHORTEST_TIMEOUT: Duration = Duration::from_millis(ELECTION_MIN_MS);
+
+/// Turns the ticks on and off, for as long as the line runs.
+pub(super) async fn suspend_while_following(line: Line) {
+    let raft = &line.inner.raft;
+    let me = line.inner.peers.me().0;
+    let mut metrics = raft.server_metrics();
+    loop {
+        let leader = metrics.borrow_and_update().current_leader;
+        let follows = leader.is_some_and(|leader| leader != me);
+        let rest = match follows {
+            true => time_to_timeout(&line).await,
+            false => None,
+        };
+        raft.runtime_config().tick(rest.is_none());
+        tokio::select! {
+            () = tokio::time::sleep(rest.unwrap_or(SHORTEST_TIMEOUT)), if follows => {}
+            changed = metrics.changed() => if changed.is_err() {
+                // Stopping the line cancels this task. Returning would be reported as a failure.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+}
+
+/// How long no election timeout can expire on this node; none if one may have.
+async fn time_to_timeout(line: &Line) -> Option<Duration> {
+    let (sender, receiver) = oneshot::channel();
+    // `with_raft_state` would log an error if this task were cancelled meanwhile.
+    let asked = line.inner.raft.external_request(|state| {
+        let _cancelled = sender.send(state.vote_last_modified());
+    });
+    line.unless_stopped(asked).await?.ok()?;
+    let heard = receiver.await.ok()??;
+    SHORTEST_TIMEOUT
+        .checked_sub(heard.elapsed())
+        .filter(|rest| !rest.is_zero())
+}
