@@ -1,13 +1,15 @@
 //! Rows of text, rendered as aligned columns or as CSV.
 
-use comfy_table::presets::NOTHING;
+use std::iter::repeat_n;
+
 use domain::primitives::text::misleads;
+use unicode_width::UnicodeWidthStr as _;
 
 use super::{escaped, lines, written_out};
 use crate::exit::Failure;
 
 /// Spaces between two columns.
-const COLUMN_GAP: u16 = 2;
+const COLUMN_GAP: usize = 2;
 /// Characters that start a formula in a spreadsheet, with their full-width forms.
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
@@ -56,15 +58,27 @@ impl Table {
     /// The table with columns aligned by display width. Each row is one line, whatever it holds.
     #[must_use]
     pub fn text(&self) -> String {
-        let mut table = comfy_table::Table::new();
-        table.load_style(NOTHING);
+        let mut widths: Vec<usize> = Vec::new();
         for row in &self.rows {
-            table.add_row(row.iter().map(|cell| written_out(cell, misleads, escaped)));
+            widths.resize(widths.len().max(row.len()), 1);
+            for (width, cell) in widths.iter_mut().zip(row) {
+                *width = written_out(cell, misleads, escaped).width().max(*width);
+            }
         }
-        for column in table.column_iter_mut() {
-            column.set_padding((0, COLUMN_GAP));
+        let mut text = String::new();
+        let mut line = String::new();
+        for row in &self.rows {
+            line.clear();
+            for (width, cell) in widths.iter().zip(row) {
+                let cell = written_out(cell, misleads, escaped);
+                line.push_str(&cell);
+                line.extend(repeat_n(' ', width - cell.width() + COLUMN_GAP));
+            }
+            text.push_str(line.trim_end());
+            text.push('\n');
         }
-        table.trim_fmt()
+        text.pop();
+        text
     }
 }
 

@@ -160,8 +160,7 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
 
 /// Every account with its stage, over all pages.
 async fn each(node: &Operator, parent: &str, output: Output) -> Result<(), Failure> {
-    let accounts = pages(node, parent, AccountFilter::default(), output).await?;
-    let people: Vec<Person> = accounts.into_iter().map(Person::of).collect();
+    let people = pages(node, parent, AccountFilter::default(), output, Person::of).await?;
     let mut table = Table::new(&["ACCOUNT", "NAME", "STAGE", "STATUS", "E-MAIL"]);
     for person in &people {
         table.row(person.cells());

@@ -154,22 +154,23 @@ async fn page(
     told(node.account().list_accounts(request).await)
 }
 
-/// The accounts of all pages; of many it says how far it is.
+/// Fetches all pages, and keeps only what `convert` makes of each account. Reports its progress.
 ///
 /// # Errors
 /// What went wrong, with its exit code.
-pub(super) async fn pages(
+pub(super) async fn pages<T>(
     node: &Operator,
     parent: &str,
     filter: AccountFilter,
     output: Output,
-) -> Result<Vec<Account>, Failure> {
+    convert: impl Fn(Account) -> T,
+) -> Result<Vec<T>, Failure> {
     let mut accounts = Vec::new();
     let mut page_token = String::new();
     loop {
         let answer = page(node, parent, filter.clone(), page_token).await?;
         let before = accounts.len();
-        accounts.extend(answer.accounts);
+        accounts.extend(answer.accounts.into_iter().map(&convert));
         output.counted(before, accounts.len(), "accounts");
         if answer.next_page_token.is_empty() {
             return Ok(accounts);
@@ -198,12 +199,12 @@ pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         "participants/{}",
         flags.participant.as_deref().unwrap_or("-")
     );
-    let rows: Vec<Row> = pages(&node, &parent, filter, output)
-        .await?
-        .iter()
-        .map(row)
-        .collect();
-    output.list(&serde_json::json!({ "accounts": rows }), || table(&rows))
+    let rows = pages(&node, &parent, filter, output, |account| row(&account)).await?;
+    // A JSON tree takes several times the memory of the rows.
+    let document = output
+        .json()
+        .then(|| serde_json::json!({ "accounts": rows }));
+    output.list(&document, || table(&rows))
 }
 
 /// A class as flags say it.
