@@ -50,7 +50,7 @@ fn processes(world: &World) -> Result<(), String> {
         return Err(format!("an answer is wrong: {wrong}"));
     }
     for (id, why) in world.shared.ended() {
-        if !world.is_faulty(id) {
+        if !world.disk_explains_exit(id) {
             return Err(format!(
                 "node {id} ended without a fault of its disk: {why}"
             ));

@@ -76,6 +76,8 @@ pub(crate) struct World {
     /// Of the latest main line that any node was ever in.
     epoch: u64,
     faulty: BTreeMap<u64, files::Fault>,
+    /// Nodes whose disk has returned errors since they started. A later stall may replace the fault.
+    failed_disks: BTreeSet<u64>,
 }
 
 impl World {
@@ -108,6 +110,7 @@ impl World {
             down: BTreeSet::new(),
             epoch: 0,
             faulty: BTreeMap::new(),
+            failed_disks: BTreeSet::new(),
         };
         world.shared.note(&format!("this run is about {theme:?}"));
         for id in all() {
@@ -263,6 +266,7 @@ impl World {
         }
         self.shared.note(&format!("node {id} starts"));
         self.set_fault(id, None);
+        self.failed_disks.remove(&id);
         files::turn_on(&data(id));
         for other in all().filter(|other| *other != id) {
             self.sim.release(host(id), host(other));
@@ -274,6 +278,9 @@ impl World {
     pub(crate) fn set_fault(&mut self, id: u64, fault: Option<files::Fault>) {
         if fault.is_some() || self.faulty.contains_key(&id) {
             self.shared.note(&format!("disk of node {id}: {fault:?}"));
+        }
+        if !matches!(fault, None | Some(files::Fault::Stalling(_))) {
+            self.failed_disks.insert(id);
         }
         match fault {
             Some(fault) => self.faulty.insert(id, fault),
@@ -292,6 +299,11 @@ impl World {
     /// Whether the node's disk has a fault now.
     pub(crate) fn is_faulty(&self, id: u64) -> bool {
         self.faulty.contains_key(&id)
+    }
+
+    /// Whether the node's disk explains its exit. A store stays failed after its disk recovers.
+    pub(crate) fn disk_explains_exit(&self, id: u64) -> bool {
+        self.is_faulty(id) || self.failed_disks.contains(&id)
     }
 
     /// The clock of a node goes wrong, or right again.
