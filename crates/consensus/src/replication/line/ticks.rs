@@ -1,6 +1,6 @@
 //! Suspends openraft's timer on a node that hears from its leader.
 //!
-//! openraft ticks five times per heartbeat interval, which is most of an idle node's work. A
+//! openraft ticks five times per heartbeat interval, and each tick wakes an idle node. A
 //! follower uses the ticks only to notice its election timeout, so it needs none until the shortest
 //! timeout has passed since the leader's last message.
 
