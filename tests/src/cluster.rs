@@ -336,6 +336,13 @@ impl Cluster {
         self.look_again().await;
     }
 
+    /// Stops these nodes at once. One by one, the last ones would lead for some seconds.
+    pub async fn stop_together(&mut self, ids: &[u64]) {
+        let take = |id: &u64| self.nodes[usize::try_from(id - 1).unwrap()].take().unwrap();
+        Node::stop_cluster(ids.iter().map(take).collect()).await;
+        self.look_again().await;
+    }
+
     /// Starts a stopped node on its own disk.
     pub async fn restart(&mut self, id: u64) {
         let started = node(self.folder.path(), id, self.params).await;

@@ -55,10 +55,9 @@ fn is_suspended(cluster: &Cluster, node: u64, person: &Person) -> bool {
     account.is_some_and(|account| !account.active())
 }
 
+/// Stops the primary at once, so that it has no time to degrade replication.
 async fn east_dies(cluster: &mut Cluster) {
-    for node in 1..=3 {
-        cluster.stop(node).await;
-    }
+    cluster.stop_together(&[1, 2, 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
