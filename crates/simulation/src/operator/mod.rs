@@ -238,17 +238,19 @@ fn left_behind(shared: &Shared, state: &State) -> Option<NodeId> {
         return None;
     }
     let emptied = shared.desk().emptied.clone();
-    let waits = emptied.into_iter().find(|(id, then)| {
+    let waits = emptied.iter().find(|&(id, then)| {
         *then < epoch && centres.of_node(*id).is_some() && !nodes.contains_key(&id.place().0)
     });
     if let Some((id, _)) = waits {
-        return Some(id);
+        return Some(*id);
     }
     nodes.values().find_map(|node| {
         let here = centres.at_place(node.id())?.id;
         let has_its_id = here == node.id() && node.failover().is_fenced();
-        let was_replaced =
-            node.main().reference().epoch < epoch && (here < node.id() || has_its_id);
+        let is_older = node.main().reference().epoch < epoch;
+        let was_dropped = emptied.get(&here).is_some_and(|then| *then < epoch);
+        let gets_no_entries = is_older || (was_dropped && node.main().applied().borrow().is_none());
+        let was_replaced = (here < node.id() && gets_no_entries) || (has_its_id && is_older);
         let is_left = was_replaced || here == node.id() && waits_in_vain(node, epoch);
         is_left.then_some(here)
     })

@@ -204,23 +204,23 @@ fn of_centres(edge: &Edge, state: &State, known: &[Known], reasons: &mut Vec<Rea
 /// Why a machine will not come to the main line of this epoch by itself: an old primary gave it an id,
 /// and a promotion dropped that. It gives its disk up for a greater id alone.
 fn left_behind(node: &Known, epoch: u64) -> Option<String> {
-    // Of one that is in a later line, this one knows less than it does.
     let main = node
         .lines
         .iter()
-        .find(|line| line.reference.line == LineId::Main);
-    let older = main
-        .map(|line| line.reference.epoch)
-        .filter(|its| *its < epoch)?;
+        .find(|line| line.reference.line == LineId::Main)?;
+    let its = main.reference.epoch;
+    // It may have accepted the promotion order, but the entries for its slot name another id. If it
+    // has applied some, or is in a later epoch, then this node is the one that is behind.
+    let gets_no_entries = its < epoch || (its == epoch && main.applied.is_none());
     match node.runs_as.cmp(&node.id) {
-        Ordering::Greater => Some(format!(
+        Ordering::Greater if gets_no_entries => Some(format!(
             "runs as node {}, which is not a member of the current main line",
             node.runs_as
         )),
-        Ordering::Equal if node.is_fenced => {
-            Some(format!("was fenced under this id in epoch {older}"))
+        Ordering::Equal if node.is_fenced && its < epoch => {
+            Some(format!("was fenced under this id in epoch {its}"))
         }
-        Ordering::Equal | Ordering::Less => None,
+        Ordering::Greater | Ordering::Equal | Ordering::Less => None,
     }
 }
 
@@ -492,6 +492,20 @@ mod tests {
         let text = "node 1001: its machine was fenced under this id in epoch 1: \
                     tidemark node replace 1001";
         assert_eq!(reasons, [(Verdict::Warning, text.to_owned())]);
+    }
+
+    #[test]
+    fn a_dropped_replacement_is_named_after_it_accepted_the_promotion_order() {
+        let mut known = [node(6, 1_006, 2)];
+        let mut reasons = Vec::new();
+        of_lines(&known, 2, &mut reasons);
+        let text = "node 6: its machine runs as node 1006, which is not a member of the current \
+                    main line: tidemark node replace 6";
+        assert_eq!(reasons, [(Verdict::Warning, text.to_owned())]);
+
+        // It receives entries, so it is a member, and this node has not applied that yet.
+        known[0].lines[0].applied = Some(LogId::default());
+        assert_eq!(left_behind(&known[0], 2), None);
     }
 
     #[test]
