@@ -1,7 +1,7 @@
 //! Writes to stdout and remembers the first failure.
 //!
 //! A failed write does not interrupt a command, which may be halfway through a change. It is
-//! reported when the command ends. Commands that never end by themselves wait for [`closed`].
+//! reported when the command ends. Commands that never end by themselves wait for `closed`.
 
 use std::fs::File;
 use std::io::{self, Write as _};

@@ -1,7 +1,7 @@
 //! The institution's name, languages and applications, which are part of the policy.
 //!
 //! A token stores its landing option, and its scopes are looked up here. That is safe because
-//! [`end_changed_logins`] ends a token as soon as its option is removed or grants something else.
+//! `end_changed_logins` ends a token as soon as its option is removed or grants something else.
 
 mod validate;
 
