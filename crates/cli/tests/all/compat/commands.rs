@@ -1,10 +1,10 @@
-//! Released JSON keys, exit codes and metrics: the commands that were recorded with a release run
-//! again, with the current binary and a new cluster.
+//! Released JSON keys, exit codes, metrics and portal routes: the steps that were recorded with a
+//! release run again, with the current binary and a new cluster.
 
 use std::path::Path;
 
-use super::releases;
 use super::runner::Runner;
+use super::{releases, releases_with};
 use crate::cluster::TIDEMARK;
 
 #[test]
@@ -12,5 +12,13 @@ fn released_commands_keep_their_exit_codes_json_keys_and_metrics() {
     for release in releases() {
         let mut runner = Runner::new(Path::new(TIDEMARK), &release.join("inputs"));
         runner.run(&release.join("commands.txt"));
+    }
+}
+
+#[test]
+fn released_portal_keeps_its_config_routes_and_forward_auth_headers() {
+    for release in releases_with("portal.txt") {
+        let mut runner = Runner::new(Path::new(TIDEMARK), &release.join("inputs"));
+        runner.run(&release.join("portal.txt"));
     }
 }

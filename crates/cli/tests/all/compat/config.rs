@@ -1,4 +1,4 @@
-//! Released keys of `node.toml`, the profile and drill files.
+//! Released keys of `node.toml`, `portal.toml`, `institution.toml`, the profile and drill files.
 //!
 //! These parsers reject an unknown key and list the known ones, which is how a release's keys are
 //! recorded. An entry is `kind path`, such as `node peer[].address`. The keys of timetables,
@@ -8,13 +8,15 @@ use std::fs;
 use std::path::Path;
 
 use super::assert_all_exist;
-use crate::cluster::{run, said};
+use crate::cluster::{run, said, with};
 
 /// Each kind of file, and a command that parses the file named next.
-const KINDS: [(&str, [&str; 2]); 3] = [
-    ("node", ["serve", "--config"]),
-    ("profile", ["status", "--profile"]),
-    ("drill", ["drill", "check"]),
+const KINDS: [(&str, &[&str]); 5] = [
+    ("node", &["serve", "--config"]),
+    ("profile", &["status", "--profile"]),
+    ("drill", &["drill", "check"]),
+    ("portal", &["portal", "--check", "--config"]),
+    ("institution", &["init", "--dir", "unused", "--institution"]),
 ];
 
 #[test]
@@ -42,6 +44,15 @@ fn parse_error(kind: &str, text: &str) -> String {
         "drill" => toml::from_str::<tidemark::drill::Drill>(text)
             .err()
             .map(|error| error.to_string()),
+        "institution" => toml::from_str::<domain::auth::institution::Institution>(text)
+            .err()
+            .map(|error| error.to_string()),
+        "portal" => {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            fs::write(file.path(), text).unwrap();
+            let error = portal::Config::load(file.path()).err();
+            error.map(|error| error.to_string().replace(file.path().to_str().unwrap(), ""))
+        }
         _ => panic!("unknown kind in config-keys.txt: {kind}"),
     };
     error.unwrap_or_default()
@@ -62,10 +73,13 @@ fn document(path: &str) -> String {
 pub(super) fn record(binary: &Path) -> Vec<String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     let mut entries = Vec::new();
-    for (kind, [verb, flag]) in KINDS {
+    for (kind, command) in KINDS {
         let keys_of = |prefix: &str| {
             fs::write(file.path(), document(&format!("{prefix}zzz"))).unwrap();
-            let (_, error) = said(&run(binary, &[verb, flag, file.path().to_str().unwrap()]));
+            let (_, error) = said(&run(
+                binary,
+                &with(command, &[file.path().to_str().unwrap()]),
+            ));
             let (_, known) = error.split_once("`zzz`, expected")?;
             let keys = known.split('`').skip(1).step_by(2);
             Some(keys.map(|key| format!("{prefix}{key}")).collect::<Vec<_>>())

@@ -5,6 +5,8 @@ use std::process::Output;
 
 use serde_json::Value;
 
+use crate::portal::http::status_code;
+
 pub(super) type Facts = BTreeSet<String>;
 
 /// The JSON documents on a command's stdout; a watch prints several.
@@ -93,6 +95,20 @@ pub(super) fn metrics(page: &str) -> Facts {
             facts.insert(format!("sample {name}"));
             let labels = rest.split("\",").filter_map(|pair| pair.split_once("=\""));
             facts.extend(labels.map(|(label, _)| format!("sample {name} label {label}")));
+        }
+    }
+    facts
+}
+
+/// An HTTP response's status code, redirect target, media type and `X-Tidemark-*` headers.
+pub(super) fn http(response: &str) -> Facts {
+    let mut facts = Facts::from([format!("status {}", status_code(response))]);
+    let head = response.lines().take_while(|line| !line.is_empty());
+    for (name, value) in head.filter_map(|line| line.split_once(": ")) {
+        if name == "content-type" {
+            facts.insert(format!("{name}: {}", value.split(';').next().unwrap()));
+        } else if name == "location" || name.starts_with("x-tidemark-") {
+            facts.insert(format!("{name}: {value}"));
         }
     }
     facts

@@ -8,6 +8,7 @@ mod config;
 mod facts;
 mod flags;
 mod people;
+mod portal;
 mod record;
 mod runner;
 mod scenario;
@@ -25,6 +26,14 @@ fn releases() -> Vec<PathBuf> {
     let mut releases = entries(&repository("tests/compat"));
     releases.retain(|path| file_name(path).starts_with(|first: char| first.is_ascii_digit()));
     assert!(!releases.is_empty(), "tests/compat holds no release");
+    releases
+}
+
+/// The releases that recorded `file`. Earlier ones lack the feature that it covers.
+fn releases_with(file: &str) -> Vec<PathBuf> {
+    let mut releases = releases();
+    releases.retain(|release| release.join(file).exists());
+    assert!(!releases.is_empty(), "no release has {file}");
     releases
 }
 

@@ -1,17 +1,25 @@
-//! Scenario directives that call the gRPC API: logins, 2FA setup, password changes and the clock.
+//! Scenario directives that call the gRPC API: logins, 2FA setup, password changes, the clock,
+//! digests and audit exports.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use credential::pki::authority::Validity;
+use domain::LogId;
 use proto::account::v1::Channel;
+use proto::audit::v1::ExportAuditRequest;
+use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::auth::v1::VerifyFactorResponse;
 use proto::auth::v1::begin_initiation_request::Proof;
+use proto::operator::v1::GetStatusRequest;
+use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use tests::cast::{self, APP, CARD, OTP, Person};
 use tests::cluster::{refused, settled};
 use tests::{By, Token};
 use tokio::runtime::Runtime;
 use tonic::Status;
+
+use super::stored::LineDigests;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -32,8 +40,33 @@ impl People {
         }
     }
 
-    pub(super) fn clients(&self) -> &tests::Cluster {
+    fn clients(&self) -> &tests::Cluster {
         self.clients.as_ref().expect("@connect comes first")
+    }
+
+    /// The digests of every line at every node.
+    pub(super) fn digests(&self) -> Vec<LineDigests> {
+        let mut lines = Vec::new();
+        for endpoint in self.clients().operators(1) {
+            let mut client = ClusterServiceClient::new(endpoint.channel.clone());
+            let status = client.get_status(GetStatusRequest {});
+            for line in self.runtime.block_on(status).unwrap().into_inner().lines {
+                let (reference, digests) = (line.line.unwrap(), line.digests.unwrap());
+                let applied = line.applied_log_id.unwrap();
+                lines.push(LineDigests {
+                    node: endpoint.node,
+                    line: reference.line,
+                    applied: LogId {
+                        term: applied.term,
+                        node: applied.node,
+                        index: applied.index,
+                    },
+                    account: digests.account,
+                    full: digests.full,
+                });
+            }
+        }
+        lines
     }
 
     /// Carries out a directive.
@@ -112,6 +145,20 @@ async fn act(clients: &tests::Cluster, words: &[&str], folder: &Path, variables:
             };
             let list = clients.card_authority().revoke(1, &[], validity).unwrap();
             std::fs::write(folder.join(file), list).unwrap();
+        }
+        // `audit export` stops at a row that its own release rejects. This saves every row.
+        ["@export-audit", line, file] => {
+            let request = ExportAuditRequest {
+                line: line.to_owned(),
+                all_epochs: true,
+            };
+            let mut client = AuditServiceClient::new(clients.operators(1)[0].channel.clone());
+            let mut parts = client.export_audit(request).await.unwrap().into_inner();
+            let mut bytes = Vec::new();
+            while let Some(part) = parts.message().await.unwrap() {
+                bytes.extend(part.chunk);
+            }
+            std::fs::write(folder.join(file), bytes).unwrap();
         }
         _ => panic!("unknown directive: {words:?}"),
     }

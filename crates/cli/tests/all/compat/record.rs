@@ -5,12 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use consensus::runtime::clock::{Clock as _, WallClock};
-use domain::LogId;
-use proto::operator::v1::GetStatusRequest;
-use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 
 use super::runner::Runner;
-use super::stored::{LineDigests, Manifest, NODES};
+use super::stored::{Manifest, NODES};
 use super::{config, copy_files, flags, source};
 use crate::cluster::repository;
 
@@ -29,6 +26,9 @@ fn record_release() {
         fs::write(out.join(name), recorded.to_string()).unwrap();
     };
 
+    record(&mut Runner::new(&binary, &inputs), "portal.txt");
+    record_killed(&binary, &scenarios, &out);
+
     let mut commands = Runner::new(&binary, &inputs);
     record(&mut commands, "commands.txt");
 
@@ -40,20 +40,25 @@ fn record_release() {
     history.variables.insert("DRILL".to_owned(), drill);
     history.run(&scenarios.join("history.txt"));
     history.variables.remove("DRILL");
-    let manifest = stop_cluster(&mut history);
-    let manifest = serde_json::to_string_pretty(&manifest).unwrap();
-    fs::write(out.join("manifest.json"), manifest + "\n").unwrap();
+    history.digests = history.people.digests();
+    for node in NODES.into_iter().rev() {
+        let (code, log) = history.cluster.terminate(node);
+        assert_eq!(code, 0, "node {node}: {log}");
+    }
+    write_manifest(&mut history, &out.join("manifest.json"));
     let folder = history.folder().to_owned();
     fs::copy(folder.join("policy.toml"), inputs.join("policy.toml")).unwrap();
     // The log of the first cluster covers many more kinds of entries.
     copy_files(&commands.folder().join("files"), &folder.join("files"));
-    pack(&folder, "cluster", &out);
-    pack(&folder, "files", &out);
+    pack(&folder, &["cluster"], "cluster", &out);
+    pack(&folder, &["files"], "files", &out);
     fs::remove_dir_all(folder.join("cluster")).unwrap();
     record(&mut history, "files.txt");
     record(&mut history, "restore.txt");
-    // Only the current code can run this one: it needs a clock that resumes.
-    fs::copy(scenarios.join("reopen.txt"), out.join("reopen.txt")).unwrap();
+    // Only the current code can run these: they need a clock that resumes.
+    for name in ["reopen.txt", "recover.txt"] {
+        fs::copy(scenarios.join(name), out.join(name)).unwrap();
+    }
 
     for (name, entries) in [
         ("flags.txt", flags::record(&binary, &[])),
@@ -65,42 +70,30 @@ fn record_release() {
     }
 }
 
-/// Reads every node's digests, then stops the nodes.
-fn stop_cluster(runner: &mut Runner) -> Manifest {
-    let mut lines = Vec::new();
-    for door in runner.people.clients().operators(1) {
-        let mut client = ClusterServiceClient::new(door.channel.clone());
-        let status = client.get_status(GetStatusRequest {});
-        let status = runner.people.runtime.block_on(status).unwrap();
-        for line in status.into_inner().lines {
-            let (reference, digests) = (line.line.unwrap(), line.digests.unwrap());
-            let applied = line.applied_log_id.unwrap();
-            lines.push(LineDigests {
-                node: door.node,
-                line: reference.line,
-                applied: LogId {
-                    term: applied.term,
-                    node: applied.node,
-                    index: applied.index,
-                },
-                account: digests.account,
-                full: digests.full,
-            });
-        }
-    }
-    for node in NODES.into_iter().rev() {
-        let (code, log) = runner.cluster.terminate(node);
-        assert_eq!(code, 0, "node {node}: {log}");
-    }
-    Manifest {
-        stopped_at: WallClock.now(),
-        variables: runner.variables.clone(),
-        lines,
-    }
+/// Records the cluster that was killed after a canary drill.
+fn record_killed(binary: &Path, scenarios: &Path, out: &Path) {
+    let mut killed = Runner::new(binary, &out.join("inputs"));
+    killed.run(&scenarios.join("killed.txt"));
+    write_manifest(&mut killed, &out.join("killed.json"));
+    pack(killed.folder(), &["cluster", "files"], "killed", out);
+    let evidence = killed.run(&scenarios.join("evidence.txt"));
+    fs::write(out.join("evidence.txt"), evidence.to_string()).unwrap();
+    killed.run(&scenarios.join("without-journal.txt"));
 }
 
-/// Packs `parent/name` without the nodes' stderr, which may name local paths.
-fn pack(parent: &Path, name: &str, out: &Path) {
+/// Call it once the nodes have stopped.
+fn write_manifest(runner: &mut Runner, path: &Path) {
+    let manifest = Manifest {
+        stopped_at: WallClock.now(),
+        variables: runner.variables.clone(),
+        lines: std::mem::take(&mut runner.digests),
+    };
+    let text = serde_json::to_string_pretty(&manifest).unwrap();
+    fs::write(path, text + "\n").unwrap();
+}
+
+/// Packs folders of `parent` without the nodes' stderr, which may name local paths.
+fn pack(parent: &Path, folders: &[&str], name: &str, out: &Path) {
     let packed = Command::new("tar")
         .env("XZ_OPT", "-9e")
         .arg("-cJf")
@@ -108,7 +101,7 @@ fn pack(parent: &Path, name: &str, out: &Path) {
         .args(["--exclude=node-*.log", "--sort=name"])
         .args(["--owner=0", "--group=0", "--numeric-owner", "-C"])
         .arg(parent)
-        .arg(name)
+        .args(folders)
         .status();
     assert!(packed.unwrap().success(), "tar or xz failed");
 }

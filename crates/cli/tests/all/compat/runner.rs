@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::{Read as _, Seek as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use super::facts::{self, Facts};
 use super::people::People;
+use super::portal::PortalVisit;
 use super::scenario::{Scenario, Step};
+use super::stored::LineDigests;
 use super::{copy_files, files_below, read};
 use crate::cluster::{Cluster, free_ports, said};
 
@@ -23,8 +25,13 @@ const FILL_ROUNDS_MAX: usize = 200;
 /// A cluster folder, its processes and clients, and the variables that steps have set.
 pub(super) struct Runner {
     pub(super) people: People,
+    portal: Option<PortalVisit>,
     pub(super) cluster: Cluster,
     pub(super) variables: BTreeMap<String, String>,
+    /// The result of the last `@digests`.
+    pub(super) digests: Vec<LineDigests>,
+    /// The stdin of the next command.
+    input: String,
     last_output: Option<Output>,
 }
 
@@ -35,8 +42,11 @@ impl Runner {
         copy_files(inputs, &cluster.parent().join("inputs"));
         Self {
             people: People::new(),
+            portal: None,
             cluster,
             variables: BTreeMap::new(),
+            digests: Vec::new(),
+            input: String::new(),
             last_output: None,
         }
     }
@@ -111,16 +121,20 @@ impl Runner {
     }
 
     /// Runs the binary in the folder that holds `cluster/` and `inputs/`.
-    fn execute(&self, arguments: &[&str]) -> Output {
+    fn execute(&mut self, arguments: &[&str]) -> Output {
         let mut command = Command::new(self.cluster.binary());
         command.args(arguments);
         if !arguments.contains(&"--output") {
             command.args(["--output", "json"]);
         }
+        let mut input = tempfile::tempfile().unwrap();
+        let text = std::mem::take(&mut self.input);
+        input.write_all(text.as_bytes()).unwrap();
+        input.rewind().unwrap();
         command
             .current_dir(self.folder())
             .env("TIDEMARK_PROFILE", "cluster/profile.toml")
-            .stdin(Stdio::null())
+            .stdin(input)
             .output()
             .unwrap()
     }
@@ -137,9 +151,22 @@ impl Runner {
                 let port = free_ports().to_string();
                 self.variables.insert("PORT".to_owned(), port);
             }
-            ["@start", ref nodes @ ..] => {
-                let nodes: Vec<u64> = nodes.iter().map(|node| node.parse().unwrap()).collect();
-                self.cluster.spawn(&nodes);
+            ["@start", ref nodes @ ..] => self.cluster.spawn(&numbers(nodes)),
+            ["@kill", ref nodes @ ..] => self.cluster.kill(&numbers(nodes)),
+            ["@digests"] => self.digests = self.people.digests(),
+            ["@stdin", ref lines @ ..] => self.input = lines.join("\n") + "\n",
+            ["@remove", ref paths @ ..] => {
+                for path in paths.iter().map(|path| folder.join(path)) {
+                    let removed = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
+                    removed.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+                }
+            }
+            ["@portal", config] => {
+                self.portal = Some(PortalVisit::start(self.cluster.binary(), &folder, config));
+            }
+            ["@get" | "@submit" | "@mailed", ..] => {
+                let portal = self.portal.as_mut().expect("@portal comes first");
+                return portal.act(words, &self.people.runtime, &mut self.variables);
             }
             ["@pause", node] => self.cluster.goes_dark(&[node.parse().unwrap()]),
             ["@set", name, pointer] => {
@@ -191,4 +218,8 @@ impl Runner {
         }
         panic!("node {node} wrote no snapshot");
     }
+}
+
+fn numbers(nodes: &[&str]) -> Vec<u64> {
+    nodes.iter().map(|node| node.parse().unwrap()).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
@@ -15,13 +15,13 @@ use server::node::{Environment, Node};
 use tests::cluster::{EAST, balancer, until};
 
 use super::runner::Runner;
-use super::{certificates, read, releases};
+use super::{certificates, entries, file_name, read, releases, releases_with};
 use crate::cluster::{TIDEMARK, free_ports};
 
 /// The nodes of the recorded cluster: one in each centre.
 pub(super) const NODES: [u64; 2] = [1, 2];
 
-/// `manifest.json`: what the release reported just before its nodes stopped.
+/// `manifest.json` and `killed.json`: what the release reported just before its nodes stopped.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Manifest {
     /// The machine's time when the nodes had stopped.
@@ -45,17 +45,7 @@ pub(super) struct LineDigests {
 fn released_data_folders_replay_to_the_same_digests_and_serve_logins() {
     for release in releases() {
         let (mut runner, manifest) = unpack(&release, "cluster");
-        let cluster = runner.cluster.path("");
-        certificates::renew_all(&cluster);
-        move_to_free_ports(&cluster, manifest.variables["PORT"].parse().unwrap());
-
-        let nodes = runner.people.runtime.block_on(async {
-            let nodes = Box::pin(start_nodes(&cluster, manifest.stopped_at)).await;
-            for recorded in &manifest.lines {
-                assert_digests(&nodes[&recorded.node], recorded).await;
-            }
-            nodes
-        });
+        let nodes = reopen(&runner, &manifest);
         // The fixture covers what it is meant to cover.
         for node in nodes.values() {
             let main = node.lines().main();
@@ -69,6 +59,27 @@ fn released_data_folders_replay_to_the_same_digests_and_serve_logins() {
         for node in nodes.into_values() {
             runner.people.runtime.block_on(node.stop());
         }
+    }
+}
+
+/// The recording proved that only the journal holds the last write: see `without-journal.txt`.
+#[test]
+fn released_data_folders_of_killed_nodes_keep_every_acknowledged_write_i11() {
+    for release in releases_with("killed.tar.xz") {
+        let (mut runner, manifest) = unpack(&release, "killed");
+        let nodes = reopen(&runner, &manifest);
+        runner.run(&release.join("recover.txt"));
+        for node in nodes.into_values() {
+            runner.people.runtime.block_on(node.stop());
+        }
+    }
+}
+
+#[test]
+fn released_drill_evidence_verifies_with_the_same_results() {
+    for release in releases_with("evidence.txt") {
+        let (mut runner, _) = unpack(&release, "killed");
+        runner.run(&release.join("evidence.txt"));
     }
 }
 
@@ -88,13 +99,39 @@ fn released_logs_exports_and_reports_verify_with_the_same_results() {
     }
 }
 
-/// Both parsers reject unknown keys, and both files use every released key.
+/// Both parsers reject unknown keys, and a release's files together use every released key.
 #[test]
 fn released_timetables_and_policies_parse() {
     for release in releases() {
-        Timetable::parse(&read(&release.join("inputs/timetable-all-keys.toml"))).unwrap();
-        toml::from_str::<Policy>(&read(&release.join("inputs/policy.toml"))).unwrap();
+        let inputs = entries(&release.join("inputs"));
+        let texts = |prefix: &str| {
+            let is_named = |path: &&PathBuf| file_name(path).starts_with(prefix);
+            let texts = Vec::from_iter(inputs.iter().filter(is_named).map(|path| read(path)));
+            assert!(!texts.is_empty(), "no {prefix} in {}", release.display());
+            texts
+        };
+        for text in texts("timetable") {
+            Timetable::parse(&text).unwrap();
+        }
+        for text in texts("policy") {
+            toml::from_str::<Policy>(&text).unwrap();
+        }
     }
+}
+
+/// Starts the nodes of an unpacked cluster, and checks that they replay to the recorded digests.
+fn reopen(runner: &Runner, manifest: &Manifest) -> BTreeMap<u64, Node> {
+    let cluster = runner.cluster.path("");
+    certificates::renew_all(&cluster);
+    move_to_free_ports(&cluster, manifest.variables["PORT"].parse().unwrap());
+    assert!(!manifest.lines.is_empty(), "the manifest has no digests");
+    runner.people.runtime.block_on(async {
+        let nodes = Box::pin(start_nodes(&cluster, manifest.stopped_at)).await;
+        for recorded in &manifest.lines {
+            assert_digests(&nodes[&recorded.node], recorded).await;
+        }
+        nodes
+    })
 }
 
 /// Unpacks one of a release's archives into the folder of a new runner.
@@ -107,7 +144,11 @@ fn unpack(release: &Path, archive: &str) -> (Runner, Manifest) {
         .arg(runner.folder())
         .status();
     assert!(unpacked.unwrap().success(), "tar or xz failed");
-    let manifest: Manifest = serde_json::from_str(&read(&release.join("manifest.json"))).unwrap();
+    let manifest = match archive {
+        "killed" => "killed.json",
+        _ => "manifest.json",
+    };
+    let manifest: Manifest = serde_json::from_str(&read(&release.join(manifest))).unwrap();
     runner.variables.clone_from(&manifest.variables);
     (runner, manifest)
 }

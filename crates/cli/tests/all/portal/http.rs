@@ -11,16 +11,21 @@ use std::time::Duration;
 use crate::cluster::{TIDEMARK, until_said};
 
 /// A running `tidemark` command. It is killed on drop.
-pub(super) struct Server {
+pub(crate) struct Server {
     child: Child,
     log: PathBuf,
 }
 
 impl Server {
-    pub(super) fn start(folder: &Path, arguments: &[&str]) -> Self {
+    pub(crate) fn start(folder: &Path, arguments: &[&str]) -> Self {
+        Self::start_with(Path::new(TIDEMARK), folder, arguments)
+    }
+
+    /// As `start`, with another build of the binary.
+    pub(crate) fn start_with(binary: &Path, folder: &Path, arguments: &[&str]) -> Self {
         let log = folder.join("server.log");
         let file = File::create(&log).unwrap();
-        let child = Command::new(TIDEMARK)
+        let child = Command::new(binary)
             .args(arguments)
             .current_dir(folder)
             .env("TMPDIR", folder)
@@ -32,18 +37,18 @@ impl Server {
         Self { child, log }
     }
 
-    pub(super) fn output(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         fs::read_to_string(&self.log).unwrap()
     }
 
-    pub(super) fn hang_up(&self) {
+    pub(crate) fn hang_up(&self) {
         let pid = self.child.id().to_string();
         let sent = Command::new("kill").args(["-HUP", &pid]).status();
         assert!(sent.unwrap().success());
     }
 
     /// Waits until the process prints a port between these two texts.
-    pub(super) fn port(&self, before: &str, after: &str) -> u16 {
+    pub(crate) fn port(&self, before: &str, after: &str) -> u16 {
         let port = || between(&self.output(), before, after)?.parse().ok();
         until_said(before, || {
             port().map(|_: u16| ()).ok_or_else(|| self.output())
@@ -59,11 +64,11 @@ impl Drop for Server {
     }
 }
 
-pub(super) fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
+pub(crate) fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
     Some(text.split_once(before)?.1.split_once(after)?.0)
 }
 
-pub(super) fn connect(port: u16) -> TcpStream {
+pub(crate) fn connect(port: u16) -> TcpStream {
     let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     stream
         .set_read_timeout(Some(Duration::from_secs(120)))
@@ -72,28 +77,28 @@ pub(super) fn connect(port: u16) -> TcpStream {
 }
 
 /// Sends one request, and returns the whole response.
-pub(super) fn exchange(mut stream: impl Read + Write, request: &str) -> io::Result<String> {
+pub(crate) fn exchange(mut stream: impl Read + Write, request: &str) -> io::Result<String> {
     stream.write_all(request.as_bytes())?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     Ok(response)
 }
 
-pub(super) fn status_code(response: &str) -> &str {
+pub(crate) fn status_code(response: &str) -> &str {
     response.split(' ').nth(1).unwrap_or_default()
 }
 
 /// Keeps cookies, follows redirects and submits forms.
-pub(super) struct Browser {
+pub(crate) struct Browser {
     port: u16,
     cookies: BTreeMap<String, String>,
-    pub(super) path: String,
+    pub(crate) path: String,
     /// The last response, with its headers.
-    pub(super) page: String,
+    pub(crate) page: String,
 }
 
 impl Browser {
-    pub(super) fn new(port: u16) -> Self {
+    pub(crate) fn new(port: u16) -> Self {
         Self {
             port,
             cookies: BTreeMap::new(),
@@ -102,13 +107,13 @@ impl Browser {
         }
     }
 
-    pub(super) fn open(&mut self, path: &str) -> &str {
+    pub(crate) fn open(&mut self, path: &str) -> &str {
         self.request("GET", path, "");
         &self.page
     }
 
     /// Submits the page's form. No value needs escaping, apart from its spaces.
-    pub(super) fn submit(&mut self, fields: &[(&str, &str)]) {
+    pub(crate) fn submit(&mut self, fields: &[(&str, &str)]) {
         let token = between(&self.page, "name=\"form\" value=\"", "\"");
         let mut body = format!("form={}", token.unwrap_or_else(|| panic!("{}", self.page)));
         for (name, value) in fields {
@@ -118,12 +123,21 @@ impl Browser {
     }
 
     fn request(&mut self, method: &str, path: &str, body: &str) {
+        self.send(method, path, &[], body);
+        if let Some(location) = between(&self.page, "\r\nlocation: ", "\r\n").map(str::to_owned) {
+            self.request("GET", &location, "");
+        }
+    }
+
+    /// Sends one request with these extra header lines. It follows no redirect.
+    pub(crate) fn send(&mut self, method: &str, path: &str, headers: &[&str], body: &str) {
+        let headers: String = headers.iter().map(|line| format!("{line}\r\n")).collect();
         let cookies = self
             .cookies
             .iter()
             .map(|(name, value)| format!("{name}={value}"));
         let request = format!(
-            "{method} {path} HTTP/1.0\r\nCookie: {}\r\nContent-Length: {}\r\n\r\n{body}",
+            "{method} {path} HTTP/1.0\r\n{headers}Cookie: {}\r\nContent-Length: {}\r\n\r\n{body}",
             cookies.collect::<Vec<_>>().join("; "),
             body.len()
         );
@@ -135,9 +149,6 @@ impl Browser {
                 Some((name, value)) => drop(self.cookies.insert(name.into(), value.into())),
                 None => {}
             }
-        }
-        if let Some(location) = between(&self.page, "\r\nlocation: ", "\r\n").map(str::to_owned) {
-            self.request("GET", &location, "");
         }
     }
 }

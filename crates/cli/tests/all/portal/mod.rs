@@ -1,7 +1,7 @@
 //! The status page and the browser demo, through the built binary.
 
 mod demo;
-mod http;
+pub(crate) mod http;
 mod london;
 mod reload;
 mod status;
