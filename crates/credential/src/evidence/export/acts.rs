@@ -3,14 +3,18 @@
 //! Operator operations need two approvals, and anything that grants access needs a change request
 //! with distinct maker and checker. A policy that requires more than two is not checked, because
 //! the trail does not record it. A partial export is not failed for records that may precede it.
+//!
+//! A script creates canary accounts without a change request. Two operators approve that once, when
+//! they enable canaries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::access::approval::{
     Approval, LIFE_MS_MAX, is_carried_out_as, is_recorded_as, takes_approvals,
 };
+use domain::access::canary;
 use domain::audit::{Kind, Row, Verdict};
-use domain::{Digest, LogId, UnixMs};
+use domain::{Digest, LogId, ParticipantId, UnixMs};
 
 /// What gives an account something, and stands beside the approval of its request.
 const GIVEN: [Kind; 8] = [
@@ -40,6 +44,8 @@ struct ApprovedOperation {
 pub(super) struct Acts {
     given: BTreeMap<Digest, ApprovedOperation>,
     granted: BTreeSet<Digest>,
+    /// Whether operators have ever enabled canaries.
+    canaries_enabled: bool,
     /// Who asked for which change.
     asked: BTreeMap<String, String>,
     /// When it begins, if not with the first record of all.
@@ -97,6 +103,11 @@ impl Acts {
                 }
                 Some(_) | None => {}
             },
+            (Kind::AccountCreated, _) if is_script_on_canary(row) => {
+                if !self.canaries_enabled && self.begins_late.is_none() {
+                    return Err("it creates a canary account, but canaries were never enabled");
+                }
+            }
             (kind, _) if GIVEN.contains(&kind) => {
                 let beside = Some((row.log, Kind::ChangeApproved));
                 if last != beside && last.is_some() {
@@ -134,6 +145,7 @@ impl Acts {
         if row.kind == Kind::ScriptGranted {
             self.granted.insert(approved.act);
         }
+        self.canaries_enabled |= row.kind == Kind::ParticipantResumed && is_of_canaries(row);
         Ok(())
     }
 
@@ -143,6 +155,18 @@ impl Acts {
         self.begins_late
             .is_some_and(|at| by_script || row.at.since(at) <= LIFE_MS_MAX)
     }
+}
+
+fn is_of_canaries(row: &Row) -> bool {
+    let participant = row.participant.as_ref();
+    participant.is_some_and(ParticipantId::is_canary)
+}
+
+/// Whether a script acted on an account of the canary pool. No real account can have such an id.
+fn is_script_on_canary(row: &Row) -> bool {
+    row.actor.starts_with("script/")
+        && is_of_canaries(row)
+        && canary::account_ids().any(|id| row.account.as_ref() == Some(&id))
 }
 
 /// The id of the request that a record is about.

@@ -6,10 +6,10 @@
 //! Arguments are not checked, because a record holds only their digest. The trail does not list the
 //! initial operators' keys, so each is taken from that operator's first approval.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use domain::Digest;
-use domain::access::approval::{Approval, LIFE_MS_MAX, is_recorded_as};
+use domain::access::approval::{Approval, LIFE_MS_MAX, is_carried_out_as, is_recorded_as};
 use domain::audit::{Kind, Row, Verdict};
 use domain::primitives::id::ClusterId;
 use domain::topology::cluster::KeyPin;
@@ -23,6 +23,9 @@ use crate::pki::certificate::{self, Holder};
 pub(super) struct Approvals {
     /// The key that each operator signs with.
     keys: BTreeMap<String, KeyPin>,
+    /// The operator, key and operation of each recorded approval that can open a session. An
+    /// unplanned opening repeats its approvals, and an operator may have a new key by then.
+    openings: BTreeSet<(String, KeyPin, Digest)>,
     cluster: Option<ClusterId>,
     count: u64,
     acts: Acts,
@@ -47,7 +50,12 @@ impl Approvals {
         let came = row.approved.as_ref().map(|approved| approved.by.as_slice());
         let mut with = Vec::new();
         for signed in came.unwrap_or_default() {
-            with.push((self.signer(signed)?, signed));
+            let signer = self.signer(signed)?;
+            let recorded = (signer.clone(), signed.key, signed.statement.arguments);
+            if !self.openings.contains(&recorded) {
+                self.check_key(&signer, signed)?;
+            }
+            with.push((signer, signed));
             self.count += 1;
         }
         self.own(row)?;
@@ -76,6 +84,10 @@ impl Approvals {
                 if row.at >= statement.expires_at || left > LIFE_MS_MAX {
                     return Err("its approval was not valid at that time");
                 }
+                if is_carried_out_as(Kind::SessionAdopted, &statement.act) {
+                    let recorded = (row.actor.clone(), signed.key, statement.arguments);
+                    self.openings.insert(recorded);
+                }
             }
         }
         self.count += 1;
@@ -84,13 +96,15 @@ impl Approvals {
 
     /// Whether the operator whom the row names signed it.
     fn check(&mut self, row: &Row, signed: &Approval) -> Result<(), &'static str> {
-        match self.signer(signed)? == row.actor {
+        let signer = self.signer(signed)?;
+        self.check_key(&signer, signed)?;
+        match signer == row.actor {
             true => Ok(()),
             false => Err("its approval was signed by a different operator"),
         }
     }
 
-    /// The operator who signed it, if it is good.
+    /// The operator whom its certificate names, if the signature is valid.
     fn signer(&mut self, signed: &Approval) -> Result<String, &'static str> {
         approval::check(signed).map_err(|error| match error {
             approval::Error::OtherKey => "its approval's certificate has a different key",
@@ -114,9 +128,14 @@ impl Approvals {
             return Err("its approval is for a different cluster");
         }
         self.cluster = Some(cluster);
-        let known = self.keys.entry(signer.clone()).or_insert(signed.key);
+        Ok(signer)
+    }
+
+    /// Checks that it was signed with the operator's current key.
+    fn check_key(&mut self, signer: &str, signed: &Approval) -> Result<(), &'static str> {
+        let known = self.keys.entry(signer.to_owned()).or_insert(signed.key);
         match *known == signed.key {
-            true => Ok(signer),
+            true => Ok(()),
             false => Err("its approval was not signed with the operator's key"),
         }
     }

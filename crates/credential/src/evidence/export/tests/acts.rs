@@ -1,6 +1,7 @@
 //! Tests with trails that break the two-person rule (S34).
 
 use domain::audit::Approved;
+use domain::{AccountId, ParticipantId};
 
 use super::*;
 
@@ -138,6 +139,62 @@ fn s34_a_script_opens_what_two_operators_granted() {
     let mut not_granted = rows;
     not_granted[3] = super::rows(Head::default(), 4).remove(3);
     found(not_granted, 4, "two operators");
+}
+
+#[test]
+fn s34_a_script_creates_enabled_canaries_and_no_other_account() {
+    let (mut whole, _) = agreed("canary.enable", Kind::ParticipantResumed);
+    whole[3].participant = Some(ParticipantId::canary());
+    whole[5].kind = Kind::AccountCreated;
+    whole[5].actor = "script/nightly".to_owned();
+    whole[5].account = Some(AccountId::canary(0));
+    whole[5].participant = Some(ParticipantId::canary());
+    whole[5].detail = Some("canary reset".to_owned());
+    made_anew(&keyring(1), whole.clone()).unwrap();
+    let changes: [fn(&mut Row); 5] = [
+        |row| row.account = AccountId::parse("C00001U9").ok(),
+        |row| row.account = Some(AccountId::canary(domain::access::canary::ACCOUNTS)),
+        |row| row.participant = ParticipantId::parse("C00001").ok(),
+        |row| row.actor = "operator/li.wei".to_owned(),
+        |row| row.kind = Kind::EmailSet,
+    ];
+    for change in changes {
+        let mut changed = whole.clone();
+        change(&mut changed[5]);
+        found(changed, 5, "without an approved change request");
+    }
+    whole[3].participant = ParticipantId::parse("C00001").ok();
+    found(whole, 5, "never enabled");
+}
+
+#[test]
+fn s34_a_grant_opens_a_session_after_its_approver_got_a_new_key() {
+    let (mut whole, [li, chan]) = agreed("script.grant", Kind::ScriptGranted);
+    whole.extend(rows(Head::default(), 9).split_off(6));
+    approves(&mut whole[4], &li, "registration.register");
+    approves(&mut whole[5], &chan, "registration.register");
+    carried_out(&mut whole[6], Kind::CallerRegistered);
+    let new_key = operator("li.wei").key;
+    whole[6].detail = Some(format!("operator/li.wei, key {new_key}: a new card"));
+    let adopted = |act: domain::Digest| {
+        let mut grant = statement("script.grant");
+        grant.arguments = act;
+        let by = [&li, &chan].map(|by| *approved(by, grant.clone()).unwrap());
+        let mut rows = whole.clone();
+        // The registration's approvals have the same digest as the grant's in these tests.
+        approves(&mut rows[7], &chan, "script.grant");
+        rows[8].kind = Kind::SessionAdopted;
+        rows[8].actor = "node/1".to_owned();
+        rows[8].approved = Some(Box::new(Approved { act, by: by.into() }));
+        rows
+    };
+    made_anew(&keyring(1), adopted(statement("").arguments)).unwrap();
+    // The old key approves nothing that it had not approved before.
+    found(
+        adopted(OF_ANOTHER_ACT),
+        8,
+        "not signed with the operator's key",
+    );
 }
 
 /// One administrator asks for a change, and another one approves it.
