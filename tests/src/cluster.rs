@@ -28,6 +28,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
+use crate::audit::AuditedFolder;
 use crate::calls::reason_of;
 use crate::cast::{self, Pockets};
 
@@ -59,7 +60,6 @@ static CLUSTERS: AtomicU16 = AtomicU16::new(0);
 
 /// Six nodes, 1 to 3 in the east and 4 to 6 in the west, and who calls them.
 pub struct Cluster {
-    folder: tempfile::TempDir,
     params: Params,
     profile: Profile,
     nodes: Vec<Option<Node>>,
@@ -68,6 +68,8 @@ pub struct Cluster {
     centre: Mutex<CentreName>,
     pub(crate) mailbox: tokio::sync::Mutex<Mailbox>,
     pub(crate) pockets: Mutex<Pockets>,
+    /// Last, so that its trails are verified after the nodes are dropped.
+    pub folder: AuditedFolder,
 }
 
 /// A local time, `2023-06-10 18:00`.
@@ -219,7 +221,7 @@ impl Cluster {
             pockets: Mutex::new(pockets),
             connections,
             params,
-            folder,
+            folder: folder.into(),
             profile,
         }
     }

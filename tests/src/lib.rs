@@ -9,6 +9,7 @@
     reason = "a test may fail loudly"
 )]
 
+pub mod audit;
 pub mod calls;
 pub mod cast;
 pub mod cluster;

@@ -1,6 +1,7 @@
 //! The audit stays complete across a rollover, a promotion and a reinstatement.
 
 mod feed;
+mod harness;
 
 use std::path::Path;
 

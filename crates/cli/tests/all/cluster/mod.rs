@@ -13,6 +13,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
+use tests::audit::AuditedFolder;
+
 /// The built binary.
 pub const TIDEMARK: &str = env!("CARGO_BIN_EXE_tidemark");
 /// The nodes of the primary.
@@ -80,9 +82,10 @@ pub fn until_said(what: &str, mut holds: impl FnMut() -> Result<(), String>) {
     }
 }
 
-/// A founded cluster and the processes of it that run. They end with it.
+/// A founded cluster and the processes of it that run. They end with it, and their audit trails
+/// are then verified.
 pub struct Cluster {
-    folder: tempfile::TempDir,
+    pub folder: AuditedFolder,
     binary: PathBuf,
     running: BTreeMap<u64, Child>,
 }
@@ -124,7 +127,7 @@ impl Cluster {
     /// A cluster whose folder does not exist yet: the caller initialises or restores it.
     pub fn empty(binary: &Path) -> Self {
         Self {
-            folder: tempfile::tempdir().expect("a temporary folder"),
+            folder: tempfile::tempdir().expect("a temporary folder").into(),
             binary: binary.to_owned(),
             running: BTreeMap::new(),
         }

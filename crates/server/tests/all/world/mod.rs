@@ -1,6 +1,9 @@
 //! Nodes on real sockets and real disks, founded for a test, and the callers that they know.
 #![allow(unreachable_pub, reason = "not each test needs all of the world")]
 
+#[allow(dead_code, reason = "no test here damages a trail")]
+#[path = "../../../../../tests/src/audit.rs"]
+mod audit;
 mod card;
 pub mod drill;
 mod import;
@@ -79,7 +82,6 @@ purpose = "business"
 "#;
 
 pub struct World {
-    folder: tempfile::TempDir,
     pub nodes: Vec<server::Node>,
     /// The nodes' clocks, in their order.
     pub clocks: Vec<OffsetClock>,
@@ -88,6 +90,8 @@ pub struct World {
     pub back: Issued,
     pub kay: Issued,
     pub lee: Issued,
+    /// Last, so that its trails are verified after the nodes are dropped.
+    pub folder: audit::AuditedFolder,
 }
 
 /// What is founded.
@@ -264,7 +268,7 @@ pub fn prepared(shape: Shape) -> World {
     World {
         nodes: Vec::new(),
         clocks: vec![OffsetClock::default(), OffsetClock::default()],
-        folder,
+        folder: folder.into(),
         authorities,
         front,
         back,
