@@ -14,12 +14,14 @@ use crate::logging;
 
 pub mod evidence;
 pub mod local_time;
+mod long_list;
 pub(crate) mod progress;
 pub mod refusal;
 pub mod stdout;
 mod table;
 pub(crate) mod wire;
 
+pub use long_list::LongList;
 pub use table::Table;
 
 /// The longest line that is read from stdin.

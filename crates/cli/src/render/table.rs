@@ -42,44 +42,75 @@ impl Table {
     /// # Errors
     /// If the rows differ in length.
     pub fn csv(&self) -> Result<String, Failure> {
-        let broken = |why: String| Failure::internal(format!("cannot write CSV: {why}"));
-        let mut writer = csv::Writer::from_writer(Vec::new());
-        for row in &self.rows {
-            writer
-                .write_record(row.iter().map(|cell| escape_formulas(&lines(cell))))
-                .map_err(|error| broken(error.to_string()))?;
-        }
-        let bytes = writer
-            .into_inner()
-            .map_err(|error| broken(error.to_string()))?;
-        String::from_utf8(bytes).map_err(|error| broken(error.to_string()))
+        csv(&self.rows)
     }
 
     /// The table with columns aligned by display width. Each row is one line, whatever it holds.
     #[must_use]
     pub fn text(&self) -> String {
-        let mut widths: Vec<usize> = Vec::new();
-        for row in &self.rows {
-            widths.resize(widths.len().max(row.len()), 1);
-            for (width, cell) in widths.iter_mut().zip(row) {
-                *width = written_out(cell, misleads, escaped).width().max(*width);
-            }
-        }
+        let mut columns = Columns::default();
+        let rows: Vec<String> = self.rows.iter().map(|row| columns.measure(row)).collect();
         let mut text = String::new();
-        let mut line = String::new();
-        for row in &self.rows {
-            line.clear();
-            for (width, cell) in widths.iter().zip(row) {
-                let cell = written_out(cell, misleads, escaped);
-                line.push_str(&cell);
-                line.extend(repeat_n(' ', width - cell.width() + COLUMN_GAP));
-            }
-            text.push_str(line.trim_end());
-            text.push('\n');
+        for row in &rows {
+            columns.align(row, &mut text);
         }
         text.pop();
         text
     }
+
+    /// All rows, headings first.
+    pub(super) fn rows(&self) -> &[Vec<String>] {
+        &self.rows
+    }
+}
+
+/// The display widths of a table's columns. Every row is measured before the first is aligned.
+#[derive(Debug, Default)]
+pub(super) struct Columns {
+    widths: Vec<usize>,
+}
+
+impl Columns {
+    /// Widens the columns to fit the row. Returns its escaped cells, separated by tabs.
+    pub(super) fn measure(&mut self, row: &[String]) -> String {
+        self.widths.resize(self.widths.len().max(row.len()), 1);
+        let cells = row.iter().map(|cell| written_out(cell, misleads, escaped));
+        let cells: Vec<_> = cells.collect();
+        for (width, cell) in self.widths.iter_mut().zip(&cells) {
+            *width = cell.width().max(*width);
+        }
+        cells.join("\t")
+    }
+
+    /// Appends a row that `measure` returned to `text`, as one aligned line.
+    pub(super) fn align(&self, row: &str, text: &mut String) {
+        let mut line = String::new();
+        let cells = row.trim_end_matches('\n').split('\t');
+        for (width, cell) in self.widths.iter().zip(cells) {
+            line.push_str(cell);
+            line.extend(repeat_n(
+                ' ',
+                width.saturating_sub(cell.width()) + COLUMN_GAP,
+            ));
+        }
+        text.push_str(line.trim_end());
+        text.push('\n');
+    }
+}
+
+/// The rows as CSV.
+pub(super) fn csv(rows: &[Vec<String>]) -> Result<String, Failure> {
+    let broken = |why: String| Failure::internal(format!("cannot write CSV: {why}"));
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    for row in rows {
+        writer
+            .write_record(row.iter().map(|cell| escape_formulas(&lines(cell))))
+            .map_err(|error| broken(error.to_string()))?;
+    }
+    let bytes = writer
+        .into_inner()
+        .map_err(|error| broken(error.to_string()))?;
+    String::from_utf8(bytes).map_err(|error| broken(error.to_string()))
 }
 
 /// Puts an apostrophe before text that a spreadsheet would evaluate. Depending on its locale, a

@@ -29,6 +29,7 @@ mod import;
 mod keys;
 mod killed;
 mod live_drills;
+mod long_lists;
 mod looking;
 mod loss;
 mod migration;

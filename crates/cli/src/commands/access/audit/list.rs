@@ -7,7 +7,7 @@ use crate::commands::access::audit::args::{Filter, List};
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
 use crate::render::wire;
-use crate::render::{Output, Table};
+use crate::render::{LongList, Output, Table};
 
 const PAGE: usize = 1_000;
 
@@ -67,6 +67,14 @@ pub(crate) fn cells(event: &AuditEvent) -> [String; 6] {
 /// Their headings.
 pub(super) const HEADINGS: [&str; 6] = ["ROW", "TIME", "WHAT", "BY", "ABOUT", "DETAIL"];
 
+fn table(events: &[AuditEvent]) -> Table {
+    let mut table = Table::new(&HEADINGS);
+    for event in events {
+        table.row(cells(event));
+    }
+    table
+}
+
 pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let filter = AuditFilter {
@@ -74,7 +82,7 @@ pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
         until_time: flags.until.map(|at| at.resolve()),
         ..filter(&flags.filter)
     };
-    let mut events = Vec::new();
+    let mut events = LongList::new(output, &table(&[]))?;
     let mut page_token = String::new();
     let mut coverage = Coverage::default();
     let mut is_old_node = false;
@@ -88,7 +96,7 @@ pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
         };
         let request = node.request(message, None);
         let answer = told(node.audit().list_audit_events(request).await)?;
-        events.extend(answer.events);
+        events.extend(answer.events.iter().map(document), || table(&answer.events))?;
         match answer.coverage {
             Some(reported) => coverage.merge(reported.into()),
             None => is_old_node = true,
@@ -105,15 +113,8 @@ pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
         coverage.truncate();
         output.note("partial: more events match; raise --limit, or narrow the filter");
     }
-    let documents: Vec<_> = events.iter().map(document).collect();
-    let mut document = serde_json::json!({ "line": flags.line, "events": documents });
+    let mut document = serde_json::json!({ "line": flags.line });
     coverage.add_to(&mut document);
-    output.list(&document, || {
-        let mut table = Table::new(&HEADINGS);
-        for event in &events {
-            table.row(cells(event));
-        }
-        table
-    })?;
+    events.print("events", document)?;
     coverage.report(output)
 }

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::commands::access::log::args::List;
 use crate::exit::Failure;
-use crate::render::{Output, Table};
+use crate::render::{LongList, Output, Table};
 
 /// An entry; the engine's own have nothing but their place.
 #[derive(Debug, Serialize)]
@@ -43,7 +43,7 @@ pub(super) fn run(flags: &List, output: Output) -> Result<(), Failure> {
     let log = export::read_log(&flags.file).map_err(damaged)?;
     let header = log.header().clone();
     let mut people = People::default();
-    let mut entries = Vec::new();
+    let mut entries = LongList::new(output, &table(&[]))?;
     for read in log {
         let (id, envelope) = read.map_err(damaged)?;
         // Those before `--from` too: they say whose a token is.
@@ -58,16 +58,16 @@ pub(super) fn run(flags: &List, output: Output) -> Result<(), Failure> {
             ));
             break;
         }
-        entries.push(entry);
+        let page = [entry];
+        entries.extend(page.iter(), || table(&page))?;
     }
     let document = serde_json::json!({
         "line": header.reference.line.to_string(),
         "epoch": header.reference.epoch,
         "first": header.first,
         "last": header.last.to_string(),
-        "entries": entries,
     });
-    output.list(&document, || table(&entries))
+    entries.print("entries", document)
 }
 
 fn table(entries: &[Entry]) -> Table {

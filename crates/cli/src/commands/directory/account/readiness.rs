@@ -7,12 +7,12 @@ use proto::admin::v1::{
 };
 use serde::Serialize;
 
-use super::shown::pages;
+use super::shown::print_all;
 use crate::commands::directory::account::args::Readiness;
 use crate::commands::directory::participant::state;
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
-use crate::render::{Output, Table};
+use crate::render::{LongList, Output, Table};
 
 #[derive(Serialize)]
 struct Row {
@@ -104,7 +104,8 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
         flags.participant.as_deref().unwrap_or("-")
     );
     if flags.accounts {
-        return each(&node, &parent, output).await;
+        let filter = AccountFilter::default();
+        return print_all(&node, &parent, filter, output, Person::of, people_table).await;
     }
     let message = GetReadinessReportRequest {
         parent: parent.clone(),
@@ -143,37 +144,35 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
         return output.rows(&table);
     }
     let unready = unready(&node, &parent, output).await?;
-    let document = serde_json::json!({ "participants": rows, "unready": unready });
-    output.data(&document, || {
-        let mut text = table.text();
-        if !unready.is_empty() {
-            let mut table = Table::new(&["CANNOT INITIATE", "WHY"]);
-            for row in &unready {
-                table.row([row.account.as_str(), row.reason]);
-            }
-            text.push_str("\n\n");
-            text.push_str(&table.text());
+    if !output.json() {
+        output.progress(&table.text());
+        if unready.is_empty() {
+            return Ok(());
         }
-        text
-    })
+        output.progress("");
+    }
+    unready.print("unready", serde_json::json!({ "participants": rows }))
 }
 
-/// Every account with its stage, over all pages.
-async fn each(node: &Operator, parent: &str, output: Output) -> Result<(), Failure> {
-    let people = pages(node, parent, AccountFilter::default(), output, Person::of).await?;
+fn people_table(people: &[Person]) -> Table {
     let mut table = Table::new(&["ACCOUNT", "NAME", "STAGE", "STATUS", "E-MAIL"]);
-    for person in &people {
+    for person in people {
         table.row(person.cells());
     }
-    if output.csv() {
-        return output.rows(&table);
+    table
+}
+
+fn unready_table(rows: &[Unready]) -> Table {
+    let mut table = Table::new(&["CANNOT INITIATE", "WHY"]);
+    for row in rows {
+        table.row([row.account.as_str(), row.reason]);
     }
-    output.data(&serde_json::json!({ "accounts": people }), || table.text())
+    table
 }
 
 /// Every account that cannot initiate, over all pages.
-async fn unready(node: &Operator, parent: &str, output: Output) -> Result<Vec<Unready>, Failure> {
-    let mut rows = Vec::new();
+async fn unready(node: &Operator, parent: &str, output: Output) -> Result<LongList, Failure> {
+    let mut list = LongList::new(output, &unready_table(&[]))?;
     let mut page_token = String::new();
     loop {
         let message = ListUnreadyAccountsRequest {
@@ -183,8 +182,7 @@ async fn unready(node: &Operator, parent: &str, output: Output) -> Result<Vec<Un
         };
         let request = node.request(message, None);
         let answer = told(node.readiness().list_unready_accounts(request).await)?;
-        let before = rows.len();
-        rows.extend(answer.accounts.into_iter().map(|row| Unready {
+        let rows = Vec::from_iter(answer.accounts.into_iter().map(|row| Unready {
             reason: match row.reason() {
                 UnreadyReason::NoEmail => "no e-mail is registered",
                 UnreadyReason::Shut => "suspended or locked",
@@ -192,9 +190,11 @@ async fn unready(node: &Operator, parent: &str, output: Output) -> Result<Vec<Un
             },
             account: row.account.map(|account| account.name).unwrap_or_default(),
         }));
-        output.counted(before, rows.len(), "accounts that cannot initiate");
+        let before = list.len();
+        list.extend(rows.iter(), || unready_table(&rows))?;
+        output.counted(before, list.len(), "accounts that cannot initiate");
         if answer.next_page_token.is_empty() {
-            return Ok(rows);
+            return Ok(list);
         }
         page_token = answer.next_page_token;
     }

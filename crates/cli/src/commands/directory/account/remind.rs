@@ -12,7 +12,7 @@ use super::import::part_id;
 use crate::commands::directory::account::args::Remind;
 use crate::exit::Failure;
 use crate::operator::Operator;
-use crate::render::{Output, Table};
+use crate::render::{LongList, Output, Table};
 
 /// How soon a page is sent again while the mail before it goes out.
 const ROOM_WAIT: Duration = Duration::from_secs(1);
@@ -31,12 +31,14 @@ pub(super) async fn run(flags: &Remind, output: Output) -> Result<(), Failure> {
         id,
         done: 0,
     };
-    let mut accounts = Vec::new();
+    let mut accounts = LongList::new(output, &table(&[]))?;
     let mut page_token = String::new();
     for page in 0.. {
         let answer = pages.next(page, page_token).await?;
         pages.done = pages.done.saturating_add(answer.reminded_count);
-        accounts.extend(answer.accounts);
+        if flags.change.dry_run {
+            accounts.extend(answer.accounts.iter(), || table(&answer.accounts))?;
+        }
         page_token = answer.next_page_token;
         if page_token.is_empty() {
             break;
@@ -44,19 +46,17 @@ pub(super) async fn run(flags: &Remind, output: Output) -> Result<(), Failure> {
         output.note(&format!("{} so far", pages.done));
     }
     let (count, dry) = (pages.done, flags.change.dry_run);
-    let document = if dry {
-        serde_json::json!({ "dry_run": true, "reminded": count, "accounts": accounts })
-    } else {
-        serde_json::json!({ "dry_run": false, "reminded": count })
-    };
-    if dry && output.csv() {
-        return output.rows(&table(&accounts));
+    let document = serde_json::json!({ "dry_run": dry, "reminded": count });
+    if !dry {
+        return output.data(&document, || format!("{count} reminded"));
     }
-    output.data(&document, || match (dry, accounts.is_empty()) {
-        (true, true) => "nobody would be reminded".to_owned(),
-        (true, false) => format!("{}\n\n{count} would be reminded", table(&accounts).text()),
-        (false, _) => format!("{count} reminded"),
-    })
+    if accounts.is_empty() && !output.json() && !output.csv() {
+        output.progress("nobody would be reminded");
+        return Ok(());
+    }
+    accounts.print("accounts", document)?;
+    output.progress(&format!("\n{count} would be reminded"));
+    Ok(())
 }
 
 fn table(accounts: &[String]) -> Table {

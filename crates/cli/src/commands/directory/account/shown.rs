@@ -10,7 +10,7 @@ use crate::commands::directory::account::person_args::{self, List, Show};
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
 use crate::render::wire;
-use crate::render::{Output, Table};
+use crate::render::{LongList, Output, Table};
 
 /// An account for people and scripts.
 #[derive(Serialize)]
@@ -154,26 +154,28 @@ async fn page(
     told(node.account().list_accounts(request).await)
 }
 
-/// Fetches all pages, and keeps only what `convert` makes of each account. Reports its progress.
+/// Prints the accounts of all pages, each as `convert` makes it. Reports its progress.
 ///
 /// # Errors
 /// What went wrong, with its exit code.
-pub(super) async fn pages<T>(
+pub(super) async fn print_all<T: Serialize>(
     node: &Operator,
     parent: &str,
     filter: AccountFilter,
     output: Output,
     convert: impl Fn(Account) -> T,
-) -> Result<Vec<T>, Failure> {
-    let mut accounts = Vec::new();
+    table: impl Fn(&[T]) -> Table,
+) -> Result<(), Failure> {
+    let mut list = LongList::new(output, &table(&[]))?;
     let mut page_token = String::new();
     loop {
         let answer = page(node, parent, filter.clone(), page_token).await?;
-        let before = accounts.len();
-        accounts.extend(answer.accounts.into_iter().map(&convert));
-        output.counted(before, accounts.len(), "accounts");
+        let rows: Vec<T> = answer.accounts.into_iter().map(&convert).collect();
+        let before = list.len();
+        list.extend(rows.iter(), || table(&rows))?;
+        output.counted(before, list.len(), "accounts");
         if answer.next_page_token.is_empty() {
-            return Ok(accounts);
+            return list.print("accounts", serde_json::json!({}));
         }
         page_token = answer.next_page_token;
     }
@@ -199,12 +201,8 @@ pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         "participants/{}",
         flags.participant.as_deref().unwrap_or("-")
     );
-    let rows = pages(&node, &parent, filter, output, |account| row(&account)).await?;
-    // A JSON tree takes several times the memory of the rows.
-    let document = output
-        .json()
-        .then(|| serde_json::json!({ "accounts": rows }));
-    output.list(&document, || table(&rows))
+    let convert = |account| row(&account);
+    print_all(&node, &parent, filter, output, convert, table).await
 }
 
 /// A class as flags say it.

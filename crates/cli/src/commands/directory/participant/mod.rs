@@ -10,7 +10,7 @@ use super::method::switch;
 use crate::commands::directory::participant::args::{Enrol, List, Participant, State};
 use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
-use crate::render::{Output, Table};
+use crate::render::{LongList, Output, Table};
 
 /// Lists or enrols participants.
 ///
@@ -86,7 +86,7 @@ fn table(rows: &[Row]) -> Table {
 
 async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let mut rows: Vec<Row> = Vec::new();
+    let mut list = LongList::new(output, &table(&[]))?;
     let wanted = flags.state.map(|state| match state {
         State::Active => ParticipantState::Active,
         State::Suspended => ParticipantState::Suspended,
@@ -101,15 +101,14 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         };
         let request = node.request(message, None);
         let answer = told(node.participant().list_participants(request).await)?;
-        rows.extend(answer.participants.into_iter().map(Row::from));
+        let rows: Vec<Row> = answer.participants.into_iter().map(Row::from).collect();
+        list.extend(rows.iter(), || table(&rows))?;
         if answer.next_page_token.is_empty() {
             break;
         }
         page_token = answer.next_page_token;
     }
-    output.list(&serde_json::json!({ "participants": rows }), || {
-        table(&rows)
-    })
+    list.print("participants", serde_json::json!({}))
 }
 
 async fn enrol(flags: &Enrol, output: Output) -> Result<(), Failure> {
