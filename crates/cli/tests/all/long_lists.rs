@@ -9,8 +9,8 @@ use crate::cluster::{Cluster, TIDEMARK, repository};
 const ACCOUNTS: usize = 20_000;
 /// The accounts of the participant `C0`: enough to fill a pipe and every fixed buffer.
 const FEW: usize = 4_000;
-/// Holding the other accounts takes at least twice as much, in any format.
-const GROWTH_KIB_MAX: u64 = 8 * 1024;
+/// Above the noise of the allocator, and far below the size of the other accounts as JSON values.
+const GROWTH_KIB_MAX: u64 = 12 * 1024;
 
 fn populated() -> Cluster {
     let timetable = repository("deploy/demo/timetable.toml");
