@@ -104,7 +104,8 @@ impl Acts {
                 Some(_) | None => {}
             },
             (Kind::AccountCreated, _) if is_script_on_canary(row) => {
-                if !self.canaries_enabled && self.begins_late.is_none() {
+                let may_be_enabled = self.canaries_enabled || self.begins_late.is_some();
+                if !may_be_enabled {
                     return Err("it creates a canary account, but canaries were never enabled");
                 }
             }
