@@ -13,6 +13,7 @@ mod echo;
 mod etcd;
 mod rounds;
 mod table;
+mod trail;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -49,6 +50,8 @@ enum Rival {
         #[arg(long)]
         address: String,
     },
+    /// Adds generated records to the audit trail of a stopped single node.
+    GrowTrail(trail::Growth),
     /// Measurements side by side, compared with the first.
     Table {
         #[arg(long)]
@@ -123,6 +126,7 @@ async fn main() {
             load.offer("echo", work).await;
         }
         Rival::ServeEcho { node, address } => echo::serve(&node, &address).await,
+        Rival::GrowTrail(growth) => growth.run(),
         Rival::Table { title, files } => table::print(&title, &files),
         Rival::Summary { files } => rounds::print(&files),
         Rival::Plot { files } => println!("{}", rounds::plot(&files)),

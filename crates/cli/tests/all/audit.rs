@@ -2,6 +2,7 @@
 
 mod feed;
 mod harness;
+mod upkeep;
 
 use std::path::Path;
 

@@ -32,7 +32,7 @@ use crate::replication::transport::versions::Versions;
 use crate::replication::{Line, Peers, line};
 use crate::runtime::clock::{Clock, ClockVerdict, LastGood};
 use crate::runtime::tasks::TaskSet;
-use crate::storage::audit::Trails;
+use crate::storage::audit::{Trails, upkeep};
 use crate::storage::base;
 
 pub use super::error::Error;
@@ -240,6 +240,7 @@ impl Node {
         tasks.spawn("promotion", promotion::follow(node.clone()));
         tasks.spawn("rollback watch", rollback::watch(node.clone()));
         tasks.spawn("audit backfill", backfill::run(node.clone()));
+        tasks.spawn("audit upkeep", upkeep::run(node.trails.clone()));
         Ok(node)
     }
 

@@ -104,6 +104,12 @@ pub fn audit_root(data: &Path) -> PathBuf {
     data.join("audit")
 }
 
+/// The folder of the audit trails' index, which can be rebuilt from them.
+#[must_use]
+pub fn audit_index(data: &Path) -> PathBuf {
+    data.join("audit-index")
+}
+
 /// The folder of a line's audit trail.
 #[must_use]
 pub fn audit(data: &Path, line: &LineRef) -> PathBuf {

@@ -7,8 +7,7 @@
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use consensus::storage::audit::{self, Trail};
-use consensus::storage::layout;
+use consensus::storage::audit::{self, Candidates, Selector, Trail};
 use credential::keys::checkpoint;
 use domain::audit::{Head, Kind, Row, Verdict};
 use domain::primitives::id::{AccountId, ParticipantId};
@@ -146,13 +145,12 @@ impl Drop for WatchRecord {
 }
 
 impl ReadLog {
-    /// Opens the trail in the node's data folder, and checks all of it. Blocks.
+    /// Opens the trail in the node's data folder. Blocks.
     ///
     /// # Errors
     /// `Damaged`, naming file and row.
     pub fn open(node: &consensus::Node) -> Result<Self, audit::Error> {
-        let folder = layout::reads(node.data());
-        let trail = Trail::open_in(folder, format!("{}.{}", layout::READS, node.id()))?;
+        let trail = node.audit().read_log()?;
         let head = trail.head();
         let last = trail.rows(head.sequence.saturating_sub(1)..head.sequence, 1)?;
         Ok(Self(Arc::new(ReadLogInner {
@@ -178,6 +176,12 @@ impl ReadLog {
         self.0.trail.head()
     }
 
+    /// The damage that the background verification found, if any.
+    #[must_use]
+    pub fn damage(&self) -> Option<audit::Error> {
+        self.0.trail.damage()
+    }
+
     /// Makes what was noted durable. Blocks.
     ///
     /// # Errors
@@ -191,9 +195,22 @@ impl ReadLog {
     /// # Errors
     /// `LOG_DAMAGED`.
     pub async fn page(&self, from: u64, rows_max: u32) -> Result<Vec<Row>, Refusal> {
+        Ok(self.search(from, Selector::default(), rows_max).await?.rows)
+    }
+
+    /// As `page`, but skips records that the index rules out.
+    ///
+    /// # Errors
+    /// `LOG_DAMAGED`.
+    pub async fn search(
+        &self,
+        from: u64,
+        selector: Selector,
+        rows_max: u32,
+    ) -> Result<Candidates, Refusal> {
         let trail = self.0.trail.clone();
         let rows_max = usize::try_from(rows_max).unwrap_or(usize::MAX);
-        tokio::task::spawn_blocking(move || trail.rows(from..u64::MAX, rows_max))
+        tokio::task::spawn_blocking(move || trail.search(from..u64::MAX, &selector, rows_max))
             .await
             .map_err(|error| Refusal::Internal(error.to_string()))?
             .map_err(|error| Refusal::DataLoss {

@@ -148,6 +148,9 @@ pub enum Fault {
     /// The cluster uses a key that the node does not hold: its key file is not that of the others.
     #[error(transparent)]
     Keys(credential::keys::keyring::Error),
+    /// The background verification found damage in an audit trail that the node writes to.
+    #[error(transparent)]
+    Audit(consensus::storage::audit::Error),
     /// A background task or a listener has died.
     #[error(transparent)]
     Task(TaskFailure),

@@ -345,6 +345,9 @@ impl Node {
         if let Some(error) = self.edge.keys().fault() {
             return Some(Fault::Keys(error));
         }
+        if let Some(damage) = self.edge.reads().damage() {
+            return Some(Fault::Audit(damage));
+        }
         let task = self.tasks.failure().or_else(|| node.tasks().failure());
         if let Some(failure) = task.or_else(|| self.serving.failure()) {
             return Some(Fault::Task(failure));
@@ -355,6 +358,9 @@ impl Node {
         main.into_iter().chain(branch).find_map(|line| {
             if let Some(failure) = line.tasks().failure() {
                 return Some(Fault::Task(failure));
+            }
+            if let Some(damage) = node.audit().damage(&line) {
+                return Some(Fault::Audit(damage));
             }
             let source = edge::fault(&line)?;
             let line = line.reference().line;

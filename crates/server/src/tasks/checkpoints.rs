@@ -22,6 +22,8 @@ pub const ROWS_MAX: u64 = 1_000;
 pub const INTERVAL: Duration = Duration::from_secs(60);
 /// How often a node looks whether something is to be signed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The size of one read from a checkpoint file.
+const READ_BYTES: u64 = 64 << 10;
 
 /// Whether the end of a trail is to be signed, so long after the last signature.
 fn due(signed: Option<u64>, sequence: u64, since: Duration) -> bool {
@@ -49,10 +51,17 @@ pub async fn read(folder: PathBuf) -> io::Result<Vec<Checkpoint>> {
 
 /// The checkpoints, and how long the file is up to the last whole one.
 fn load(folder: &Path) -> io::Result<(Vec<Checkpoint>, u64)> {
-    let mut bytes = Vec::new();
-    match File::open(layout::checkpoints(folder)) {
-        Ok(mut file) => file.read_to_end(&mut bytes)?,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((Vec::new(), 0)),
+    let mut checkpoints = Vec::new();
+    let length = visit(folder, |checkpoint| checkpoints.push(checkpoint))?;
+    Ok((checkpoints, length))
+}
+
+/// Calls `each` with every whole checkpoint, and returns the file's length up to the last one. The
+/// file grows with the trail, so it is read in parts.
+fn visit(folder: &Path, mut each: impl FnMut(Checkpoint)) -> io::Result<u64> {
+    let file = match File::open(layout::checkpoints(folder)) {
+        Ok(file) => file,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         Err(error) => return Err(error),
     };
     let mut reader = Reader::default();
@@ -63,19 +72,19 @@ fn load(folder: &Path) -> io::Result<(Vec<Checkpoint>, u64)> {
             format!("{}: {why}", path.display()),
         )
     };
-    let records = reader
-        .take(&bytes)
-        .map_err(|fault| damaged(fault.to_string()))?;
-    let checkpoints = records
-        .into_iter()
-        .map(|record| match record {
-            Record::Checkpoint(checkpoint) => Ok(*checkpoint),
-            Record::Row(_) => Err(damaged(
-                "it holds a record that is not a checkpoint".to_owned(),
-            )),
-        })
-        .collect::<io::Result<_>>()?;
-    Ok((checkpoints, reader.bytes()))
+    let mut part = Vec::new();
+    while (&file).take(READ_BYTES).read_to_end(&mut part)? > 0 {
+        let records = reader.take(&part);
+        for record in records.map_err(|fault| damaged(fault.to_string()))? {
+            let Record::Checkpoint(checkpoint) = record else {
+                let why = "it holds a record that is not a checkpoint";
+                return Err(damaged(why.to_owned()));
+            };
+            each(*checkpoint);
+        }
+        part.clear();
+    }
+    Ok(reader.bytes())
 }
 
 /// Adds a checkpoint after `length` bytes, durably; the length afterwards.
@@ -106,10 +115,11 @@ struct CheckpointFile {
 
 impl CheckpointFile {
     fn open(folder: &Path) -> io::Result<Self> {
-        let (checkpoints, length) = load(folder)?;
+        let mut signed = None;
+        let length = visit(folder, |checkpoint| signed = Some(checkpoint.seen.head))?;
         Ok(Self {
             length,
-            signed: checkpoints.last().map(|last| last.seen.head),
+            signed,
             at: Instant::now(),
         })
     }

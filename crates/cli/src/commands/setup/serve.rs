@@ -107,7 +107,7 @@ async fn serve(
                 Ok(Next::Again)
             }
             // Exit, so that the supervisor restarts the node.
-            Fault::Line { .. } | Fault::Founding | Fault::Keys(_) | Fault::Task(_) | Fault::RolledBack(_) => {
+            Fault::Line { .. } | Fault::Founding | Fault::Keys(_) | Fault::Task(_) | Fault::RolledBack(_) | Fault::Audit(_) => {
                 Err(failure(&fault))
             }
         },
@@ -149,6 +149,10 @@ fn failure(fault: &Fault) -> Failure {
         }
         Fault::AnotherLife(_) | Fault::Task(_) => "start the node again",
         Fault::RolledBack(_) => "follow docs/runbooks/nodes.md, \"A node runs on an older copy\"",
+        Fault::Audit(_) => {
+            "if the error names a newer tidemark version, use that version. Otherwise move the \
+             trail's folder out of the data folder, and start the node"
+        }
         Fault::Founding => "start the node with the founding file that tidemark init wrote",
         Fault::Keys(_) => "copy keys.toml from another node, and restart this one",
     };

@@ -10,7 +10,7 @@ use domain::{LineRef, SessionId};
 
 use crate::cluster::audit::foreign;
 use crate::cluster::{AuditTrails, Error, blocking};
-use crate::storage::audit::{MainHistory, Trail, Trails};
+use crate::storage::audit::{Candidates, MainHistory, Selector, Trail, Trails};
 use crate::storage::{files, layout};
 
 /// A branch's trail whose head the main line has recorded.
@@ -132,6 +132,21 @@ impl<'n> TrailCatalog<'n> {
         blocking(move || history.rows(from, rows_max).map_err(foreign)).await
     }
 
+    /// Searches the main line's history from a sequence number on; see [`Trail::search`].
+    ///
+    /// # Errors
+    /// `Branch` when a trail is damaged.
+    #[crate::boxed]
+    pub async fn search_main(
+        &self,
+        from: u64,
+        selector: Selector,
+        limit: usize,
+    ) -> Result<Candidates, Error> {
+        let history = self.main_history().await?;
+        blocking(move || history.search(from, &selector, limit).map_err(foreign)).await
+    }
+
     /// The branches whose evidence the main line holds. A restored cluster has the evidence of the
     /// old cluster's sessions but never their trails, so these are left out.
     #[must_use]
@@ -179,6 +194,24 @@ impl<'n> TrailCatalog<'n> {
         self.rows_under(root, name.to_owned(), from, rows_max).await
     }
 
+    /// Searches such a trail from a sequence number on; see [`Trail::search`].
+    ///
+    /// # Errors
+    /// As `stored_rows`.
+    #[crate::boxed]
+    pub async fn search_stored(
+        &self,
+        name: &str,
+        from: u64,
+        selector: Selector,
+        limit: usize,
+    ) -> Result<Candidates, Error> {
+        let trail = self.trail_under(self.root_for(name)?, name.to_owned());
+        let trail = trail.await?;
+        let search = move || trail.search(from..u64::MAX, &selector, limit);
+        blocking(move || search().map_err(foreign)).await
+    }
+
     pub(super) async fn rows_under(
         self,
         root: PathBuf,
@@ -186,11 +219,15 @@ impl<'n> TrailCatalog<'n> {
         from: u64,
         rows_max: usize,
     ) -> Result<Vec<Row>, Error> {
+        let trail = self.trail_under(root, name).await?;
+        blocking(move || trail.rows(from..u64::MAX, rows_max).map_err(foreign)).await
+    }
+
+    async fn trail_under(self, root: PathBuf, name: String) -> Result<Trail, Error> {
         let trails = self.trails();
         blocking(move || {
             let trail = trails.existing(&root, &name).map_err(foreign)?;
-            let trail = trail.ok_or_else(|| absent(&name))?;
-            trail.rows(from..u64::MAX, rows_max).map_err(foreign)
+            trail.ok_or_else(|| absent(&name))
         })
         .await
     }

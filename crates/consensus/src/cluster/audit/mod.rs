@@ -25,8 +25,8 @@ use proto::peer::v1 as peer;
 use crate::cluster::audit::transfer::{FETCH_MAX, PAGE, TrailId, TrailSource};
 use crate::cluster::{Branches, Error, LocalNode, OrderStore, PeerMonitor, blocking};
 use crate::replication::{Line, PATIENCE, wire};
-use crate::storage::audit::{Backups, Trail};
-use crate::storage::export;
+use crate::storage::audit::{self, Backups, Candidates, Selector, Trail};
+use crate::storage::{export, layout};
 
 /// Reads this node's audit trails, and copies missing records from peers.
 pub struct AuditTrails {
@@ -219,6 +219,38 @@ impl AuditTrails {
         .await
     }
 
+    /// Searches a line's trail from a sequence number on; see [`Trail::search`].
+    ///
+    /// # Errors
+    /// As `audit_rows`.
+    #[crate::boxed]
+    pub async fn search(
+        &self,
+        line: &LineRef,
+        from: u64,
+        selector: Selector,
+        limit: usize,
+    ) -> Result<Candidates, Error> {
+        let trail = self.existing_trail(line).await?;
+        let search = move || trail.search(from..u64::MAX, &selector, limit);
+        blocking(move || search().map_err(foreign)).await
+    }
+
+    /// Opens the trail of reads at this node. Blocks.
+    ///
+    /// # Errors
+    /// `Damaged`, naming file and row.
+    pub fn read_log(&self) -> Result<Trail, audit::Error> {
+        let name = format!("{}.{}", layout::READS, self.local.id());
+        self.local.trails.at(layout::reads(self.local.data()), name)
+    }
+
+    /// The damage that the background verification found in a running line's trail, if any.
+    #[must_use]
+    pub fn damage(&self, line: &Line) -> Option<audit::Error> {
+        line.inner.shared.audit().damage()
+    }
+
     /// What the main line's audit knows of backups.
     #[must_use]
     pub fn backups(&self) -> Backups {
@@ -381,6 +413,6 @@ fn own_rows(trail: &Trail) -> Result<Vec<Row>, Error> {
     Ok(rows)
 }
 
-pub(crate) fn foreign(error: crate::storage::audit::Error) -> Error {
+pub(crate) fn foreign(error: audit::Error) -> Error {
     Error::Branch(error.to_string())
 }

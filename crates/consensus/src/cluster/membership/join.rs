@@ -344,6 +344,7 @@ fn finish_wipe(data: &Path) -> Result<(), Error> {
     };
     // Another process may still have it open.
     let _lock = store::take_lock(data)?;
+    layout::remove_folder(&layout::audit_index(data))?;
     let audit = data.join("audit");
     let kept = layout::former_audit(data, former);
     if files::is_dir(&audit) {

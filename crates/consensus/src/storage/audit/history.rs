@@ -9,7 +9,7 @@ use std::ops::Range;
 use domain::LineRef;
 use domain::audit::{Head, Row};
 
-use super::{Error, Trail, Trails};
+use super::{Candidates, Error, Selector, Trail, Trails};
 use crate::storage::FIRST_EPOCH;
 
 /// The rows that an earlier epoch contributes to the history.
@@ -137,17 +137,29 @@ impl MainHistory {
 
     /// At most `rows_max` stored rows from a sequence number on, in order. Blocks.
     pub(crate) fn rows(&self, from: u64, rows_max: usize) -> Result<Vec<Row>, Error> {
-        let mut rows = Vec::new();
+        Ok(self.search(from, &Selector::default(), rows_max)?.rows)
+    }
+
+    /// As [`Trail::search`], across all epochs. Blocks.
+    pub(crate) fn search(
+        &self,
+        from: u64,
+        selector: &Selector,
+        limit: usize,
+    ) -> Result<Candidates, Error> {
+        let mut found = Candidates::default();
         let earlier = self.earlier.iter();
         let earlier = earlier.map(|span| (&span.trail, span.start.sequence..span.end.sequence));
         let current = (&self.trail, self.current_start.sequence..u64::MAX);
         for (trail, range) in earlier.chain([current]) {
-            if from < range.end && rows.len() < rows_max {
+            if from < range.end && found.next.is_none() {
                 let wanted = from.max(range.start)..range.end;
-                rows.extend(trail.rows(wanted, rows_max - rows.len())?);
+                let more = trail.search(wanted, selector, limit - found.rows.len())?;
+                found.rows.extend(more.rows);
+                found.next = more.next;
             }
         }
-        Ok(rows)
+        Ok(found)
     }
 }
 

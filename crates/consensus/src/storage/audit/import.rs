@@ -76,7 +76,7 @@ impl Trail {
             began: first.at,
             backup: segment::backed_up(rows),
         };
-        inner.segments.insert(first.sequence, segment);
+        self.add_segment(&mut inner, segment);
         if end == inner.next.sequence {
             inner.synced = end;
             inner.open = None;

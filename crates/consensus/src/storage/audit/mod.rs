@@ -3,28 +3,43 @@
 //! Rows come from `apply`, again at each replay: what is there already is not written twice. What
 //! the trail misses (a snapshot was installed past it) is known by the state's head, and is filled
 //! from peers, checked against that head. The same files hold another line's rows, copied.
+//!
+//! A node opens a trail from the summaries of its closed segments (`summary`). A background task
+//! (`upkeep`) then verifies those segments, and keeps the index that searches use (`index`).
 
+mod backlog;
 pub(crate) mod history;
 mod import;
+mod index;
 mod registry;
+mod search;
 mod segment;
+mod summary;
 #[cfg(test)]
 pub(crate) mod tests;
+pub(crate) mod upkeep;
+#[cfg(test)]
+mod upkeep_tests;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use domain::audit::{Head, Row};
 use domain::{LineRef, UnixMs};
+use tokio::sync::Notify;
 
 pub use self::history::{EpochSpan, MainHistory};
 pub use self::registry::Trails;
+pub use self::search::{Candidates, Selector};
 
-use self::segment::{NextRow, Rows, Segment, Tail};
-use crate::storage::files::{self, File};
+use self::backlog::Backlog;
+use self::index::Index;
+use self::segment::Segment;
+use self::summary::{Inventory, Summaries, Verification};
+use crate::storage::files::File;
 use crate::storage::frame::Later;
 use crate::storage::layout;
 
@@ -33,7 +48,7 @@ const SEGMENT_BYTES_MAX: u64 = 4 << 20;
 const EXTENSION: &str = "audit";
 
 /// What is wrong with a trail, or with rows for it.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// A row on the disk is not what was written.
     #[error("audit row {sequence} in {file} is damaged: {why}")]
@@ -69,7 +84,7 @@ pub enum Error {
         /// The file.
         file: PathBuf,
         /// What went wrong.
-        source: io::Error,
+        source: Arc<io::Error>,
     },
 }
 
@@ -77,7 +92,7 @@ impl Error {
     fn file(file: &Path, source: io::Error) -> Self {
         Self::File {
             file: file.to_owned(),
-            source,
+            source: Arc::new(source),
         }
     }
 }
@@ -112,6 +127,13 @@ struct Held {
     folder: PathBuf,
     line: String,
     inner: Mutex<Inner>,
+    /// None for a trail that is not searched.
+    index: Option<Arc<Index>>,
+    /// Closed segments that are known only from their summaries.
+    unverified: Backlog,
+    /// Closed segments that searches must scan, until the upkeep has found or written their entries.
+    unindexed: Backlog,
+    damage: OnceLock<Error>,
 }
 
 #[derive(Debug)]
@@ -143,42 +165,36 @@ impl Trail {
     /// # Errors
     /// As `open`.
     pub fn open_in(folder: PathBuf, name: String) -> Result<Self, Error> {
-        let file = |source| Error::file(&folder, source);
-        layout::create_folder(&folder).map_err(file)?;
-        let mut firsts = Vec::new();
-        for entry in files::read_dir(&folder).map_err(file)? {
-            let path = entry.map_err(file)?.path();
-            let first = path
-                .file_stem()
-                .filter(|_| path.extension().is_some_and(|found| found == EXTENSION))
-                .and_then(|stem| stem.to_str()?.parse::<u64>().ok());
-            if let Some(first) = first {
-                firsts.push((first, path));
-            }
-        }
-        firsts.sort();
-        let mut segments: BTreeMap<u64, Segment> = BTreeMap::new();
-        for (first, path) in firsts.into_iter().rev() {
-            // A file of which no row arrived closed nothing: the one before it was written on.
-            let tail = if segments.is_empty() {
-                Tail::MayBeTorn
-            } else {
-                Tail::Whole
-            };
-            let Some(segment) = segment::check(&name, &path, first, tail)? else {
-                continue;
-            };
-            if let Some((_, after)) = segments.first_key_value() {
-                joins(&segment.head, after)?;
-            }
-            segments.insert(first, segment);
-        }
+        Self::open_with(folder, name, Verification::Immediate, None, &Arc::default())
+    }
+
+    fn open_with(
+        folder: PathBuf,
+        name: String,
+        verification: Verification,
+        index: Option<Arc<Index>>,
+        wake: &Arc<Notify>,
+    ) -> Result<Self, Error> {
+        layout::create_folder(&folder).map_err(|source| Error::file(&folder, source))?;
+        let summaries = Summaries {
+            folder: &folder,
+            line: &name,
+        };
+        let Inventory {
+            segments,
+            unverified,
+        } = summaries.inventory(verification)?;
+        let closed = segments.keys().rev().skip(1).copied().collect();
         let next = segments
             .last_key_value()
             .map_or_else(Head::default, |(_, segment)| segment.head);
         Ok(Self(Arc::new(Held {
             folder,
             line: name,
+            index,
+            unverified: Backlog::new(unverified, wake),
+            unindexed: Backlog::new(closed, wake),
+            damage: OnceLock::new(),
             inner: Mutex::new(Inner {
                 // Written by an earlier process: perhaps not on the disk yet.
                 synced: segments.last_key_value().map_or(0, |(first, _)| *first),
@@ -196,6 +212,46 @@ impl Trail {
 
     fn path(&self, first: u64) -> PathBuf {
         self.0.folder.join(format!("{first:020}.{EXTENSION}"))
+    }
+
+    fn summaries(&self) -> Summaries<'_> {
+        Summaries {
+            folder: &self.0.folder,
+            line: &self.0.line,
+        }
+    }
+
+    /// Adds a segment. That closes the newest one, or the added one if it fills a gap. The segment
+    /// that is closed must be durable.
+    fn add_segment(&self, inner: &mut Inner, segment: Segment) {
+        if let Some((_, newest)) = inner.segments.last_key_value() {
+            let closed = std::cmp::min_by_key(newest, &segment, |segment| segment.first);
+            if closed.has_rows() {
+                self.summaries().append(closed);
+                self.0.unindexed.add(closed.first);
+            }
+        }
+        inner.segments.insert(segment.first, segment);
+    }
+
+    /// Queues all closed segments, because the index was lost.
+    fn queue_for_indexing(&self) {
+        let closed: Vec<u64> = self.inner().segments.keys().copied().collect();
+        for first in closed.into_iter().rev().skip(1) {
+            self.0.unindexed.add(first);
+        }
+    }
+
+    /// The damage that the background verification found in a closed segment, if any.
+    #[must_use]
+    pub fn damage(&self) -> Option<Error> {
+        self.0.damage.get().cloned()
+    }
+
+    /// Records damage. Without the summaries, the next start finds it before the node serves.
+    fn mark_damaged(&self, error: Error) {
+        self.summaries().discard();
+        self.0.damage.get_or_init(|| error);
     }
 
     /// The end of the chain: of the rows here, or of the state if that is further.
@@ -347,8 +403,8 @@ impl Trail {
             sequence: row.sequence,
             hash: row.previous,
         };
-        inner.segments.insert(
-            row.sequence,
+        self.add_segment(
+            inner,
             Segment {
                 path,
                 first: row.sequence,
@@ -454,34 +510,6 @@ impl Trail {
     pub(crate) fn close_file(&self) {
         self.inner().open = None;
     }
-
-    /// The rows of the range that are here, at most `rows_max`, in order. Blocks.
-    ///
-    /// # Errors
-    /// `Damaged`, naming file and row.
-    pub fn rows(&self, range: Range<u64>, rows_max: usize) -> Result<Vec<Row>, Error> {
-        let segments: Vec<Segment> = self.inner().segments.values().cloned().collect();
-        let mut found = Vec::new();
-        for segment in segments {
-            if segment.head.sequence <= range.start || segment.first >= range.end {
-                continue;
-            }
-            let mut rows = Rows::open(&self.0.line, &segment.path, segment.first)?;
-            let start = segment.first.max(range.start);
-            rows.pass_to(start)?;
-            // As far as was known above: more may be half written by now.
-            for _ in start..segment.head.sequence.min(range.end) {
-                if found.len() >= rows_max {
-                    return Ok(found);
-                }
-                match rows.next()? {
-                    NextRow::Row(row) => found.push(*row),
-                    NextRow::End | NextRow::Torn => return Err(rows.cut_short()),
-                }
-            }
-        }
-        Ok(found)
-    }
 }
 
 impl Inner {
@@ -513,18 +541,4 @@ fn chained(rows: &[Row], mut head: Head) -> Result<Head, Error> {
         head = row.head();
     }
     Ok(head)
-}
-
-/// Checks that a segment does not contradict the one before it; a gap between them is none.
-fn joins(before: &Head, segment: &Segment) -> Result<(), Error> {
-    let overlaps = before.sequence > segment.first;
-    let breaks = before.sequence == segment.first && before.hash != segment.previous;
-    if overlaps || breaks {
-        return Err(Error::Damaged {
-            file: segment.path.clone(),
-            sequence: segment.first,
-            why: "the record does not chain to the previous file".to_owned(),
-        });
-    }
-    Ok(())
 }

@@ -3,10 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use domain::LineRef;
+use tokio::sync::Notify;
 
+use super::index::Index;
+use super::summary::Verification;
 use super::{Error, Trail};
 use crate::storage::{files, layout};
 
@@ -19,6 +22,11 @@ struct OpenTrails {
     data: PathBuf,
     /// By folder. Each has its own lock, because opening a long trail must not delay the others.
     opened: Mutex<BTreeMap<PathBuf, Arc<Mutex<Option<Trail>>>>>,
+    /// The trails that have finished opening, by folder.
+    ready: Mutex<BTreeMap<PathBuf, Trail>>,
+    index: Arc<Index>,
+    /// Notified when a trail has work for the upkeep task.
+    wake: Arc<Notify>,
 }
 
 impl Trails {
@@ -28,13 +36,17 @@ impl Trails {
         Self(Arc::new(OpenTrails {
             data: data.to_owned(),
             opened: Mutex::default(),
+            ready: Mutex::default(),
+            index: Arc::new(Index::new(data)),
+            wake: Arc::default(),
         }))
     }
 
-    /// The trail of a line, begun if it is not there. Blocks when it is opened: all of it is read.
+    /// The trail of a line, begun if it is not there. Blocks when it is opened: the newest segment
+    /// is read, and any other that has no summary.
     ///
     /// # Errors
-    /// As `Trail::open`.
+    /// As `Trail::open`, also for damage that was found in the background.
     pub fn of(&self, line: &LineRef) -> Result<Trail, Error> {
         self.at(layout::audit(&self.0.data, line), layout::line_name(line))
     }
@@ -47,9 +59,34 @@ impl Trails {
         let slot = self.slot(&folder);
         let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(trail) = &*slot {
-            return Ok(trail.clone());
+            return trail.damage().map_or_else(|| Ok(trail.clone()), Err);
         }
-        Ok(slot.insert(Trail::open_in(folder, name)?).clone())
+        // The trails of a former node id are only copied from, and have the same names.
+        let is_own = folder.parent() == Some(&layout::audit_root(&self.0.data));
+        let (index, wake) = (is_own.then(|| self.index()), self.wake());
+        let trail = Trail::open_with(folder.clone(), name, Verification::Deferred, index, wake)?;
+        self.ready().insert(folder, trail.clone());
+        wake.notify_one();
+        Ok(slot.insert(trail).clone())
+    }
+
+    fn ready(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Trail>> {
+        self.0.ready.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The open trails without known damage.
+    pub(super) fn intact(&self) -> Vec<Trail> {
+        let ready = self.ready();
+        let intact = ready.values().filter(|trail| trail.damage().is_none());
+        intact.cloned().collect()
+    }
+
+    pub(super) fn index(&self) -> Arc<Index> {
+        Arc::clone(&self.0.index)
+    }
+
+    pub(super) fn wake(&self) -> &Arc<Notify> {
+        &self.0.wake
     }
 
     /// The trail of this name under `root`; none if it has no folder. Blocks when it is opened.
@@ -68,6 +105,7 @@ impl Trails {
         let slot = self.slot(&folder);
         let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
         *slot = None;
+        self.ready().remove(&folder);
         layout::rename(&folder, &aside).map_err(|source| Error::file(&folder, source))?;
         Ok(aside)
     }

@@ -6,14 +6,16 @@ use std::path::{Path, PathBuf};
 use domain::audit::{Head, Kind, Row, Verdict};
 use domain::primitives::encoding;
 use domain::{Digest, UnixMs};
+use serde::{Deserialize, Serialize};
 
-use super::Error;
-use crate::storage::files::File;
+use super::{EXTENSION, Error};
+use crate::storage::files::{self, File};
 use crate::storage::frame::{self, Later, Next, Unreadable};
 
-/// What is known of a segment.
-#[derive(Debug, Clone)]
+/// The summary of a segment. Its field names are stored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Segment {
+    #[serde(skip)]
     pub(super) path: PathBuf,
     /// The sequence number of its first row.
     pub(super) first: u64,
@@ -26,6 +28,29 @@ pub(super) struct Segment {
     pub(super) began: UnixMs,
     /// When the last backup of which it has a row was taken.
     pub(super) backup: Option<UnixMs>,
+}
+
+impl Segment {
+    /// False only if the first write to the file has not succeeded.
+    pub(super) fn has_rows(&self) -> bool {
+        self.first < self.head.sequence
+    }
+}
+
+/// The segment files in a folder with their first sequence numbers, in order.
+pub(super) fn list(folder: &Path) -> Result<Vec<(u64, PathBuf)>, Error> {
+    let failed = |source| Error::file(folder, source);
+    let mut found = Vec::new();
+    for entry in files::read_dir(folder).map_err(failed)? {
+        let path = entry.map_err(failed)?.path();
+        let first = path
+            .file_stem()
+            .filter(|_| path.extension().is_some_and(|found| found == EXTENSION))
+            .and_then(|stem| stem.to_str()?.parse::<u64>().ok());
+        found.extend(first.map(|first| (first, path)));
+    }
+    found.sort();
+    Ok(found)
 }
 
 /// When the last backup of which there is a row among these was taken.
@@ -148,6 +173,14 @@ impl<'a> Rows<'a> {
         }
     }
 
+    /// Continues at the row that starts at this offset.
+    pub(super) fn seek(&mut self, sequence: u64, offset: u64) -> Result<(), Error> {
+        let sought = self.from.seek(SeekFrom::Start(offset));
+        self.good = sought.map_err(|source| Error::file(self.path, source))?;
+        self.sequence = sequence;
+        Ok(())
+    }
+
     /// Passes over the rows before this one, unread.
     pub(super) fn pass_to(&mut self, sequence: u64) -> Result<(), Error> {
         while self.sequence < sequence {
@@ -194,6 +227,60 @@ impl<'a> Rows<'a> {
     }
 }
 
+fn unchained(path: &Path, row: &Row) -> Error {
+    Error::Damaged {
+        file: path.to_owned(),
+        sequence: row.sequence,
+        why: "the record does not chain to the previous one".to_owned(),
+    }
+}
+
+fn replaced(segment: &Segment) -> Error {
+    Error::Damaged {
+        file: segment.path.clone(),
+        sequence: segment.head.sequence.saturating_sub(1),
+        why: "the file has changed since it was closed".to_owned(),
+    }
+}
+
+/// Checks a closed segment in full, and compares it with its summary.
+pub(super) fn verify(line: &str, summary: &Segment) -> Result<(), Error> {
+    let found = check(line, &summary.path, summary.first, Tail::Whole)?;
+    match found.as_ref() == Some(summary) {
+        true => Ok(()),
+        false => Err(replaced(summary)),
+    }
+}
+
+/// Calls `each` with every row of a closed segment and its offset. Succeeds only if the rows chain
+/// to the summary's head.
+pub(super) fn visit(
+    line: &str,
+    summary: &Segment,
+    mut each: impl FnMut(&Row, u64),
+) -> Result<(), Error> {
+    let mut rows = Rows::open(line, &summary.path, summary.first)?;
+    let mut head = Head {
+        sequence: summary.first,
+        hash: summary.previous,
+    };
+    while head.sequence < summary.head.sequence {
+        let offset = rows.good;
+        let NextRow::Row(row) = rows.next()? else {
+            return Err(rows.cut_short());
+        };
+        if !row.follows(&head) {
+            return Err(unchained(&summary.path, &row));
+        }
+        head = row.head_from_encoding(&rows.written);
+        each(&row, offset);
+    }
+    match head == summary.head {
+        true => Ok(()),
+        false => Err(replaced(summary)),
+    }
+}
+
 /// Reads a whole segment, checks its chain, and cuts a torn tail off. Nothing when it has no row.
 pub(super) fn check(
     line: &str,
@@ -227,11 +314,7 @@ pub(super) fn check(
                     backup: None,
                 });
                 if !row.follows(&known.head) {
-                    return Err(Error::Damaged {
-                        file: path.to_owned(),
-                        sequence: row.sequence,
-                        why: "the record does not chain to the previous one".to_owned(),
-                    });
+                    return Err(unchained(path, &row));
                 }
                 known.head = row.head_from_encoding(&rows.written);
                 known.bytes = rows.good;

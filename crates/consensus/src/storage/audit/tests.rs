@@ -326,7 +326,7 @@ fn segments_are_closed_by_size_and_read_as_one() {
     let files = std::fs::read_dir(layout::audit(folder.path(), &line))
         .unwrap()
         .count();
-    assert_eq!(files, 60);
+    assert_eq!(files, 61, "the segments and their summaries");
     let trail = Trail::open(folder.path(), &line).unwrap();
     assert_eq!(trail.verify(&head(&rows)).unwrap(), 60);
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use consensus::storage::audit::Selector;
 use credential::typed::identifier;
 use domain::audit::{Kind, Row};
 use domain::primitives::id::{AccountId, ParticipantId, SessionId};
@@ -88,6 +89,16 @@ impl Filter {
             && (self.kinds.is_empty() || self.kinds.contains(&row.kind))
             && self.from.is_none_or(|from| row.at >= from)
             && self.until.is_none_or(|until| row.at < until)
+    }
+
+    /// The conditions that the index can check. Every row that `fits` meets them.
+    pub(super) fn selector(&self) -> Selector {
+        Selector {
+            account: self.account.clone(),
+            participant: self.own.clone().or_else(|| self.participant.clone()),
+            from: self.from,
+            until: self.until,
+        }
     }
 
     /// The account, if it is one account that is wanted.

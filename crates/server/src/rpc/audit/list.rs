@@ -40,9 +40,10 @@ pub(super) async fn list(
     let mut events = Vec::new();
     let mut next = None;
     'looking: for _ in 0..LOOKS_MAX {
-        let rows = source.page(edge, from, ROWS_AT_ONCE).await?;
+        let found = source.search(edge, from, filter.selector(), ROWS_AT_ONCE);
+        let found = found.await?;
         next = None;
-        for row in &rows {
+        for row in &found.rows {
             if row.sequence >= records {
                 break 'looking;
             }
@@ -54,11 +55,11 @@ pub(super) async fn list(
                 events.push(event(row));
             }
         }
-        let Some(last) = rows.last() else {
+        next = found.next.filter(|next| *next < records);
+        let Some(next) = next else {
             break;
         };
-        from = last.sequence.saturating_add(1);
-        next = Some(from);
+        from = next;
     }
     let about = format!("line={} {filter}", body.line);
     let read = ReadRecord::new(about, events.len()).about(filter.account());

@@ -3,6 +3,7 @@
 use std::pin::Pin;
 
 use consensus::cluster::audit::TrailCatalog;
+use consensus::storage::audit::{Candidates, Selector};
 use consensus::storage::layout;
 use domain::audit::{Row, Verdict};
 use domain::primitives::id::SessionId;
@@ -81,20 +82,29 @@ impl Source {
 
     /// At most `rows_max` stored rows from a sequence number on. Missing rows are skipped.
     async fn page(&self, edge: &Edge, from: u64, rows_max: u32) -> Result<Vec<Row>, Refusal> {
-        let catalog = TrailCatalog::new(edge.node().audit());
-        match self {
+        let all = self.search(edge, from, Selector::default(), rows_max);
+        Ok(all.await?.rows)
+    }
+
+    /// As `page`, but skips rows that the index rules out.
+    async fn search(
+        &self,
+        edge: &Edge,
+        from: u64,
+        selector: Selector,
+        rows_max: u32,
+    ) -> Result<Candidates, Refusal> {
+        let (audit, limit) = (edge.node().audit(), rows_max as usize);
+        let catalog = TrailCatalog::new(audit);
+        let found = match self {
             Self::Line(line) if self.is_main() && !is_in_current_epoch(edge, line, from) => {
-                let history = catalog.main_history().await.map_err(unavailable)?;
-                let rows = catalog.main_rows(&history, from, rows_max as usize).await;
-                rows.map_err(unavailable)
+                catalog.search_main(from, selector, limit).await
             }
-            Self::Line(line) => page(edge, line, from, rows_max).await,
-            Self::Folder(name) => {
-                let rows = catalog.stored_rows(name, from, rows_max as usize).await;
-                rows.map_err(unavailable)
-            }
-            Self::Reads => edge.reads().page(from, rows_max).await,
-        }
+            Self::Line(line) => audit.search(line, from, selector, limit).await,
+            Self::Folder(name) => catalog.search_stored(name, from, selector, limit).await,
+            Self::Reads => return edge.reads().search(from, selector, rows_max).await,
+        };
+        found.map_err(unavailable)
     }
 }
 

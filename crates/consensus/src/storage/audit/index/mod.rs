@@ -1,0 +1,175 @@
+//! The sled database that indexes closed audit segments by account, participant and time.
+//!
+//! The index is a cache, and nothing is concluded from the absence of a key. Each indexed segment
+//! has a value in every slot, with a checksum and the hash of the segment's last row. A missing,
+//! damaged or stale value is therefore detected, and the caller reads the segment instead.
+
+mod entry;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+pub(super) use self::entry::{Block, Entry};
+
+use self::entry::Slot;
+use super::Selector;
+use super::segment::Segment;
+use crate::storage::{frame, layout};
+
+/// Enough for the values that one search reads from ten million records.
+const CACHE_BYTES: u64 = 4 << 20;
+
+/// Why the database cannot be used any more.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum IndexError {
+    #[error("it is not open")]
+    Closed,
+    #[error(transparent)]
+    Sled(#[from] sled::Error),
+    #[error("sled panicked")]
+    Panicked,
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
+/// Runs a call into sled, which can panic on damaged files.
+fn contained<T>(call: impl FnOnce() -> sled::Result<T>) -> Result<T, IndexError> {
+    Ok(catch_unwind(AssertUnwindSafe(call)).map_err(|_| IndexError::Panicked)??)
+}
+
+/// An open database. sled also panics when it cannot fsync while it closes.
+struct Database(Option<sled::Db>);
+
+impl Drop for Database {
+    fn drop(&mut self) {
+        let db = self.0.take();
+        let _closed = catch_unwind(AssertUnwindSafe(|| drop(db)));
+    }
+}
+
+/// The index of all trails of a node. It stays closed until a trail has a closed segment.
+pub(super) struct Index {
+    folder: PathBuf,
+    database: Mutex<Option<Arc<Database>>>,
+}
+
+impl std::fmt::Debug for Index {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Index({})", self.folder.display())
+    }
+}
+
+impl Index {
+    pub(super) fn new(data: &Path) -> Self {
+        Self {
+            folder: layout::audit_index(data),
+            database: Mutex::default(),
+        }
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    fn database(&self) -> MutexGuard<'_, Option<Arc<Database>>> {
+        self.database.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn call<T>(&self, call: impl FnOnce(&sled::Db) -> sled::Result<T>) -> Result<T, IndexError> {
+        let database = self.database().clone();
+        let db = database.as_ref().and_then(|database| database.0.as_ref());
+        let db = db.ok_or(IndexError::Closed)?;
+        contained(|| call(db))
+    }
+
+    /// Opens or creates the database, unless it is open. Blocks.
+    pub(super) fn open(&self) -> Result<(), IndexError> {
+        if self.database().is_none() {
+            let config = sled::Config::new()
+                .path(&self.folder)
+                .flush_every_ms(None)
+                .cache_capacity(CACHE_BYTES);
+            let database = Arc::new(Database(Some(contained(|| config.open())?)));
+            self.database().get_or_insert(database);
+        }
+        Ok(())
+    }
+
+    /// Closes the database and deletes its folder. Blocks.
+    pub(super) fn discard(&self) -> Result<(), IndexError> {
+        // Closed last, because closing a damaged database may hang.
+        let _database = self.database().take();
+        layout::remove_folder(&self.folder).or_else(|_| layout::remove_file(&self.folder))?;
+        Ok(())
+    }
+
+    /// Hands buffered writes to the operating system, so that they survive the process. Blocks.
+    pub(super) fn flush(&self) -> Result<(), IndexError> {
+        self.call(|db| db.flush().map(drop))
+    }
+
+    /// Stores the entry of a segment. Blocks.
+    pub(super) fn insert(
+        &self,
+        line: &str,
+        segment: &Segment,
+        entry: Entry,
+    ) -> Result<(), IndexError> {
+        self.call(|db| {
+            for (slot, value) in entry.into_values() {
+                let key = key(line, segment, slot);
+                let value = frame::seal(&key, &[stamp(segment), value.as_slice()].concat());
+                db.insert(key, value)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Whether every value of the segment is stored and valid. Blocks.
+    pub(super) fn covers(&self, line: &str, segment: &Segment) -> Result<bool, IndexError> {
+        for slot in Slot::all() {
+            if self.get(line, segment, slot)?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The blocks of the segment that may hold selected rows. None if the index cannot tell. Blocks.
+    pub(super) fn blocks(
+        &self,
+        line: &str,
+        segment: &Segment,
+        selector: &Selector,
+    ) -> Option<Vec<Block>> {
+        entry::select(segment, selector, |slot| {
+            self.get(line, segment, slot).ok().flatten()
+        })
+    }
+
+    fn get(
+        &self,
+        line: &str,
+        segment: &Segment,
+        slot: Slot,
+    ) -> Result<Option<Vec<u8>>, IndexError> {
+        let key = key(line, segment, slot);
+        let stored = self.call(|db| db.get(&key))?;
+        Ok(stored.and_then(|stored| {
+            let payload = frame::open(&key, &stored).ok()?;
+            payload.strip_prefix(stamp(segment)).map(<[u8]>::to_vec)
+        }))
+    }
+}
+
+/// Keys sort by slot before segment, so that one search reads neighbouring values.
+fn key(line: &str, segment: &Segment, slot: Slot) -> Vec<u8> {
+    let first = segment.first.to_be_bytes();
+    [line.as_bytes(), &[0, entry::FORMAT, slot.0], &first].concat()
+}
+
+/// Ties a value to the segment's content: the hash of the last row covers all rows before it.
+fn stamp(segment: &Segment) -> &[u8] {
+    &segment.head.hash.0
+}
