@@ -19,6 +19,7 @@ mod people;
 pub mod raw;
 pub mod record;
 pub mod recorder;
+pub mod relay;
 pub mod search;
 
 pub use cast::Person;

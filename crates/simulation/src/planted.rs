@@ -27,7 +27,7 @@ const fn planted(name: &'static str, fault: Fault, shows: &'static [&'static str
 }
 
 /// All of them.
-pub(crate) static ALL: [Planted; 20] = [
+pub(crate) static ALL: [Planted; 21] = [
     planted(
         "early-acknowledgement",
         Fault::EarlyAcknowledgement,
@@ -67,6 +67,7 @@ pub(crate) static ALL: [Planted; 20] = [
         Fault::PromotionWithoutTail,
         &[LOST, ORDER],
     ),
+    planted("skipped-loss-check", Fault::SkipLossCheck, &[LOST, ORDER]),
     planted("forgotten-tail", Fault::ForgetTail, &["not on the list"]),
     planted("late-degrade", Fault::LateDegrade, &[LOST, ORDER]),
     planted("unprotected-read", Fault::UnprotectedRead, &[ORDER]),

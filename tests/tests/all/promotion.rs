@@ -8,7 +8,7 @@ use domain::primitives::encoding;
 use domain::topology::promotion::Certificate;
 use domain::topology::protection::Mode;
 use domain::{NodeId, OperatorId};
-use proto::operator::v1::{AssessPromotionResponse, Fence, Loss, PromotionTerms};
+use proto::operator::v1::{AssessPromotionResponse, DeadNodes, Fence, Loss, PromotionTerms};
 use proto::peer::v1::{SealRequest, ShowCertificateRequest};
 use tests::Cluster;
 use tests::cast::{CARD, CHAN, LAU, Person, TAM};
@@ -34,7 +34,9 @@ async fn cluster_in(mode: Mode) -> Cluster {
 }
 
 fn accepting(found: &AssessPromotionResponse, loss: Loss, entries: u64) -> PromotionTerms {
+    let node_ids = found.terms.clone().unwrap().left_out_node_ids;
     PromotionTerms {
+        dead_nodes: Some(DeadNodes { node_ids }),
         accepted_loss: loss.into(),
         accepted_loss_entries: entries,
         reason: "the east is to be left".to_owned(),

@@ -44,6 +44,7 @@ mod protection;
 mod reference;
 mod refusals;
 mod rollback;
+mod rolling_restart;
 mod service;
 mod sizes;
 mod time_zone;

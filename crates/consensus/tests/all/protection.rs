@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::harness::hindrance::Hindrance;
 use crate::harness::{Cluster, asked, mark_of, marking, until};
 use consensus::Proposal;
 use consensus::replication::line::Error;
@@ -104,6 +105,24 @@ async fn leadership_that_is_lost_while_an_answer_waits_leaves_the_outcome_unknow
     bring_back(&mut cluster).await;
     until("the change stands", async || {
         cluster.main(4).read_index().await.is_ok() && mark_of(&cluster.main(4)) == "mark 1"
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_stops_tries_the_next_voter_if_the_first_refuses() {
+    let cluster = six(Mode::Sync).await;
+    cluster.agree().await;
+    let leader = cluster.wait_leader().await;
+    let others: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
+    // Neither starts an election by itself. Of two equal logs, the higher id is tried first.
+    for node in &others {
+        cluster.node(*node).leave().await;
+    }
+    cluster.hinder(others[1], "TransferLeader", Hindrance::Refuses);
+    cluster.node(leader).leave().await;
+    until("the other voter leads", async || {
+        cluster.main(others[0]).is_leader()
     })
     .await;
 }

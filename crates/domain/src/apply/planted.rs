@@ -70,6 +70,8 @@ pub enum Fault {
     UnloggedRolloverChange = 29,
     /// A request record is evicted, and its id is still accepted.
     EvictionWithoutFloor = 30,
+    /// The coordinator promotes although the loss exceeds what the operators signed.
+    SkipLossCheck = 31,
 }
 
 /// Turns on the fault with this name, for a node that runs as a process. It does nothing without

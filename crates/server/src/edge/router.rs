@@ -21,6 +21,9 @@ use crate::transport::method_table::Target;
 
 /// How long an operator's read waits for the leader before it returns local state.
 const CONFIRM_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The round trips that are added to that wait. A read at the secondary takes two, and may need a
+/// second round if entries arrive meanwhile.
+const CONFIRM_ROUND_TRIPS: u32 = 4;
 
 /// The main line's state for an operator's read.
 #[derive(Debug)]
@@ -78,8 +81,10 @@ impl LineRouter {
     /// As `view_main`, for a response that has its own `unconfirmed` field.
     pub(crate) async fn view_main_unflagged(&self) -> StateView {
         let main = self.node.main();
+        let round_trip = self.node.monitor().longest_round_trip();
+        let limit = CONFIRM_WAIT_MAX + round_trip * CONFIRM_ROUND_TRIPS;
         if self.has_leader(&main)
-            && let Ok(Ok(state)) = tokio::time::timeout(CONFIRM_WAIT_MAX, main.read_state()).await
+            && let Ok(Ok(state)) = tokio::time::timeout(limit, main.read_state()).await
         {
             return StateView {
                 state,

@@ -11,6 +11,7 @@ use consensus::cluster::failover::promotion::{self, Report};
 use consensus::cluster::monitor::clock_check::WORD_AGE_MAX;
 use consensus::cluster::node::Error;
 use credential::Entropy;
+use domain::apply::planted::{self, Fault};
 use domain::topology::centre::Centres;
 use domain::topology::promotion::{Certificate, LossEvidence, SealId, Stopped};
 use domain::{CentreName, NodeId, State};
@@ -52,6 +53,9 @@ pub(super) fn rival_order(node: &Node) -> Option<Certificate> {
 
 /// Refuses unless the order accepts the data loss that was found.
 pub(super) fn check_loss(order: &Certificate, found: Option<&LossEvidence>) -> Result<(), Refusal> {
+    if planted::is(Fault::SkipLossCheck) {
+        return Ok(());
+    }
     let accepted = order.terms.accepted_loss;
     match found.map(LossEvidence::claim) {
         Some((loss, why)) if !accepted.covers(loss) => Err(not_promoted(format!(

@@ -14,6 +14,7 @@ use domain::topology::cluster;
 use domain::{CentreName, NodeId, Rejection, State};
 
 use super::{join_ids, rejected};
+use crate::config::address::HostPort;
 use crate::convert::status::Refusal;
 
 /// What the reinstatement of a centre would do.
@@ -50,12 +51,27 @@ pub fn check_quorum(node: &Node, state: &State, change: &Change) -> Result<(), R
     Err(rejected(node, state, invalid.unwrap_or(Rejection::TooMany)))
 }
 
-/// Refuses a move to an address at which the node does not respond: a typo could cost the quorum.
+/// Refuses a new node's malformed address, and a move to an address at which the node does not
+/// respond: a typo could cost the quorum.
 ///
 /// # Errors
 /// The cause. A move that the state rejects anyway is not tried, and gets that rejection later.
 pub async fn check_new_address(node: &Node, state: &State, change: &Change) -> Result<(), Refusal> {
     let is_valid = |_: &_| domain::topology::centre::may_change_nodes(state, change).is_ok();
+    let centres = centres(node, state)?;
+    // A returning node keeps its address, which an earlier release may not have validated.
+    let members = centres.all().flat_map(|centre| &centre.nodes);
+    let retired = centres.retired.values().map(|was| &was.address);
+    let known: BTreeSet<&String> = members.map(|one| &one.address).chain(retired).collect();
+    let added = change
+        .add
+        .iter()
+        .filter(|one| !known.contains(&one.address));
+    let malformed = added.filter_map(|one| one.address.parse::<HostPort>().err());
+    let problems: Vec<String> = malformed.collect();
+    if !problems.is_empty() && domain::topology::centre::may_change_nodes(state, change).is_ok() {
+        return Err(rejected(node, state, Rejection::BadValues(problems)));
+    }
     let Some(moved) = change.moved.as_ref().filter(is_valid) else {
         return Ok(());
     };

@@ -12,11 +12,13 @@ mod fence;
 mod freeze;
 pub mod membership;
 mod promotion;
+mod terms;
 pub(crate) mod verify;
 
 pub use fence::Fencing;
 pub use freeze::FreezeReports;
 pub use promotion::{Assessment, Coordinator, Decision, PendingPromotion, Progress};
+pub use terms::declares_dead_nodes;
 
 fn rejected(node: &Node, state: &State, rejection: Rejection) -> Refusal {
     let clock = node.time().max(state.header().clock);

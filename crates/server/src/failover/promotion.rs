@@ -17,6 +17,7 @@ use futures::future::join_all;
 use tokio::time::{Duration, Instant};
 
 use super::fence::{FenceOutcome, OldPrimary, check_loss, rival_order};
+use super::terms::{check_dead_nodes, check_reports};
 use super::{Fencing, FreezeReports, not_promoted, rejected};
 use crate::convert::status::Refusal;
 
@@ -104,17 +105,10 @@ impl Coordinator<'_> {
     /// `ALREADY_SO` at the primary; `NOT_PROMOTED` at a removed or fenced node.
     pub async fn promotable_centre(&self) -> Result<Centre, Refusal> {
         let centre = self.own_centre()?;
+        self.refuse_if_fenced(&centre)?;
         let standing = self.node.failover().standing();
         if let Some(Certificate { terms, .. }) = &standing.accepted {
             let (main, is_own) = (self.node.main(), terms.centre == centre.name);
-            // This node's state predates that promotion, and may still name its centre as primary.
-            if !is_own && main.reference().epoch < terms.epoch {
-                return Err(not_promoted(format!(
-                    "{0} was promoted and {1} has stopped; bring it back with tidemark centre \
-                     reinstate --centre {1}",
-                    terms.centre, centre.name
-                )));
-            }
             let is_contested = standing.conflicting.is_some() || standing.apart >= terms.epoch;
             if is_own && !is_contested && main.state().header().epoch < terms.epoch {
                 // Already promoted, unless too many nodes were lost since.
@@ -167,15 +161,18 @@ impl Coordinator<'_> {
         })
     }
 
-    /// Adds one approval of `terms`; the last one also fences the old primary. `verify` returns the
-    /// caller's verified approval. It is skipped if this node has accepted these terms already.
+    /// Adds one approval of `terms`; the last one also fences the old primary. `dead` are the nodes
+    /// that the caller declares dead, and `verify` returns the caller's verified approval. Both are
+    /// ignored if this node has accepted these terms already.
     ///
     /// # Errors
     /// `ALREADY_SO` once the line has started; `NOT_FENCED`; `NOT_PROMOTED` if the terms are out of
-    /// date or accept too little loss; any error of `verify`.
+    /// date, accept too little loss or promote a minority without declaring the other nodes dead; any
+    /// error of `verify`.
     pub async fn approve(
         &self,
         terms: Terms,
+        dead: &BTreeSet<NodeId>,
         verify: impl FnOnce(&State, &Act) -> Result<(OperatorId, Approval), Refusal>,
     ) -> Result<Progress, Refusal> {
         let deadline = Instant::now() + START_TIMEOUT;
@@ -189,7 +186,7 @@ impl Coordinator<'_> {
         let is_repeat = accepted.is_some();
         let order = match accepted {
             Some(order) => order,
-            None => self.add_approval(&state, terms, verify)?,
+            None => self.add_approval(&state, terms, dead, verify)?,
         };
         let mut progress = Progress {
             approvals: u32::try_from(order.by.len()).unwrap_or(u32::MAX),
@@ -274,14 +271,52 @@ impl Coordinator<'_> {
     }
 
     /// A primary needs no promotion, except during a switchover or against a rival line.
-    fn refuse_at_primary(&self, centre: &Centre) -> Result<(), Refusal> {
+    fn is_settled_primary(&self, centre: &Centre) -> bool {
         let centres = self.node.centres();
         let is_settled = centres.switch.is_none() && rival_order(self.node).is_none();
-        if centres.primary.name == centre.name && is_settled {
+        centres.primary.name == centre.name && is_settled
+    }
+
+    fn refuse_at_primary(&self, centre: &Centre) -> Result<(), Refusal> {
+        if self.is_settled_primary(centre) {
             let state = self.node.main().state();
             return Err(rejected(self.node, &state, Rejection::AlreadySo));
         }
         Ok(())
+    }
+
+    /// A fenced node's state predates the promotion, and may still name its centre as the primary.
+    fn refuse_if_fenced(&self, centre: &Centre) -> Result<(), Refusal> {
+        let epoch = self.node.main().reference().epoch;
+        match self.node.failover().standing().accepted {
+            Some(Certificate { terms, .. })
+                if terms.centre != centre.name && epoch < terms.epoch =>
+            {
+                Err(not_promoted(format!(
+                    "{0} was promoted and {1} has stopped; bring it back with tidemark centre \
+                     reinstate --centre {1}",
+                    terms.centre, centre.name
+                )))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Refuses terms that an assessment at this node would not offer. The last approval freezes this
+    /// node's centre, and takes the loss from its logs.
+    fn check_can_coordinate(&self, terms: &Terms) -> Result<(), Refusal> {
+        let (centre, id) = (self.own_centre()?, self.node.id());
+        self.refuse_if_fenced(&centre)?;
+        let why = if terms.centre != centre.name {
+            format!("node {id} is not in {0}: use a node of {0}", terms.centre)
+        } else if self.is_settled_primary(&centre) {
+            format!("{} is already the primary", centre.name)
+        } else if terms.old != self.node.main_named() {
+            format!("the terms continue another main line than node {id} has: assess again")
+        } else {
+            return Ok(());
+        };
+        Err(not_promoted(why))
     }
 
     /// The state at the end of this node's log. Terms and approvals are validated against it.
@@ -313,6 +348,7 @@ impl Coordinator<'_> {
         &self,
         state: &State,
         terms: Terms,
+        dead: &BTreeSet<NodeId>,
         verify: impl FnOnce(&State, &Act) -> Result<(OperatorId, Approval), Refusal>,
     ) -> Result<Certificate, Refusal> {
         let old = OldPrimary::find(self.node, state, &terms.centre);
@@ -326,6 +362,8 @@ impl Coordinator<'_> {
         let (operator, approval) = verify(state, &Act::Promotion(Box::new(terms.clone())))?;
         let valid = domain::topology::promotion::may_promote(state, &terms);
         valid.map_err(|rejection| rejected(self.node, state, rejection))?;
+        self.check_can_coordinate(&terms)?;
+        check_dead_nodes(&terms, dead)?;
         let now = self.node.time().max(state.header().clock);
         let pending = self.pending.read().filter(|(other, _)| *other == terms);
         let mut by = pending.map(|(_, by)| by).unwrap_or_default();
@@ -342,23 +380,8 @@ impl Coordinator<'_> {
         centre: &Centre,
     ) -> Result<(LossEvidence, Report), Refusal> {
         let reports = self.freeze(centre).await;
-        // A node without a report may have accepted the order already; `start` finds out.
-        for (node, id) in reports.ids() {
-            if terms.voters.get(&node).is_some_and(|signed| *signed != id) {
-                return Err(not_promoted(format!(
-                    "node {node} was released after the terms were signed: assess again"
-                )));
-            }
-        }
-        let (found, best) = self.summarise(&reports)?;
-        // A node that came back may hold acknowledged writes beyond the boundary.
-        if best.last > terms.boundary {
-            return Err(not_promoted(format!(
-                "node {} has entries after {}: assess again",
-                best.node, terms.boundary
-            )));
-        }
-        Ok((found, best))
+        check_reports(terms, &reports)?;
+        self.summarise(&reports)
     }
 
     async fn fence(

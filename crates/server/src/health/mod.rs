@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream};
+use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
@@ -27,6 +28,7 @@ pub type Probe = Arc<dyn Fn(&str) -> Option<bool> + Send + Sync>;
 #[derive(Clone)]
 pub struct Service {
     probe: Probe,
+    stopping: watch::Receiver<bool>,
 }
 
 impl std::fmt::Debug for Service {
@@ -36,10 +38,10 @@ impl std::fmt::Debug for Service {
 }
 
 impl Service {
-    /// A health service that answers by `probe`.
+    /// A health service that answers by `probe`. Its watches end once `stopping` is set.
     #[must_use]
-    pub fn server(probe: Probe) -> HealthServer<Self> {
-        HealthServer::new(Self { probe })
+    pub fn server(probe: Probe, stopping: watch::Receiver<bool>) -> HealthServer<Self> {
+        HealthServer::new(Self { probe, stopping })
     }
 }
 
@@ -86,6 +88,13 @@ impl Health for Service {
                 Some((Ok(answer(now)), Some(now)))
             }
         });
+        // An open watch would delay the node's stop.
+        let mut stopping = self.stopping.clone();
+        let stopped = async move {
+            let _node_gone = stopping.wait_for(|stop| *stop).await;
+        };
+        let last = stream::iter([Ok(answer(Some(false)))]);
+        let changes = changes.take_until(stopped).chain(last);
         Ok(Response::new(changes.boxed()))
     }
 }
@@ -98,11 +107,12 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_tells_each_change_once() {
+    async fn a_watch_reports_each_change_once_and_ends_when_the_node_stops() {
         let serving = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&serving);
         let probe: Probe = Arc::new(move |name| (name == "a").then(|| seen.load(Ordering::SeqCst)));
-        let service = Service { probe };
+        let (stop, stopping) = watch::channel(false);
+        let service = Service { probe, stopping };
         let request = |name: &str| {
             Request::new(HealthCheckRequest {
                 service: name.to_owned(),
@@ -115,5 +125,9 @@ mod tests {
         let second = watch.next().await.unwrap().unwrap();
         assert_eq!(second.status(), ServingStatus::Serving);
         assert!(service.check(request("b")).await.is_err());
+        stop.send_replace(true);
+        let rest = watch.map(|change| change.unwrap().status()).collect();
+        let rest: Vec<_> = tokio::time::timeout(LOOK_EVERY, rest).await.unwrap();
+        assert_eq!(rest, [ServingStatus::NotServing]);
     }
 }

@@ -383,6 +383,17 @@ impl Outbox {
         });
     }
 
+    /// Waits up to `limit` until every posted code is delivered or abandoned. Codes are kept only in
+    /// memory, so no other node can send them after this one has stopped.
+    pub(crate) async fn flush_codes(&self, limit: Duration) {
+        let all = u32::try_from(PENDING_CODES_MAX).unwrap_or(u32::MAX);
+        let queues = [&self.pending_logins, &self.pending_others];
+        let empty = futures::future::join_all(queues.map(|queue| queue.acquire_many(all)));
+        if tokio::time::timeout(limit, empty).await.is_err() {
+            tracing::warn!("stopping with one-time codes that have not been mailed");
+        }
+    }
+
     fn abandon(&self, letter: &Letter, about: &About, error: &DeliveryError) {
         let (kind, reference, next) = (letter.kind(), about.entry, error.advice());
         self.stats.record_abandoned(kind);

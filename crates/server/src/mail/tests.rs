@@ -123,6 +123,20 @@ async fn each_code_is_sent_in_both_languages_with_whom_to_ask_and_a_reference_r1
 }
 
 #[tokio::test]
+async fn a_flush_waits_for_a_code_that_was_just_posted() {
+    let folder = tempfile::tempdir().unwrap();
+    let outbox = outbox(folder.path());
+    let code = Letter::LoginCode(Code::parse("12345678").ok().unwrap(), AT_2214);
+    outbox.post(
+        "person@firm.example",
+        code,
+        about(Mark::Real, Support::unsaid()),
+    );
+    outbox.flush_codes(Duration::from_secs(30)).await;
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+}
+
+#[tokio::test]
 async fn mail_of_a_branch_is_marked_as_drill_mail() {
     let notice = Letter::Notice(told(Kind::PasswordChanged(Method::Otp)));
     let mail = sent(&notice, Mark::Drill).await;

@@ -98,7 +98,10 @@ pub struct Node {
     certificates: Box<CertificateReloader>,
     edge: Edge,
     addresses: Addresses,
+    /// Every listener but the peer listener.
     serving: ListenerSet,
+    /// The peer listener. It stops last, because calls in flight need replication.
+    peer_listener: ListenerSet,
 }
 
 impl Node {
@@ -240,6 +243,7 @@ impl Node {
             edge,
             addresses,
             serving,
+            peer_listener: ListenerSet::default(),
         };
         match node.serve(bound, founding, &config.pages, &shown) {
             Ok(()) => Ok(node),
@@ -284,7 +288,11 @@ impl Node {
                 Listener::Back | Listener::Operator | Listener::Peer => &no_web,
             };
             let credentials = self.certificates.credentials.clone();
-            self.serving.add(bound, credentials, gate, routes, web);
+            let set = match listener {
+                Listener::Peer => &self.peer_listener,
+                Listener::Front | Listener::Back | Listener::Operator => &self.serving,
+            };
+            set.add(bound, credentials, gate, routes, web);
         }
         if let Some(bound) = health {
             self.serving.add_page(bound, probes::page(&self.edge));
@@ -349,7 +357,9 @@ impl Node {
             return Some(Fault::Audit(damage));
         }
         let task = self.tasks.failure().or_else(|| node.tasks().failure());
-        if let Some(failure) = task.or_else(|| self.serving.failure()) {
+        let listeners = [&self.serving, &self.peer_listener];
+        if let Some(failure) = task.or_else(|| listeners.into_iter().find_map(ListenerSet::failure))
+        {
             return Some(Fault::Task(failure));
         }
         let main = Some(node.main()).filter(|_| !node.failover().stands_still());

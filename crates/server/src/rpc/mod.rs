@@ -174,6 +174,7 @@ impl RouteSet {
     }
 
     fn with_health(mut self, edge: &Edge) -> Routes {
+        let stopping = edge.parts().stopping.clone();
         let (edge, names) = (edge.clone(), self.names);
         let probe: health::Probe = Arc::new(move |name| {
             let table = &edge.parts().table;
@@ -193,7 +194,7 @@ impl RouteSet {
             }
         });
         self.routes
-            .add_service(health::Service::server(probe).accept_compressed(Gzip));
+            .add_service(health::Service::server(probe, stopping).accept_compressed(Gzip));
         self.routes.routes()
     }
 }

@@ -1,7 +1,7 @@
 //! Operators promote the secondary with the shipped coordinator, following the runbook.
 //!
 //! This module only decides when to assess, approve, repeat or release, and records the claimed
-//! loss for the checks. It never signs two orders for one epoch, or promotes a minority of a centre.
+//! loss for the checks. It never signs two orders for one epoch, or declares nodes dead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use domain::topology::promotion::{Loss, Terms};
 use domain::{Digest, NodeId, OperatorId, Rejection};
 use server::convert::status::Refusal;
 use server::edge::Edge;
-use server::failover::{Decision, Fencing};
+use server::failover::{Assessment, Decision, Fencing};
 use server::simulated::coordinator;
 
 use super::{Acted, Mood, OPERATORS, approval, refused, waits_in_vain};
@@ -23,6 +23,8 @@ use crate::world::{Shared, all};
 const REVIEW_MS_MAX: [u64; 2] = [500, 4_000];
 /// How often operators repeat after `NOT_FENCED` on a healthy network before they start over.
 const NOT_FENCED_MAX: u32 = 8;
+/// The largest bound on lost entries that operators sign.
+const SIGNED_ENTRIES_MAX: u64 = 100;
 
 /// What operators know about promotions.
 #[derive(Default)]
@@ -34,6 +36,8 @@ pub(crate) struct Promotions {
     /// The last attempt is over, and its frozen nodes must be released before the next.
     must_release: bool,
     attempt: Option<Attempt>,
+    /// The last attempt limited the loss and was refused, so the next one accepts any loss.
+    accept_any_loss: bool,
     /// The claimed loss, by the name of the new main line.
     pub(crate) claims: BTreeMap<Digest, Claim>,
     /// Nodes that confirmed that they have stopped for good, and for which epoch.
@@ -59,9 +63,10 @@ struct Attempt {
     not_fenced: u32,
 }
 
-/// What the coordinator reported about a promotion.
+/// What the coordinator promised about a promotion.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Claim {
+    /// The smaller of the signed loss and the reported one.
     pub(crate) loss: Loss,
     /// Whether a majority of the old primary confirmed that it has stopped.
     pub(crate) acknowledged: bool,
@@ -134,24 +139,41 @@ async fn assess(edge: &Edge, shared: &Shared) -> Acted {
     shared.desk().promotions.alarmed = false;
     shared.desk().promotions.frozen.extend(all());
     let assessment = coordinator.assess(&centre).await.map_err(refused)?;
-    if !assessment.reports.has_majority() {
-        return Err("too few nodes are frozen".to_owned());
-    }
-    let [hurried, calm] = REVIEW_MS_MAX;
-    let review_ms = dice::below(if dice::once_in(2) { hurried } else { calm });
-    tokio::time::sleep(Duration::from_millis(review_ms)).await;
     let terms = Terms {
-        accepted_loss: Loss::Unknown,
+        accepted_loss: loss_to_sign(shared, &assessment),
         accepts_split_brain: dice::once_in(2),
         reason: "chance".to_owned(),
         ..assessment.terms
     };
+    if !assessment.reports.has_majority() {
+        // Operators sign all the same. The coordinator must refuse.
+        approve(edge, &terms).await.map_err(refused)?;
+        shared.wrong("I12: a minority of a centre was promoted".to_owned());
+        return Ok(None);
+    }
+    let [hurried, calm] = REVIEW_MS_MAX;
+    let review_ms = dice::below(if dice::once_in(2) { hurried } else { calm });
+    tokio::time::sleep(Duration::from_millis(review_ms)).await;
     shared.desk().promotions.attempt = Some(Attempt {
         terms: terms.clone(),
         claim: None,
         not_fenced: 0,
     });
     promote(edge, shared, &terms).await
+}
+
+/// The assessed loss, its best case, a bound that may be too small, or any loss.
+fn loss_to_sign(shared: &Shared, assessment: &Assessment) -> Loss {
+    let mut desk = shared.desk();
+    if std::mem::take(&mut desk.promotions.accept_any_loss) || desk.mood == Mood::Ending {
+        return Loss::Unknown;
+    }
+    match dice::below(5) {
+        0 => assessment.terms.accepted_loss,
+        1 | 2 => assessment.best_loss,
+        3 => Loss::AtMost(dice::below(SIGNED_ENTRIES_MAX)),
+        _ => Loss::Unknown,
+    }
 }
 
 /// Does what the `Promote` handler does, and records the claim before any node can act on it.
@@ -187,9 +209,9 @@ async fn promote(edge: &Edge, shared: &Shared, terms: &Terms) -> Acted {
 
 /// Operators approve in turn until the coordinator decides.
 async fn approve(edge: &Edge, terms: &Terms) -> Result<Decision, Refusal> {
-    let coordinator = coordinator(edge);
+    let (coordinator, dead) = (coordinator(edge), BTreeSet::new());
     for (name, _) in OPERATORS {
-        let progress = coordinator.approve(terms.clone(), |state, act| {
+        let progress = coordinator.approve(terms.clone(), &dead, |state, act| {
             let operator = OperatorId::parse(name);
             let operator = operator.map_err(|error| Refusal::Internal(error.to_string()))?;
             let approval = approval(state, edge.node().time(), 0, &operator, act);
@@ -204,12 +226,16 @@ async fn approve(edge: &Edge, terms: &Terms) -> Result<Decision, Refusal> {
 
 /// Records a decision. The checks hold the promotion to the first one.
 fn record(shared: &Shared, terms: &Terms, decision: &Decision) {
+    let signed = terms.accepted_loss;
     shared.note(&format!(
-        "epoch {} from {}: loss {}: {}; fencing: {:?}",
+        "epoch {} from {}: signed loss {signed}, reported {}: {}; fencing: {:?}",
         terms.epoch, terms.boundary, decision.loss, decision.loss_reason, decision.fencing
     ));
     let claim = Claim {
-        loss: decision.loss,
+        loss: match signed.covers(decision.loss) {
+            true => decision.loss,
+            false => signed,
+        },
         acknowledged: decision.fencing == Fencing::Acknowledged,
         moment: shared.record().history.moment(),
     };
@@ -251,6 +277,8 @@ fn reconsider(shared: &Shared, refusal: &Refusal) {
         if attempt.claim.is_some_and(|claim| !claim.acknowledged) {
             known.silent.remove(&(epoch - 1));
         }
+        known.accept_any_loss = attempt.terms.accepted_loss != Loss::Unknown;
+        known.alarmed |= known.accept_any_loss;
         known.attempt = None;
         known.must_release = true;
     }

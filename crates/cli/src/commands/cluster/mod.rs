@@ -8,4 +8,5 @@ pub mod doctor;
 pub(crate) mod format;
 pub mod key;
 pub mod node;
+mod round_trip;
 pub mod status;

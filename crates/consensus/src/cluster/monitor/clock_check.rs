@@ -6,7 +6,7 @@
 //! itself runs on the monotonic clock. Between two comparisons, a clock that steps is found out by
 //! the monotonic clock too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::iter::repeat_n;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -26,6 +26,8 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 /// While nothing is known yet, so that a start is quick.
 const POLL_EVERY_AT_FIRST: Duration = Duration::from_millis(100);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
+/// How many calls to each peer the reported round trip is taken from.
+const ROUND_TRIPS_KEPT: usize = 5;
 
 /// How old a node's last word may be to be acted on.
 pub const WORD_AGE_MAX: Duration = Duration::from_secs(5);
@@ -35,6 +37,7 @@ pub const WORD_AGE_MAX: Duration = Duration::from_secs(5);
 pub struct PeerStatuses {
     latest: Arc<RwLock<BTreeMap<NodeId, (Instant, GetNodeStatusResponse)>>>,
     refusals: Arc<RwLock<BTreeMap<NodeId, String>>>,
+    round_trips: Arc<RwLock<BTreeMap<NodeId, VecDeque<Duration>>>>,
     count: Arc<watch::Sender<u64>>,
 }
 
@@ -47,6 +50,23 @@ impl PeerStatuses {
             .unwrap_or_else(PoisonError::into_inner)
             .get(&node)
             .map(|(at, status)| (at.elapsed(), status.clone()))
+    }
+
+    /// The round trip to a node: the shortest of the recent status calls, because a call can also
+    /// include connecting or waiting for a busy core.
+    #[must_use]
+    pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        let all = self.round_trips.read();
+        let all = all.unwrap_or_else(PoisonError::into_inner);
+        all.get(&node)?.iter().min().copied()
+    }
+
+    fn note_round_trip(&self, node: NodeId, took: Duration) {
+        let all = self.round_trips.write();
+        let mut all = all.unwrap_or_else(PoisonError::into_inner);
+        let recent = all.entry(node).or_default();
+        recent.push_front(took);
+        recent.truncate(ROUND_TRIPS_KEPT);
     }
 
     /// Why a node that can be reached does not talk to this one, as it said last.
@@ -157,6 +177,7 @@ pub(crate) async fn poll(
                 return None;
             }
         };
+        heard.note_round_trip(peer.node, before.elapsed());
         // The answer was written about half a round trip ago.
         let age_ms = u64::try_from(before.elapsed().as_millis() / 2).unwrap_or(u64::MAX);
         let theirs = signed(status.clock_base_ms.saturating_add(age_ms));

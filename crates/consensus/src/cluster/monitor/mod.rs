@@ -67,6 +67,16 @@ impl PeerMonitor {
         node == self.local.id() || heard.is_some_and(|(ago, _)| ago <= WORD_AGE_MAX)
     }
 
+    /// The longest round trip to a reachable peer. Limits on calls that may cross to the other
+    /// centre are extended by multiples of it.
+    #[must_use]
+    pub fn longest_round_trip(&self) -> Duration {
+        let others = self.local.peers().others().into_iter();
+        let reachable = others.filter(|peer| self.hears(peer.node));
+        let round_trips = reachable.filter_map(|peer| self.heard().round_trip(peer.node));
+        round_trips.max().unwrap_or_default()
+    }
+
     /// Notes what the node says of itself from now on.
     pub fn note_facts(&self, facts: Facts) {
         let noted = self.facts.write();

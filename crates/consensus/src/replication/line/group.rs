@@ -1,5 +1,6 @@
 //! Forms a line's Raft group, changes its members and transfers its leadership.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,15 +8,21 @@ use std::time::Duration;
 use domain::{LineId, LogId, NodeId};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, InitializeError, RaftError};
-use openraft::{ChangeMembers, ServerState};
+use openraft::{ChangeMembers, Instant as _, ServerState};
+use tokio::sync::{RwLock, RwLockReadGuard};
 
 use crate::replication::line::{Error, Line};
 use crate::replication::machine::Raft;
 use crate::replication::transport::peers::Peers;
 use crate::storage::raft::{self, TypeConfig};
 
-/// How long a node that is about to stop waits for a successor.
-const LEAVE_MAX: Duration = Duration::from_secs(1);
+/// How long a leader that is about to stop waits for its writes in flight. It covers one round trip
+/// between the centres.
+const DRAIN_MAX: Duration = Duration::from_millis(400);
+/// How long that leader waits for one voter to take over, before it tries the next.
+const TRANSFER_MAX: Duration = Duration::from_millis(300);
+/// A voter that has acknowledged no heartbeat for this long is the last choice as a successor.
+const SILENT_AFTER: Duration = Duration::from_millis(250);
 
 /// The members of a line's group, as this node knows them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,11 +40,23 @@ pub struct Group {
     raft: Raft,
     peers: Peers,
     line: LineId,
+    /// Each write in flight at this leader holds a read lock. `leave` takes the write lock.
+    writes: RwLock<()>,
 }
 
 impl Group {
     pub(super) fn new(raft: Raft, peers: Peers, line: LineId) -> Self {
-        Self { raft, peers, line }
+        Self {
+            raft,
+            peers,
+            line,
+            writes: RwLock::new(()),
+        }
+    }
+
+    /// Registers a write in flight; `None` while this node hands its leadership over.
+    pub(super) fn begin_write(&self) -> Option<RwLockReadGuard<'_, ()>> {
+        self.writes.try_read().ok()
     }
 
     fn is_leader(&self) -> bool {
@@ -155,8 +174,8 @@ impl Group {
         })
     }
 
-    /// Stands for no election any more and hands over what this node leads, so that a planned stop
-    /// costs the others no election. Waits for a successor, `LEAVE_MAX` at most.
+    /// Prepares a planned stop: disables elections on this node, and transfers its leadership so that
+    /// the others need not wait for an election timeout.
     #[crate::boxed]
     pub async fn leave(&self) {
         let mut changes = self.raft.server_metrics();
@@ -164,27 +183,50 @@ impl Group {
         if !self.is_leader() {
             return;
         }
-        self.hand_over().await;
-        let handed_over = async { while self.is_leader() && changes.changed().await.is_ok() {} };
-        if tokio::time::timeout(LEAVE_MAX, handed_over).await.is_err() {
-            tracing::warn!(line = %self.line, "no node took over leadership");
+        // A write that is still in flight at the transfer ends with an unknown outcome.
+        let _paused = tokio::time::timeout(DRAIN_MAX, self.writes.write()).await;
+        // A voter refuses until its clock has been checked, as happens just after its restart.
+        for successor in self.successors() {
+            self.transfer_to(successor).await;
+            let deposed = async { while self.is_leader() && changes.changed().await.is_ok() {} };
+            if tokio::time::timeout(TRANSFER_MAX, deposed).await.is_ok() {
+                return;
+            }
+        }
+        tracing::warn!(line = %self.line, "no node took over leadership");
+    }
+
+    /// Transfers leadership to the best successor, if there is one.
+    #[crate::boxed]
+    pub async fn hand_over(&self) {
+        if let Some(successor) = self.successors().into_iter().next() {
+            self.transfer_to(successor).await;
         }
     }
 
-    /// Hands leadership to the voter with the longest log. Nothing happens when there is none.
-    #[crate::boxed]
-    pub async fn hand_over(&self) {
-        let voters = self.membership().voters;
-        let best = self
-            .replication()
+    /// The other voters, best first: those that respond to heartbeats, then by their logs.
+    fn successors(&self) -> Vec<NodeId> {
+        let (voters, replication) = (self.membership().voters, self.replication());
+        let metrics = self.raft.data_metrics();
+        let heartbeats = metrics.borrow_watched().heartbeat.clone();
+        let heartbeats = heartbeats.unwrap_or_default();
+        let responds = |node: NodeId| {
+            let sent = heartbeats.get(&node.0).and_then(Option::as_ref);
+            sent.is_some_and(|sent| sent.elapsed() < SILENT_AFTER)
+        };
+        let mut ranked: Vec<_> = replication
             .into_iter()
             .filter(|(node, _)| voters.contains(node) && *node != self.peers.me())
-            .max_by_key(|(_, log_id)| *log_id);
-        if let Some((node, _)) = best {
-            tracing::info!(line = %self.line, to = %node, "transferring leadership");
-            if let Err(error) = self.raft.trigger().transfer_leader(node.0).await {
-                tracing::warn!(%error, "cannot transfer leadership");
-            }
+            .map(|(node, last)| (responds(node), last, node))
+            .collect();
+        ranked.sort_by_key(|rank| Reverse(*rank));
+        ranked.into_iter().map(|(_, _, node)| node).collect()
+    }
+
+    async fn transfer_to(&self, node: NodeId) {
+        tracing::info!(line = %self.line, to = %node, "transferring leadership");
+        if let Err(error) = self.raft.trigger().transfer_leader(node.0).await {
+            tracing::warn!(%error, "cannot transfer leadership");
         }
     }
 }

@@ -44,12 +44,16 @@ pub const ENTRIES_EACH_APPEND: u64 = 300;
 /// Most proposals of this node under way on one line.
 pub const PROPOSALS_MAX: usize = 4096;
 
-// A follower stands once it has heard nothing for the longest of these and one by chance between the
-// two: a leader that is lost is missed for a second. One whose heartbeats come late by several of
-// them is not, and who stands too early is told so by those that heard one (pre-vote).
+/// How often a leader sends heartbeats. `ticks` triggers them, not openraft.
 const HEARTBEAT_MS: u64 = 100;
-const ELECTION_MIN_MS: u64 = 250;
-const ELECTION_MAX_MS: u64 = 500;
+// Both centres vote during a switchover, so heartbeats and votes must survive the round trip between
+// them. openraft abandons a heartbeat after its `heartbeat_interval`, and a vote after the shortest
+// election timeout, and requires the first to be less than the second.
+const HEARTBEAT_TIMEOUT_MS: u64 = ELECTION_MIN_MS - 10;
+// A follower starts an election after the leader's lease, which is the longest timeout, plus a random
+// timeout between the two: about 0.9 s after the last heartbeat.
+const ELECTION_MIN_MS: u64 = 400;
+const ELECTION_MAX_MS: u64 = 450;
 /// One segment's limit; a whole snapshot's is in `network`.
 const SNAPSHOT_TIMEOUT_MS: u64 = 60_000;
 /// Entries kept behind a snapshot, so that a node that was away for a while needs none.
@@ -267,6 +271,7 @@ impl Line {
             tasks.spawn("protection", protection::guard(line.clone()));
         }
         tasks.spawn("ticks", ticks::suspend_while_following(line.clone()));
+        tasks.spawn("heartbeats", ticks::send_heartbeats(line.clone()));
         tasks.spawn("election log", group::log_elections(line.clone()));
         Ok(line)
     }
@@ -302,6 +307,17 @@ impl Line {
     pub fn persisted_by_secondary(&self) -> Option<u64> {
         let known = *self.inner.persisted.borrow();
         (self.is_leader() && known.term == self.term()).then_some(known.index)
+    }
+
+    /// Resolves once this node leads.
+    async fn until_leader(&self) {
+        let mut metrics = self.inner.raft.server_metrics();
+        while metrics.borrow_and_update().state != ServerState::Leader {
+            if metrics.changed().await.is_err() {
+                // Stopping the line cancels the calling task.
+                std::future::pending::<()>().await;
+            }
+        }
     }
 
     /// Whether both are handles of one line that was started once.
@@ -520,7 +536,8 @@ impl Line {
 fn config(reference: &LineRef, clock_is_ok: bool) -> Result<openraft::Config, Error> {
     openraft::Config {
         cluster_name: format!("{} {}", reference.cluster, reference.line),
-        heartbeat_interval: HEARTBEAT_MS,
+        heartbeat_interval: HEARTBEAT_TIMEOUT_MS,
+        enable_heartbeat: false,
         election_timeout_min: ELECTION_MIN_MS,
         election_timeout_max: ELECTION_MAX_MS,
         install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,

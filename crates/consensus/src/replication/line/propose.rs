@@ -175,6 +175,9 @@ impl Line {
         if !self.has_begun() && !matches!(proposal.command, Command::Promote(_)) {
             return Attempt::Again;
         }
+        let Some(_in_flight) = self.group().begin_write() else {
+            return Attempt::Again;
+        };
         let now = self.inner.clock.now();
         // Asked after the clock was read. The next comparison says whether the step was the peers'
         // too, or this node must not lead; until then nothing is stamped.

@@ -4,21 +4,25 @@
 //! the log records a degrade to asynchronous replication. Only the leader knows the replication
 //! progress, so forwarded proposals and reads wait there too.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
 use domain::topology::protection::{self, Mode};
 use domain::{Command, LineId, LogId, NodeId};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use proto::peer::v1 as peer;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::replication::line::propose::{Attempt, Proposal};
 use crate::replication::line::{Error, Line, PATIENCE};
 use crate::replication::machine::Shared;
-use crate::replication::transport::heartbeat::Pacing;
+use crate::replication::transport::heartbeat::{self, Pacing};
 use crate::storage::raft;
 
 /// How often the leader looks whether the secondary confirms.
@@ -26,6 +30,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How many looks in a row must find the secondary caught up before it is relied on again, so that
 /// a link that comes and goes does not make the line degrade again and again.
 const STEADY_LOOKS: u32 = 10;
+/// The secondary counts as caught up if it has the log as it was this many checks ago. Under load it
+/// always trails by one round trip.
+const LAG_CHECKS: usize = 5;
+/// How long a `strict` read waits for openraft's heartbeats before it sends its own.
+const PROBE_AFTER: Duration = Duration::from_millis(10);
 
 /// How far the secondary has persisted the log, as the leader of a term knows it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -104,6 +113,55 @@ pub(crate) async fn followed_since(
     if line.inner.reference.line != LineId::Main {
         return Ok(());
     }
+    tokio::select! {
+        biased;
+        confirmed = heartbeats_since(line, asked, term, deadline) => confirmed,
+        Some(()) = probe_secondary(line, term) => Ok(()),
+    }
+}
+
+/// Confirms in one round trip that the secondary follows the leader of `term`; `None` if it does not.
+/// openraft keeps only one heartbeat per member in flight and abandons a late one, so on a slow link
+/// its heartbeats take up to two round trips, or never succeed.
+async fn probe_secondary(line: &Line, term: u64) -> Option<()> {
+    tokio::time::sleep(PROBE_AFTER).await;
+    let vote = {
+        let metrics = line.inner.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let leads = metrics.state == ServerState::Leader && metrics.current_term == term;
+        leads.then_some(metrics.vote)?
+    };
+    let targets: BTreeSet<NodeId> = {
+        let state = line.state();
+        let former = state.centres().and_then(|centres| centres.former.as_ref());
+        let former = former.into_iter().flat_map(|former| &former.nodes);
+        state.secondary_nodes().chain(former.copied()).collect()
+    };
+    let mut probes: FuturesUnordered<_> = targets
+        .into_iter()
+        .map(|node| async move {
+            let named = peer::LineRef {
+                node: node.0,
+                ..line.named()
+            };
+            let accepted = heartbeat::probe(line.inner.peers.client(node)?, named, vote).await;
+            accepted.then_some((node.0, 1))
+        })
+        .collect();
+    let mut accepted = Vec::new();
+    while confirmed(line, &accepted) == 0 {
+        accepted.extend(probes.next().await?);
+    }
+    Some(())
+}
+
+/// As `followed_since`, from the responses that openraft has received.
+async fn heartbeats_since(
+    line: &Line,
+    asked: raft::Instant,
+    term: u64,
+    deadline: Instant,
+) -> Result<(), Error> {
     let mut metrics = line.inner.raft.metrics();
     loop {
         let answered: Vec<(u64, u64)> = {
@@ -206,7 +264,7 @@ pub(crate) async fn guard(line: Line) {
     let mut seen = SecondaryProgress::now(&line);
     loop {
         if !line.is_leader() {
-            until_leader(&line).await;
+            line.until_leader().await;
             seen = SecondaryProgress::now(&line);
         }
         clock.tick().await;
@@ -233,22 +291,12 @@ pub(crate) async fn guard(line: Line) {
     }
 }
 
-/// Resolves once this node leads.
-async fn until_leader(line: &Line) {
-    let mut metrics = line.inner.raft.server_metrics();
-    while metrics.borrow_and_update().state != ServerState::Leader {
-        if metrics.changed().await.is_err() {
-            // Stopping the line cancels this task.
-            std::future::pending::<()>().await;
-        }
-    }
-}
-
 /// What the leader has seen of the secondary.
 struct SecondaryProgress {
     term: u64,
     persisted: u64,
-    last_log: u64,
+    /// The leader's last log index at each recent check, oldest first.
+    last_logs: VecDeque<u64>,
     /// Since when something waits and nothing was confirmed.
     silent_since: Instant,
     caught_up: u32,
@@ -259,7 +307,7 @@ impl SecondaryProgress {
         Self {
             term: line.term(),
             persisted: line.persisted_by_secondary().unwrap_or(0),
-            last_log: line.last_log_index().unwrap_or(0),
+            last_logs: vec![line.last_log_index().unwrap_or(0); LAG_CHECKS].into(),
             silent_since: Instant::now(),
             caught_up: 0,
         }
@@ -276,13 +324,13 @@ impl SecondaryProgress {
         if moved || persisted >= last_log {
             self.silent_since = Instant::now();
         }
-        // What was in the log at the last look is there: it keeps pace.
-        self.caught_up = if persisted >= self.last_log {
+        self.last_logs.push_back(last_log);
+        self.caught_up = if Some(persisted) >= self.last_logs.pop_front() {
             self.caught_up.saturating_add(1)
         } else {
             0
         };
-        (self.term, self.persisted, self.last_log) = (term, persisted, last_log);
+        (self.term, self.persisted) = (term, persisted);
     }
 
     fn due(&self, line: &Line) -> Option<protection::Command> {

@@ -2,7 +2,8 @@
 //! node waits until it has applied all that was committed before.
 //!
 //! Callers that come while a round is under way share the next one, and so do the rounds of all
-//! nodes at the leader: a quorum is asked once for all who wait.
+//! nodes at the leader: a quorum is asked once for all who wait. The next round does not wait for a
+//! slow one, or each of these queues would add a round trip between the centres.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -29,11 +30,13 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// How long after a confirmation that several callers shared the leader begins the next one: under load
 /// it is for more of them then, and each costs every member a message.
 const PAUSE: Duration = Duration::from_millis(1);
-/// Most rounds that may wait for a confirmation at the leader: each node has one under way.
+/// How long a round may delay the next one. With `ROUND_MAX`, this limits the rounds in flight to 100.
+const OVERLAP_AFTER: Duration = Duration::from_millis(20);
+/// Most rounds that may wait for a confirmation at the leader.
 pub(crate) const CONFIRMATIONS_QUEUED_MAX: usize = 256;
 /// How long before its deadline the leader says that the secondary does not confirm, so that the
 /// word arrives in time.
-const WORD_MAX: Duration = Duration::from_millis(250);
+const WORD_MAX: Duration = Duration::from_millis(400);
 
 /// What was read, and when that was asked for.
 pub(crate) struct Recent {
@@ -165,12 +168,12 @@ impl Line {
             return Ok(at);
         }
         let until = deadline.checked_sub(WORD_MAX).unwrap_or(deadline);
-        let protected = async {
-            let at = protection::protect(self, at, term, until).await?;
-            protection::followed_since(self, asked, term, until).await?;
-            Ok(at)
-        };
-        protected.await.map_err(|error| match error {
+        let protected = futures::future::try_join(
+            protection::protect(self, at, term, until),
+            protection::followed_since(self, asked, term, until),
+        );
+        let protected = protected.await.map(|(at, ())| at);
+        protected.map_err(|error| match error {
             Error::SecondaryUnreachable => error,
             Error::NoLeader
             | Error::OutcomeUnknown
@@ -286,11 +289,29 @@ pub(crate) async fn rounds(line: Line, mut queue: mpsc::Receiver<Waiting>) {
         while let Ok(next) = queue.try_recv() {
             waiting.push(next);
         }
-        let result = line.round(waiting.len()).await;
-        for caller in waiting {
-            // A caller that lost patience is gone.
-            let _gone = caller.send(result.clone());
-        }
+        let owned = line.clone();
+        let round = async move {
+            let result = owned.round(waiting.len()).await;
+            reply(waiting, &result);
+        };
+        run_or_detach(&line, round).await;
+    }
+}
+
+fn reply(waiting: Vec<Waiting>, result: &Result<LogId, Error>) {
+    for caller in waiting {
+        // The caller may have timed out.
+        let _gone = caller.send(result.clone());
+    }
+}
+
+/// Runs a round, and moves it to a task of its own if it takes longer than `OVERLAP_AFTER`.
+async fn run_or_detach(line: &Line, round: impl Future<Output = ()> + Send + 'static) {
+    let mut round = Box::pin(round);
+    let finished = tokio::time::timeout(OVERLAP_AFTER, &mut round).await;
+    if finished.is_err() {
+        let line = line.clone();
+        tokio::spawn(async move { line.unless_stopped(round).await });
     }
 }
 
@@ -305,11 +326,12 @@ pub(crate) async fn confirmations(line: Line, mut queue: mpsc::Receiver<Round>) 
             deadline = deadline.min(next.deadline);
             waiting.push(next.told);
         }
-        let confirmed = tokio::time::timeout_at(deadline, line.confirm(deadline)).await;
-        let result = confirmed.unwrap_or(Err(Error::NoLeader));
-        for round in waiting {
-            let _gone = round.send(result.clone());
-        }
+        let owned = line.clone();
+        let round = async move {
+            let confirmed = tokio::time::timeout_at(deadline, owned.confirm(deadline)).await;
+            reply(waiting, &confirmed.unwrap_or(Err(Error::NoLeader)));
+        };
+        run_or_detach(&line, round).await;
         if callers > 1 {
             tokio::time::sleep(PAUSE).await;
         }

@@ -1,6 +1,9 @@
-//! Suspends openraft's timer on a node that hears from its leader.
+//! Drives openraft's timers: triggers a leader's heartbeats, and suspends a follower's ticks.
 //!
-//! openraft ticks five times per heartbeat interval, and each tick wakes an idle node. A
+//! openraft has one setting for the heartbeat interval and the heartbeat timeout. It holds the
+//! timeout, which is the longer one, so the heartbeats are triggered here.
+//!
+//! openraft ticks five times per that setting, and each tick wakes an idle node. A
 //! follower uses the ticks only to notice its election timeout, so it needs none until the shortest
 //! timeout has passed since the leader's last message.
 
@@ -10,9 +13,20 @@ use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::sync::oneshot;
 
-use crate::replication::line::{ELECTION_MIN_MS, Line};
+use crate::replication::line::{ELECTION_MIN_MS, HEARTBEAT_MS, Line};
 
 const SHORTEST_TIMEOUT: Duration = Duration::from_millis(ELECTION_MIN_MS);
+
+/// Sends the regular heartbeats while this node leads, for as long as the line runs.
+pub(super) async fn send_heartbeats(line: Line) {
+    let trigger = line.inner.raft.trigger();
+    loop {
+        line.until_leader().await;
+        // A failed engine is reported by `Line::failed`.
+        let _failed = line.unless_stopped(trigger.heartbeat()).await;
+        tokio::time::sleep(Duration::from_millis(HEARTBEAT_MS)).await;
+    }
+}
 
 /// Turns the ticks on and off, for as long as the line runs.
 pub(super) async fn suspend_while_following(line: Line) {

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::NodeId;
+use domain::primitives::encoding;
+use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use proto::peer::v1 as peer;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -15,6 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::replication::transport::peers::Client;
+use crate::storage::raft::{TypeConfig, Vote};
 
 /// The shortest time between two paced heartbeats. It is well below the regular interval, so it
 /// only merges the extra heartbeats that reads cause.
@@ -95,6 +98,26 @@ impl HeartbeatStream {
         let response = self.responses.message().await?.ok_or_else(ended)?;
         Ok((self, response))
     }
+}
+
+/// Sends one heartbeat outside openraft, and returns whether the member accepted `vote` as its
+/// leader's. The caller limits the wait. It names no log position, so it cannot conflict.
+pub(crate) async fn probe(client: Client, line: peer::LineRef, vote: Vote) -> bool {
+    let request = AppendEntriesRequest::<TypeConfig> {
+        vote,
+        prev_log_id: None,
+        entries: Vec::new(),
+        leader_commit: None,
+    };
+    let message = peer::AppendRequest {
+        line: Some(line),
+        request: encoding::encode(&request).into(),
+    };
+    let exchanged = HeartbeatStream::open(client, message).await;
+    exchanged.is_ok_and(|(_, response)| {
+        let result = encoding::decode::<StreamAppendResult<TypeConfig>>(&response.result);
+        matches!(result, Ok(Ok(_)))
+    })
 }
 
 #[cfg(test)]

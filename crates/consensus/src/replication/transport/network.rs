@@ -342,7 +342,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             line: Some(self.line.clone()),
             request: encoding::encode(&request).into(),
         };
-        self.ask(RPCTypes::TransferLeader, option.soft_ttl(), async move {
+        self.ask(RPCTypes::TransferLeader, option.hard_ttl(), async move {
             let answer = client.transfer_leader(message).await?;
             Ok(answer.into_inner().response.into())
         })
@@ -395,7 +395,7 @@ impl Link {
             request: encoding::encode(request).into(),
             pre_vote,
         };
-        self.ask(RPCTypes::Vote, option.soft_ttl(), async move {
+        self.ask(RPCTypes::Vote, option.hard_ttl(), async move {
             let answer = client.vote(message).await?;
             Ok(answer.into_inner().response.into())
         })

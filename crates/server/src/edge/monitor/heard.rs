@@ -19,7 +19,7 @@ use crate::edge::{self, Edge, WORD_AGE_MAX};
 
 /// A refresh waits only for peers that responded this recently.
 const RESPONSIVE_WITHIN: Duration = Duration::from_millis(1_500);
-/// The longest that a refresh delays a status.
+/// The longest that a refresh delays a status, beyond the round trip to the peers.
 const REFRESH_MAX: Duration = Duration::from_millis(300);
 const REFRESH_POLL: Duration = Duration::from_millis(2);
 
@@ -52,6 +52,7 @@ pub(crate) struct Known {
     pub(crate) centre: CentreName,
     pub(crate) address: String,
     pub(crate) heard_ms: Option<u64>,
+    pub(crate) round_trip: Option<Duration>,
     pub(crate) ahead_ms: Option<i64>,
     pub(crate) clock_is_off: bool,
     /// How old what it has of the main line is.
@@ -77,6 +78,7 @@ impl Known {
             centre: centre.clone(),
             address: String::new(),
             heard_ms: None,
+            round_trip: None,
             ahead_ms: None,
             clock_is_off: false,
             canary_age_ms: None,
@@ -123,6 +125,9 @@ impl Known {
             stalls: self.stalls.iter().map(Lag::message).collect(),
             frozen: self.is_frozen(),
             clock_step_held_ms: self.clock_step_held_ms,
+            round_trip_us: self
+                .round_trip
+                .and_then(|took| u64::try_from(took.as_micros()).ok()),
         }
     }
 }
@@ -163,8 +168,9 @@ pub(crate) async fn refresh(edge: &Edge) {
     let mut awaited: Vec<NodeId> = others
         .filter(|peer| heard_within(*peer, RESPONSIVE_WITHIN))
         .collect();
+    let limit = REFRESH_MAX + node.monitor().longest_round_trip();
     let refreshed = async {
-        while !awaited.is_empty() && began.elapsed() < REFRESH_MAX {
+        while !awaited.is_empty() && began.elapsed() < limit {
             tokio::time::sleep(REFRESH_POLL).await;
             awaited.retain(|peer| !heard_within(*peer, began.elapsed()));
         }
@@ -219,7 +225,10 @@ fn known(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Node) -
             .collect();
     } else if let Some((ago, said)) = own.monitor().heard().from(node.id) {
         let ago_ms = ms(&ago);
-        let then = own.base_time().minus(ago_ms).0;
+        known.round_trip = own.monitor().heard().round_trip(node.id);
+        // The peer read its clock half a round trip before its response arrived.
+        let in_transit = known.round_trip.unwrap_or_default() / 2;
+        let then = own.base_time().minus(ms(&(ago + in_transit))).0;
         known.heard_ms = Some(ago_ms);
         known.ahead_ms = i64::try_from(i128::from(said.clock_base_ms) - i128::from(then)).ok();
         known.clock_is_off = match said.clock_verdict() {

@@ -15,7 +15,7 @@ use crate::edge::Edge;
 const PAGE: u32 = 4_096;
 /// Most pages that one status reads; the next one goes on.
 const PAGES_MAX: usize = 16;
-/// How long a node of the branch may take to send a page.
+/// How long a node of the branch may take to send a page, beyond the round trips.
 const ANSWER_MAX: Duration = Duration::from_millis(500);
 
 /// What was counted of a branch so far.
@@ -101,9 +101,11 @@ async fn rows(edge: &Edge, line: &LineRef, from: u64, voters: &[NodeId]) -> Opti
     {
         return Some(rows);
     }
+    // A first call also connects, which takes two more round trips.
+    let limit = ANSWER_MAX + node.monitor().longest_round_trip() * 3;
     for voter in voters.iter().filter(|voter| runs_at(edge, line, **voter)) {
         let asked = node.audit().fetch_audit(line, from, PAGE, *voter);
-        if let Ok(Ok(rows)) = tokio::time::timeout(ANSWER_MAX, asked).await {
+        if let Ok(Ok(rows)) = tokio::time::timeout(limit, asked).await {
             return Some(rows);
         }
     }

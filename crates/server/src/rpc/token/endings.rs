@@ -26,8 +26,8 @@ use crate::edge::request::RpcCall;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Oldest state that a watch or a local answer rests on (accounts.md, "Login", 5).
 pub(super) const AGE_MAX: Duration = Duration::from_secs(1);
-/// How long after its answer the line is asked again; the next answer may take what is left of
-/// the greatest age. All watches of a node share its rounds.
+/// The time from the start of one confirmation to the start of the next, unless the first takes
+/// longer. All watches of a node share its rounds.
 const CONFIRM_EVERY: Duration = Duration::from_millis(250);
 /// How often a watch says how far it is when nothing ended.
 const BEAT_EVERY: Duration = Duration::from_secs(1);
@@ -205,11 +205,13 @@ impl Watch {
             }
             tokio::select! {
                 answer = &mut self.fresh.asked => {
+                    let mut pause = CONFIRM_EVERY;
                     if let Ok(asked) = answer {
                         self.fresh.since = asked;
                         self.fresh.confirmed = true;
+                        pause = pause.saturating_sub(asked.elapsed());
                     }
-                    self.fresh.asked = FreshnessCheck::ask(line, CONFIRM_EVERY);
+                    self.fresh.asked = FreshnessCheck::ask(line, pause);
                 }
                 // Either something is applied, or it is time to see whether the line is another.
                 _either = tokio::time::timeout(LOOK_EVERY, applied.changed()) => {}

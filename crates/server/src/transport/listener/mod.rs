@@ -41,8 +41,6 @@ const CALLS_A_CONNECTION_MAX: usize = 256;
 const HANDOVER_QUEUE: usize = 64;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long calls under way may take to end once the node stops.
-const GRACE: Duration = Duration::from_secs(3);
 
 /// Why a listener cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -277,9 +275,9 @@ impl ListenerSet {
         self.stop.send_replace(true);
     }
 
-    /// Takes no more calls, gives those under way a few seconds to end, and returns.
-    pub async fn stop(self) {
+    /// Takes no more calls, and waits up to `grace` for those in flight.
+    pub async fn stop(self, grace: Duration) {
         self.begin_stop();
-        self.tasks.join_within(GRACE).await;
+        self.tasks.join_within(grace).await;
     }
 }

@@ -6,12 +6,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use domain::NodeId;
 use domain::topology::promotion::Loss as AcceptedLoss;
 use prost_types::Timestamp;
 use proto::line::v1::LogId;
 use proto::operator::v1::{
-    AssessPromotionRequest, AssessPromotionResponse, Fence, Loss, PromoteRequest, PromoteResponse,
-    PromotionTerms,
+    AssessPromotionRequest, AssessPromotionResponse, DeadNodes, Fence, Loss, PromoteRequest,
+    PromoteResponse, PromotionTerms,
 };
 
 use super::args::Promote;
@@ -145,16 +146,14 @@ fn accepted(
     }
 }
 
-/// Without a majority, the missing nodes must be named: they could be running, and be promoted
-/// separately.
+/// Applies the coordinator's rule for `--name-dead` before the prompt. Nodes before release 0.3.0
+/// rely on this check.
 fn check_dead_nodes(flags: &Promote, terms: &PromotionTerms) -> Result<(), Failure> {
-    let gone: BTreeSet<u64> = terms.left_out_node_ids.iter().copied().collect();
-    let named: BTreeSet<u64> = flags.name_dead.iter().copied().collect();
-    let is_most = terms.voters.len() > gone.len();
-    if named == gone || (is_most && named.is_empty()) {
+    let named: BTreeSet<NodeId> = flags.name_dead.iter().copied().map(NodeId).collect();
+    if server::failover::declares_dead_nodes(&terms::read(terms)?, &named) {
         return Ok(());
     }
-    let gone: Vec<u64> = gone.into_iter().collect();
+    let gone = &terms.left_out_node_ids;
     if gone.is_empty() {
         return Err(Failure::usage(
             "every node is reachable, so none can be declared dead; nothing was promoted",
@@ -164,7 +163,7 @@ fn check_dead_nodes(flags: &Promote, terms: &PromotionTerms) -> Result<(), Failu
     let what = format!(
         "node {} of {} is unreachable. To promote without it, you must declare it dead; it \
              must then be wiped before it rejoins. Nothing was promoted",
-        listed(&gone),
+        listed(gone),
         flags.to
     );
     let names: Vec<String> = gone.iter().map(u64::to_string).collect();
@@ -395,6 +394,8 @@ fn decided(
         accepted_loss_entries,
         accept_split_brain: flags.accept_split_brain,
         reason: flags.reason.clone(),
+        // Not part of the waiting terms, with which these are compared.
+        dead_nodes: None,
         ..terms
     };
     if let Some(waiting) = found.waiting.as_ref().filter(|waiting| **waiting != terms) {
@@ -417,7 +418,11 @@ fn decided(
         flags.to, found.primary, found.primary
     );
     confirmed(&flags.confirm, &flags.to, &warning, output)?;
-    Ok(Some(terms))
+    let node_ids = flags.name_dead.clone();
+    Ok(Some(PromotionTerms {
+        dead_nodes: Some(DeadNodes { node_ids }),
+        ..terms
+    }))
 }
 
 fn print_dry_run(

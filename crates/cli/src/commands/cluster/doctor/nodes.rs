@@ -5,11 +5,15 @@ use std::collections::BTreeMap;
 use proto::operator::v1::{GetStatusResponse, NodeStatus};
 
 use super::{Check, Level, NodeProbe, certificates, faults};
+use crate::commands::cluster::round_trip;
 use bytesize::ByteSize;
 
 /// A larger offset is a warning. Above two seconds, a node stops serving.
 const OFFSET_MS: u64 = 500;
 const OFFSET_MS_MAX: u64 = 2_000;
+/// A longer round trip between the centres is a warning. It leaves room for jitter above the
+/// supported 300 ms; switchovers stall from about 390 ms.
+const ROUND_TRIP_MS_MAX: f64 = 350.0;
 /// Too little room on a disk.
 const LITTLE_BYTES: u64 = 2 << 30;
 const LITTLE_PERCENT: u64 = 10;
@@ -45,6 +49,7 @@ pub(super) fn reached(found: &[NodeProbe<'_>]) -> Vec<Check> {
 pub(super) fn facts(found: &[NodeProbe<'_>], status: &GetStatusResponse) -> Vec<Check> {
     let nodes: Vec<&NodeStatus> = found.iter().filter_map(NodeProbe::itself).collect();
     let mut checks = vec![peers(found, status)];
+    checks.extend(round_trip::between_centres_ms(status).map(link));
     // Nodes of version 0.1.0 report none of these faults, so every node's view is used.
     let answers = found.iter().filter_map(|found| found.answer.as_ref().ok());
     let current = answers.filter(|answer| answer.promoted_centre.is_empty());
@@ -77,6 +82,18 @@ fn peers(found: &[NodeProbe<'_>], status: &GetStatusResponse) -> Check {
         format!("unreachable: node {}", gaps.join(", node ")),
         "start any stopped nodes, or check the network between their peer ports",
     )
+}
+
+/// Whether the round trip between the centres is within the supported range.
+fn link(round_trip_ms: f64) -> Check {
+    const NAME: &str = "round trip";
+    let found = format!("{round_trip_ms:.1} ms between the centres");
+    if round_trip_ms <= ROUND_TRIP_MS_MAX {
+        return Check::ok(NAME, found);
+    }
+    let found = format!("{found}, but at most 300 ms is supported");
+    let next = "check the link between the centres, and do not start a switchover until then";
+    Check::problem(Level::Warning, NAME, found, next)
 }
 
 fn clocks(nodes: &[NodeStatus]) -> Check {
@@ -276,6 +293,15 @@ mod tests {
         assert_eq!(with(-600, false), Level::Warning);
         assert_eq!(with(2_100, false), Level::Error);
         assert_eq!(with(0, true), Level::Error);
+    }
+
+    #[test]
+    fn a_round_trip_beyond_the_supported_range_is_a_warning() {
+        assert_eq!(
+            link(302.5),
+            Check::ok("round trip", "302.5 ms between the centres")
+        );
+        assert_eq!(link(400.0).level, Level::Warning);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use proto::operator::v1::{
 };
 use serde::Serialize;
 
+use crate::commands::cluster::round_trip;
 use crate::render::Table;
 use crate::render::wire;
 
@@ -19,6 +20,7 @@ pub(super) struct LineRow {
     stalled: bool,
     frozen: bool,
     heard_ms: Option<u64>,
+    round_trip_ms: Option<f64>,
     clock_ahead_ms: Option<i64>,
     line: Option<String>,
     line_role: Option<&'static str>,
@@ -70,6 +72,7 @@ fn row(status: &GetStatusResponse, node: &NodeStatus, line: Option<&LineStatus>)
         stalled: line.is_some_and(|line| node.stalls.iter().any(|stall| stall.line == line.line)),
         frozen: node.frozen && !is_branch,
         heard_ms: node.heard_ms,
+        round_trip_ms: round_trip::to_node_ms(node),
         clock_ahead_ms: node.clock_ahead_ms,
         line: name,
         line_role: line.map(|line| line_role(line.role())),
@@ -242,6 +245,7 @@ pub(super) fn each(rows: &[LineRow]) -> String {
         "LAST CONTACT",
         "CLOCK OFFSET",
         "DIGEST",
+        "ROUND TRIP",
     ]);
     let dash = || "-".to_owned();
     for row in rows {
@@ -264,6 +268,8 @@ pub(super) fn each(rows: &[LineRow]) -> String {
             row.clock_ahead_ms
                 .map_or_else(dash, |ms| format!("{ms} ms")),
             row.full_digest.as_deref().map_or_else(dash, short),
+            row.round_trip_ms
+                .map_or_else(dash, |ms| format!("{ms:.1} ms")),
         ]);
     }
     table.text()

@@ -11,6 +11,7 @@ use self::args::Status;
 use self::lines::{LineRow, grouped, short};
 use super::format::{ESCALATE, counted, duration, log_position, mode};
 use crate::args::Connection;
+use crate::commands::cluster::round_trip;
 use crate::commands::sessions::calendar::verdict;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, told};
@@ -110,6 +111,7 @@ fn document(status: &GetStatusResponse, rows: &[LineRow], age: Duration) -> serd
         "rollover": status.rollover.as_ref().map(rollover),
         "refused_outside_session": status.refused_outside_session_count,
         "protection": status.protection.as_ref().map(|of| protection(of, rows)),
+        "round_trip_ms": round_trip::between_centres_ms(status),
         "promotion": status.promotion.as_ref().map(outlook::document),
     })
 }
@@ -189,8 +191,11 @@ fn text(status: &GetStatusResponse, rows: &[LineRow], age: Duration, each_node: 
             )
         });
         let canary = canary.unwrap_or_default();
+        let round_trip = round_trip::between_centres_ms(status);
+        let round_trip = round_trip.map(|ms| format!(", round trip {ms:.1} ms"));
+        let round_trip = round_trip.unwrap_or_default();
         text.push_str(&format!(
-            "\nreplication {}{since}{canary}",
+            "\nreplication {}{since}{canary}{round_trip}",
             mode(protection)
         ));
     } else if let [only] = status.centres.as_slice() {

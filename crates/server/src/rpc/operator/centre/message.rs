@@ -1,5 +1,7 @@
 //! Converts the terms and findings of a promotion to and from protobuf messages.
 
+use std::collections::BTreeSet;
+
 use consensus::cluster::failover::promotion::Report;
 use domain::NodeId;
 use domain::schedule::session::unplanned::Used;
@@ -69,7 +71,16 @@ pub(super) fn terms(terms: &Terms) -> operator::PromotionTerms {
         accept_split_brain: terms.accepts_split_brain,
         old_line: terms.old.map(|old| old.to_string()).unwrap_or_default(),
         reason: terms.reason.clone(),
+        dead_nodes: None,
     }
+}
+
+/// The nodes that a client declares dead. Clients before release 0.3.0 drop the field. They demand
+/// `--name-dead` before they sign, so the signed list of left-out nodes stands in for it.
+pub(super) fn read_dead_nodes(terms: &operator::PromotionTerms) -> BTreeSet<NodeId> {
+    let declared = terms.dead_nodes.as_ref();
+    let ids = declared.map_or(&terms.left_out_node_ids, |dead| &dead.node_ids);
+    ids.iter().copied().map(NodeId).collect()
 }
 
 pub(super) fn loss(of: Loss) -> operator::Loss {

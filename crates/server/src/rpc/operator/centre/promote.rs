@@ -42,7 +42,11 @@ pub(super) async fn assess(
     let old_primary = found.old_primary.map(|name| name.to_string());
     Ok(operator::AssessPromotionResponse {
         nodes: nodes.map(message::frozen_node).collect(),
-        terms: Some(message::terms(&found.terms)),
+        terms: Some(operator::PromotionTerms {
+            // Present and empty, so that terms returned unchanged declare no node dead.
+            dead_nodes: Some(operator::DeadNodes::default()),
+            ..message::terms(&found.terms)
+        }),
         claim_reason: found.loss_reason.to_owned(),
         primary_heard_node_ids: found.reachable.iter().map(|node| node.0).collect(),
         primary: old_primary.unwrap_or_default(),
@@ -66,10 +70,11 @@ pub(super) async fn promote(
     let began = Instant::now();
     let terms = ask.body.terms.as_ref();
     let terms = terms.ok_or_else(|| Refusal::malformed(Field::Required("terms"), "set"))?;
+    let dead = message::read_dead_nodes(terms);
     let terms = message::read_terms(terms)?;
     let primary = terms.centre.to_string();
     let coordinator = coordinator(edge);
-    let progress = coordinator.approve(terms, |state, act| {
+    let progress = coordinator.approve(terms, &dead, |state, act| {
         approvals::given(edge, &ask, state, ask.body.approval.as_ref(), act)
     });
     let progress = progress.await?;

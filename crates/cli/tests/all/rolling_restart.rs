@@ -1,0 +1,97 @@
+//! SIGTERM stops a node without failing or stalling the calls that it is serving.
+
+#![allow(clippy::print_stdout, reason = "it prints what it measured")]
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use client::rpc;
+use futures::future::join_all;
+use proto::token::v1::token_service_client::TokenServiceClient;
+use tests::calls::send;
+use tests::cast::{CARD, CHAN, LEE, TAM, WONG};
+use tests::cluster::EAST;
+use tests::{By, Person, Token};
+
+use crate::cluster::{Cluster, until};
+use crate::outside::Outside;
+
+/// The target is one second. This leaves room for a debug build on a busy machine, and is still below
+/// the three seconds for which a stopping node waits for stuck calls.
+const DELAY_MAX: Duration = Duration::from_millis(2_500);
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// Logs in and checks a token until `stop`, always starting at one node of the primary. Returns the
+/// duration of each login and check.
+async fn call_until(
+    cluster: &tests::Cluster,
+    (first, person): (usize, &'static Person),
+    token: &Token,
+    stop: &AtomicBool,
+) -> Vec<Duration> {
+    let mut front = cluster.front_at(EAST);
+    let mut back = tidemark::drill::at(cluster.back(), &cluster.centre());
+    front.rotate_left(first);
+    back.rotate_left(first);
+    let (question, mut durations) = (token.question(token.scope(), false), Vec::new());
+    while !stop.load(Ordering::SeqCst) {
+        let began = Instant::now();
+        let login = cluster.log_in_at(&front, person, person.card_option(), CARD, By::Card);
+        login.await.unwrap();
+        durations.push(began.elapsed());
+        let began = Instant::now();
+        let checked = send(&back, &question, rpc!(TokenServiceClient::introspect_token)).await;
+        assert!(checked.unwrap().introspection.unwrap().active);
+        durations.push(began.elapsed());
+        tokio::time::sleep(PAUSE).await;
+    }
+    durations
+}
+
+/// Ends the load even if the restarts panic.
+struct SetOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::SeqCst);
+    }
+}
+
+#[test]
+fn a_rolling_restart_under_load_fails_and_stalls_no_call() {
+    let mut cluster = Cluster::start();
+    let outside = Outside::of(&cluster);
+    let (runtime, api) = (&outside.runtime, &outside.cluster);
+    runtime.block_on(api.serves_at("2023-06-10 18:00"));
+    let token = runtime.block_on(api.with_card(&WONG));
+    let stop = AtomicBool::new(false);
+    let (calls, stops) = std::thread::scope(|scope| {
+        let load = scope.spawn(|| {
+            let clients = [&CHAN, &LEE, &TAM].into_iter().enumerate();
+            let clients = clients.map(|client| call_until(api, client, &token, &stop));
+            runtime.block_on(join_all(clients)).concat()
+        });
+        let end_load = SetOnDrop(&stop);
+        // A learner, then all voters: the leader is among them at least once.
+        let stops = [4, 1, 2, 3].map(|node| {
+            let began = Instant::now();
+            let (code, log) = cluster.terminate(node);
+            let took = began.elapsed();
+            assert_eq!(code, 0, "node {node}: {log}");
+            cluster.spawn(&[node]);
+            until("the node is back", || {
+                cluster.is_well(EAST, &node.to_string())
+            });
+            took
+        });
+        drop(end_load);
+        (load.join().unwrap(), stops)
+    });
+    let slowest = calls.iter().max().unwrap();
+    println!(
+        "rolling restart: slowest of {} calls {slowest:.0?}; stops took {stops:.0?}",
+        calls.len()
+    );
+    assert!(*slowest < DELAY_MAX, "{slowest:?}");
+    assert!(stops.iter().all(|took| *took < DELAY_MAX), "{stops:?}");
+}
