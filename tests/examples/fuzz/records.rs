@@ -4,7 +4,6 @@
 
 use std::fs;
 use std::io::Read as _;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use consensus::cluster::failover::standing::{self, Freeze, Standing};
@@ -225,8 +224,9 @@ struct Store {
 
 impl Store {
     fn of(data: &Path, folder: &Path, reference: LineRef) -> Self {
-        let own = files(&layout::store(data));
-        let own = own.into_iter().chain([layout::witness(data)]);
+        let top = files(&layout::wal(data));
+        let segments = top.iter().flat_map(|line| files(line));
+        let own = segments.chain(top.clone()).chain([layout::witness(data)]);
         let files = own.filter(|path| path.is_file()).map(|path| {
             let bytes = fs::read(&path).unwrap();
             (path.strip_prefix(data).unwrap().to_owned(), bytes)
@@ -270,8 +270,6 @@ impl Store {
         let number = run.dice.below(self.files.len());
         let bytes = run.dice.altered(&self.files[number].1);
         self.write(Some((number, bytes)));
-        // The database stops in its own way at some of it, and a node with it.
-        let read = catch_unwind(AssertUnwindSafe(|| self.read()));
-        Some(read.ok()?? == self.entries)
+        Some(self.read()? == self.entries)
     }
 }

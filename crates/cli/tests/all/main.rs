@@ -38,6 +38,7 @@ mod outside;
 mod participant;
 mod people;
 mod portal;
+mod power_cuts;
 mod processes;
 mod promotion;
 mod protection;

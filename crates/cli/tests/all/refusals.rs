@@ -128,7 +128,7 @@ fn a_damaged_record_stops_the_node_which_says_where() {
     });
     cluster.kill(&[5]);
     let whole = cluster.path("store-as-it-was");
-    let folder = cluster.path("nodes/5/data/store");
+    let folder = cluster.path("nodes/5/data/wal");
     copy(&folder, &whole);
     let mut bytes = store(&cluster, 5);
     let at = bytes
@@ -144,7 +144,11 @@ fn a_damaged_record_stops_the_node_which_says_where() {
         assert_eq!(code, PRE_CHECK, "{log}");
         says(
             &log,
-            &["damaged", "nodes/5/data/store/db", "restore this node"],
+            &[
+                "damaged",
+                "nodes/5/data/wal/main.e1/000000000001.wal",
+                "restore this node",
+            ],
         );
         assert!(!log.contains("panicked"), "{log}");
     }
@@ -162,7 +166,7 @@ fn a_damaged_record_stops_the_node_which_says_where() {
 const NAME: &[u8] = b"Harbour Securities Limited";
 
 fn store_path(cluster: &Cluster, node: u64) -> PathBuf {
-    cluster.path(&format!("nodes/{node}/data/store/db"))
+    cluster.path(&format!("nodes/{node}/data/wal/main.e1/000000000001.wal"))
 }
 
 fn store(cluster: &Cluster, node: u64) -> Vec<u8> {

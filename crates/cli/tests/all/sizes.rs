@@ -75,7 +75,7 @@ fn one_node_a_centre_goes_on_without_its_primary_and_takes_it_back() {
 }
 
 /// A timetable that names the primary alone.
-const ONE: &str = r#"
+pub(crate) const ONE: &str = r#"
 [[weekly]]
 id = "day"
 weekdays = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat"]

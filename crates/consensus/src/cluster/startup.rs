@@ -12,7 +12,7 @@ use crate::cluster::{Error, blocking};
 use crate::replication::{Machine, machine};
 use crate::storage::audit::Trails;
 use crate::storage::store::{Disk, Log};
-use crate::storage::{FIRST_EPOCH, identity, layout};
+use crate::storage::{FIRST_EPOCH, identity};
 
 /// Opens the log, the audit trail and the state machine of a main line.
 pub(super) async fn open_main(
@@ -47,12 +47,14 @@ pub(super) async fn open_disk(
     node: NodeId,
 ) -> Result<(Disk, LineRef), Error> {
     blocking(move || {
-        layout::create_folder(&data)?;
-        // Opening takes the folder's lock; nothing in it is believed before its owner is known.
+        // Opening may migrate the folder, so another node's is refused first.
+        if identity::of(&data)?.is_some() {
+            identity::claim(&data, cluster, node)?;
+        }
         let disk = Disk::open(&data)?;
         identity::claim(&data, cluster, node)?;
         let epoch = disk
-            .lines()?
+            .lines()
             .into_iter()
             .filter(|line| line.line == LineId::Main && line.cluster == cluster)
             .map(|line| line.epoch)

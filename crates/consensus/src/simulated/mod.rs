@@ -6,7 +6,6 @@
 
 pub mod dice;
 pub mod files;
-pub(crate) mod rows;
 
 mod runtime;
 

@@ -161,6 +161,12 @@ pub fn read(from: &mut impl Read, context: &[u8]) -> io::Result<Next> {
     })
 }
 
+/// The unverified frame that `write` put at this offset of a loaded file, if its length fits.
+pub(crate) fn at(file: &[u8], offset: usize) -> Option<&[u8]> {
+    let (length, rest) = file.get(offset..)?.split_first_chunk()?;
+    rest.get(..usize::try_from(u32::from_le_bytes(*length)).ok()?)
+}
+
 /// Passes over the next frame without looking at it; gives the bytes passed.
 ///
 /// # Errors

@@ -64,7 +64,18 @@ pub enum Error {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Identity {
     cluster: ClusterId,
+    /// Releases up to 0.2.0 read this file first and require `node`. The new name makes them refuse
+    /// the folder as a newer version's. They would otherwise start with an empty log.
+    #[serde(rename = "owner", alias = "node")]
     node: NodeId,
+}
+
+/// Rewrites the identity in the current format, which earlier releases refuse. Blocks.
+#[cfg(not(feature = "simulation"))]
+pub(crate) fn upgrade(data: &Path) -> Result<(), Error> {
+    let file = data.join(FILE);
+    let found = read_record::<Identity>(&file, CONTEXT)?;
+    found.map_or(Ok(()), |identity| write_record(&file, CONTEXT, &identity))
 }
 
 /// Whose folder it is; none if nobody took it yet. Blocks.
@@ -194,7 +205,7 @@ mod tests {
         };
         let mine = encoding::encode(&mine);
         let mut other = Vec::new();
-        frame::write(&mut other, CONTEXT, &sample::with_unknown(&mine, "node")).unwrap();
+        frame::write(&mut other, CONTEXT, &sample::with_unknown(&mine, "owner")).unwrap();
         for later in [sample::later_frame(CONTEXT, &mine), other] {
             std::fs::write(folder.path().join(FILE), later).unwrap();
             let error = of(folder.path()).unwrap_err();

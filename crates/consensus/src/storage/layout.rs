@@ -9,7 +9,7 @@ use domain::{LineId, LineRef, NodeId, SessionId};
 
 use crate::storage::files::{self, File};
 
-/// The name of a line in paths and among the store's trees.
+/// The name of a line in paths.
 #[must_use]
 pub fn line_name(line: &LineRef) -> String {
     match &line.line {
@@ -28,16 +28,22 @@ pub fn lock(data: &Path) -> PathBuf {
     data.join("lock")
 }
 
-/// The folder of the embedded store.
+/// The folder of the write-ahead log.
 #[must_use]
-pub fn store(data: &Path) -> PathBuf {
+pub fn wal(data: &Path) -> PathBuf {
+    data.join("wal")
+}
+
+/// The folder in which releases up to 0.2.0 kept the log.
+#[must_use]
+pub fn old_store(data: &Path) -> PathBuf {
     data.join("store")
 }
 
-/// The store's write-ahead journal.
+/// The folder that exists while the old store is migrated.
 #[must_use]
-pub fn journal(data: &Path) -> PathBuf {
-    store(data).join("journal")
+pub fn migration(data: &Path) -> PathBuf {
+    data.join("migration")
 }
 
 /// The file that says how much the store has acknowledged.

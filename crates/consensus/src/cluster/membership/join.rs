@@ -353,7 +353,7 @@ fn finish_wipe(data: &Path) -> Result<(), Error> {
         // It also says whose the folder was.
         layout::create_folder(&kept)?;
     }
-    for folder in ["store", "snapshots", "genesis"] {
+    for folder in ["store", "migration", "wal", "snapshots", "genesis"] {
         layout::remove_folder(&data.join(folder))?;
     }
     for file in ["acknowledged", "standing", "identity", rollback::MARKER] {

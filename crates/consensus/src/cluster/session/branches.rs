@@ -319,8 +319,7 @@ impl Branches {
             return Ok(false);
         }
         self.stop_running(session).await;
-        let disk = self.local.disk.clone();
-        let lines = blocking(move || Ok(disk.lines()?)).await?;
+        let lines = self.local.disk.lines();
         for line in lines.iter().filter(|line| is_of(line, session)) {
             // The log could write the last rows of the trail again: not after this.
             self.sync_audit(line).await?;
@@ -355,8 +354,7 @@ impl Branches {
 
     async fn refuse_whole(&self, session: &SessionId) -> Result<(), Error> {
         let _one_at_a_time = self.change.lock().await;
-        let disk = self.local.disk.clone();
-        let lines = blocking(move || Ok(disk.lines()?)).await?;
+        let lines = self.local.disk.lines();
         if lines.iter().any(|line| is_of(line, session)) {
             return Err(Error::Branch(format!(
                 "the branch of {session} has already started on this node"

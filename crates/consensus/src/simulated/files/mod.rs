@@ -9,7 +9,6 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::dice;
-use super::rows::Store;
 
 mod file;
 
@@ -49,14 +48,12 @@ enum Inode {
 
 struct Disks {
     inodes: Vec<Inode>,
-    stores: BTreeMap<PathBuf, Store>,
     faults: BTreeMap<PathBuf, Fault>,
     off: BTreeSet<PathBuf>,
 }
 
 static DISKS: Mutex<Disks> = Mutex::new(Disks {
     inodes: Vec::new(),
-    stores: BTreeMap::new(),
     faults: BTreeMap::new(),
     off: BTreeSet::new(),
 });
@@ -108,11 +105,6 @@ pub fn cut_power(folder: &Path) {
     if let Ok(inode) = disks.find(folder) {
         disks.cut(inode);
     }
-    for (path, store) in &mut disks.stores {
-        if path.starts_with(folder) {
-            store.cut();
-        }
-    }
 }
 
 /// The disk under this folder is lost, and an empty one is in its place. Nobody may use it meanwhile.
@@ -123,7 +115,6 @@ pub fn replace_disk(folder: &Path) {
     {
         names.remove(name);
     }
-    disks.stores.retain(|path, _| !path.starts_with(folder));
 }
 
 /// From now on this is wrong with the disk under this folder; or nothing any more.
@@ -135,24 +126,15 @@ pub fn set_fault(folder: &Path, fault: Option<Fault>) {
     }
 }
 
-/// How long a sync may take longer than it does.
-pub(super) fn stalls_ms(folder: &Path) -> u64 {
-    match disks().fault(folder) {
-        Some(Fault::Stalling(ms)) => ms,
-        Some(Fault::Failing | Fault::Full) | None => 0,
-    }
-}
-
-/// Works on the rows in a folder.
-pub(super) fn at_store<T>(
-    folder: &Path,
-    change: Change,
-    work: impl FnOnce(&mut Store) -> T,
-) -> io::Result<T> {
-    let mut disks = disks();
-    disks.allow(folder, change)?;
-    let store = disks.stores.entry(folder.to_owned()).or_default();
-    Ok(work(store))
+/// Waits as long as a sync below this folder takes.
+pub(crate) async fn sync_delay(folder: &Path) {
+    let fault = disks().fault(folder);
+    let stall_ms = match fault {
+        Some(Fault::Stalling(ms)) if ms > 0 => dice::below(ms),
+        Some(Fault::Stalling(_) | Fault::Failing | Fault::Full) | None => 0,
+    };
+    let ms = dice::between(1, 4) + stall_ms;
+    tokio::time::sleep(std::time::Duration::from_millis(ms)).await;
 }
 
 impl Disks {
@@ -267,11 +249,20 @@ impl Disks {
 const SECTOR_BYTES: usize = 512;
 
 /// What is left of a file. One that grew ends after any sector of what was added, or with zeros
-/// where nothing of it had arrived; one that was written over is the former or the latter.
+/// where nothing of it had arrived; one that was overwritten has any mix of old and new sectors.
 fn remains(now: &[u8], durable: &[u8]) -> Vec<u8> {
     let all = dice::once_in(2);
-    if all || !now.starts_with(durable) {
+    if all || now.len() < durable.len() {
         return if all { now } else { durable }.to_vec();
+    }
+    if !now.starts_with(durable) {
+        let mut left = durable.to_vec();
+        for (old, new) in left.chunks_mut(SECTOR_BYTES).zip(now.chunks(SECTOR_BYTES)) {
+            if !new.starts_with(old) && dice::once_in(2) {
+                old.iter_mut().zip(new).for_each(|(old, new)| *old = *new);
+            }
+        }
+        return left;
     }
     let added = now.len().saturating_sub(durable.len());
     let arrived = usize::try_from(dice::below(added as u64 + 1)).unwrap_or(0);
@@ -387,10 +378,7 @@ pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
 /// # Errors
 /// When it is not there, or the disk refuses.
 pub fn remove_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
-    let path = path.as_ref();
-    remove_file(path)?;
-    disks().stores.retain(|folder, _| !folder.starts_with(path));
-    Ok(())
+    remove_file(path)
 }
 
 /// As in `std`: there are no links.

@@ -1,43 +1,25 @@
-//! A line's part of the store: its trees, and what is known of them in memory.
+//! A line's log as Raft sees it: the durable entries, and those that still wait for the writer.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use domain::{LineRef, LogId};
-use serde::de::IgnoredAny;
+use domain::LogId;
 
 use super::Error;
-use super::pin::{self, Kept, Pin};
-use super::record::{self, Assembly, Row, StoredVote};
-use super::rows::{Batch, Rows, Tree};
-use crate::storage::frame::{Later, Unreadable};
-use crate::storage::layout;
+use super::pin::{Kept, Pin};
+use super::wal::LineWal;
+use crate::storage::frame::Unreadable;
 use crate::storage::raft::{self, Entry, Vote};
 
-pub(super) const REFERENCE: &[u8] = b"reference";
-pub(super) const PURGED: &[u8] = b"purged";
-pub(super) const COMMITTED: &[u8] = b"committed";
-pub(super) const VOTE: &[u8] = b"vote";
-
+/// How many bytes of entries a start verifies at a time.
+const VERIFY_BYTES: usize = 1 << 20;
 /// Most bytes of entries held in memory once they are written.
 const TAIL_BYTES_MAX: usize = 16 << 20;
 
-pub(super) fn log_tree(name: &str) -> String {
-    format!("log/{name}")
-}
-
-pub(super) fn meta_tree(name: &str) -> String {
-    format!("meta/{name}")
-}
-
-/// A line's trees and index.
+/// A line's files and index.
 pub(super) struct LineStore {
-    pub(super) reference: LineRef,
-    pub(super) name: String,
-    pub(super) log: Tree,
-    pub(super) meta: Tree,
+    pub(super) wal: Arc<LineWal>,
     index: Mutex<Index>,
 }
 
@@ -70,124 +52,43 @@ struct CachedEntry {
 }
 
 impl LineStore {
-    /// Opens the line's trees and checks every row of them.
-    pub(super) fn open(rows: &Rows, file: &Path, reference: &LineRef) -> Result<Self, Error> {
-        let name = layout::line_name(reference);
-        let line = Self {
-            reference: reference.clone(),
-            log: rows.tree(log_tree(&name))?,
-            meta: rows.tree(meta_tree(&name))?,
-            name,
-            index: Mutex::default(),
+    /// Builds the index, and checks that every entry can be decoded and that none is missing.
+    pub(super) fn open(wal: Arc<LineWal>) -> Result<Self, Error> {
+        let stored = wal.metadata();
+        let mut index = Index {
+            purged: stored.purged,
+            last: stored.purged,
+            vote: stored.vote.map(Vote::from),
+            // If the marked entry is not in the log, less is safe: the leader sends the mark again.
+            committed: stored.purged,
+            pins: stored.pins,
+            ..Index::default()
         };
-        line.know(file)?;
-        line.scan(file)?;
-        Ok(line)
+        loop {
+            let next = index.last.map_or(0, |last| last.index.saturating_add(1));
+            let entries = wal.read(next, u64::MAX, VERIFY_BYTES)?;
+            if entries.is_empty() {
+                let index = Mutex::new(index);
+                return Ok(Self { wal, index });
+            }
+            for (expected, (entry, _)) in (next..).zip(entries) {
+                let id = raft::log_id(&entry.log_id);
+                if id.index != expected {
+                    let why = format!("the log continues at {} instead of {expected}", id.index);
+                    let why = Unreadable::Damaged(why);
+                    let path = wal.path();
+                    return Err(Error::unreadable(&wal.name, Some(expected), &path, why));
+                }
+                index.last = Some(id);
+                if stored.committed == Some(id) {
+                    index.committed = Some(id);
+                }
+            }
+        }
     }
 
     pub(super) fn index(&self) -> MutexGuard<'_, Index> {
         self.index.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Reads the line's few facts.
-    fn know(&self, file: &Path) -> Result<(), Error> {
-        let mut index = self.index();
-        for row in &self.meta {
-            let (key, value) = row?;
-            let fault = |why: Unreadable| {
-                let why = match why {
-                    Unreadable::Damaged(why) => {
-                        let fact = String::from_utf8_lossy(&key);
-                        Unreadable::Damaged(format!("{fact}: {why}"))
-                    }
-                    later @ Unreadable::Later(_) => later,
-                };
-                Error::unreadable(&self.name, None, file, why)
-            };
-            match &*key {
-                REFERENCE => {
-                    let found: LineRef =
-                        record::open_fact(&self.name, &key, &value).map_err(fault)?;
-                    if found != self.reference {
-                        return Err(Error::OtherLine {
-                            asked: Box::new(self.reference.clone()),
-                            found: Box::new(found),
-                        });
-                    }
-                }
-                PURGED => {
-                    let id = record::open_fact(&self.name, &key, &value).map_err(fault)?;
-                    index.purged = Some(id);
-                }
-                COMMITTED => {
-                    let id = record::open_fact(&self.name, &key, &value).map_err(fault)?;
-                    index.committed = Some(id);
-                }
-                VOTE => {
-                    let vote: StoredVote =
-                        record::open_fact(&self.name, &key, &value).map_err(fault)?;
-                    index.vote = Some(Vote::from(vote));
-                }
-                other if other.starts_with(pin::PREFIX) => {
-                    let pin: Pin = record::open_fact(&self.name, &key, &value).map_err(fault)?;
-                    index.pins.insert(pin.boundary, pin);
-                }
-                unknown => {
-                    let _whole: IgnoredAny =
-                        record::open_fact(&self.name, &key, &value).map_err(fault)?;
-                    let fact = String::from_utf8_lossy(unknown);
-                    return Err(fault(Later(format!("the fact {fact}")).into()));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks every row of the log, and learns where it ends.
-    fn scan(&self, file: &Path) -> Result<(), Error> {
-        let mut index = self.index();
-        let purged = index.purged.map_or(0, |id| id.index);
-        let kept = Kept::by(index.pins.values());
-        let mut last = index.purged;
-        let mut committed_found = index.committed == index.purged;
-        let mut superfluous = Batch::default();
-        let mut assembly = Assembly::new(&self.name);
-        let fault = |(at, why)| Error::unreadable(&self.name, at, file, why);
-        for row in &self.log {
-            let (key, value) = row?;
-            let entries = assembly.take(&key, &value).map_err(fault)?;
-            let mut is_needed = entries.is_empty();
-            for (entry, _) in entries {
-                let id = raft::log_id(&entry.log_id);
-                committed_found |= index.committed == Some(id);
-                if index.purged.is_some() && id.index <= purged {
-                    is_needed |= kept.contains(id.index);
-                    continue;
-                }
-                is_needed = true;
-                let expected = last.map_or(0, |last| last.index + 1);
-                if id.index != expected {
-                    let why = format!("the log continues at {} instead of {expected}", id.index);
-                    return Err(fault((Some(expected), Unreadable::Damaged(why))));
-                }
-                last = Some(id);
-            }
-            // Left by a power cut in the middle of a purge, or by a pin.
-            if let (false, Some((first, last_part))) = (is_needed, record::index_of(&key)) {
-                for part in 0..=last_part {
-                    superfluous.remove(&record::key(first, part));
-                }
-            }
-        }
-        assembly.finish().map_err(fault)?;
-        index.last = last;
-        if !committed_found {
-            // Not known to be committed is always safe: the leader says it again.
-            index.committed = index.purged;
-        }
-        drop(index);
-        self.log.apply_batch(superfluous)?;
-        Ok(())
     }
 
     /// The entries from `from` up to but not including `to`, as far as the log has them; when
@@ -216,75 +117,13 @@ impl LineStore {
                 .collect();
             drop(index);
             let cold_end = hot.first().map_or(end, |(entry, _)| entry.log_id.index);
-            let cold = self.stored(start, cold_end, bytes_max);
+            let cold = self.wal.read(start, cold_end, bytes_max);
             // Entries that went away in the meantime make holes and errors that are none.
             if self.index().generation != generation {
                 continue;
             }
             return bounded(cold?, hot, start, end, bytes_max);
         }
-    }
-
-    /// The entries in the tree from `from` up to but not including `to`, purged ones too.
-    pub(super) fn stored(
-        &self,
-        from: u64,
-        to: u64,
-        bytes_max: usize,
-    ) -> io::Result<Vec<(Entry, usize)>> {
-        let mut entries = Vec::new();
-        let mut total = 0;
-        if from >= to {
-            return Ok(entries);
-        }
-        let mut assembly = Assembly::new(&self.name);
-        let fault = |(at, why): record::Fault| {
-            let at = at.map_or_else(String::new, |at| format!(" {at}"));
-            let how = match why {
-                Unreadable::Damaged(why) => format!(" is damaged: {why}"),
-                Unreadable::Later(later) => format!(": {later}"),
-            };
-            let what = format!("log entry{at} of {}{how}", self.name);
-            io::Error::new(io::ErrorKind::InvalidData, what)
-        };
-        let begins = match self.row_across(from)? {
-            Some((key, _)) => key,
-            None => record::key(from, 0),
-        };
-        for row in self.log.range(begins..record::key(to, 0)) {
-            let (key, value) = row?;
-            for (entry, bytes) in assembly.take(&key, &value).map_err(fault)? {
-                if !(from..to).contains(&entry.log_id.index) {
-                    continue;
-                }
-                total += bytes;
-                entries.push((entry, bytes));
-                if total >= bytes_max {
-                    return Ok(entries);
-                }
-            }
-        }
-        assembly.finish().map_err(fault)?;
-        Ok(entries)
-    }
-
-    /// The row that begins before this entry and holds it too.
-    pub(super) fn row_across(&self, index: u64) -> io::Result<Option<Row>> {
-        let before = self.log.get_lt(record::key(index, 0))?;
-        Ok(before.and_then(|(key, value)| {
-            let (first, last) = record::span(&key, &value)?;
-            (last >= index).then(|| (record::key(first, 0), value.to_vec()))
-        }))
-    }
-
-    /// Whether an append has gone into the trees since the line was opened.
-    pub(super) fn has_written(&self) -> bool {
-        self.index().written > 0
-    }
-
-    /// Whether something is noted as committed that is not on the disk.
-    pub(super) fn committed_waits(&self) -> bool {
-        self.index().committed_waits
     }
 
     /// What was saved as committed since the last batch, unless that entry itself still waits for
@@ -301,7 +140,7 @@ impl LineStore {
         Some(committed)
     }
 
-    /// Notes that the batches up to this ticket are in the trees, and lets go of old entries.
+    /// Notes that the batches up to this ticket are durable, and lets go of old entries.
     pub(super) fn written(&self, ticket: u64) {
         let mut index = self.index();
         index.written = index.written.max(ticket);
@@ -319,7 +158,7 @@ impl LineStore {
     }
 }
 
-/// Joins what came from the tree with what came from memory, and checks that nothing is missing.
+/// Joins what came from the disk with what came from memory, and checks that nothing is missing.
 fn bounded(
     cold: Vec<(Entry, usize)>,
     hot: Vec<(Entry, usize)>,

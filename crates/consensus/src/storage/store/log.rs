@@ -14,10 +14,11 @@ use tokio::sync::oneshot;
 
 use super::Disk;
 use super::QUEUE_BYTES_MAX;
-use super::line::{self, LineStore};
-use super::pin::{self, Pin};
+use super::line::LineStore;
+use super::pin::Pin;
 use super::queue::{Done, Durable, Task, gone};
 use super::record::{self, StoredVote};
+use super::wal::{Change, Item};
 use crate::storage::raft::{self, Entry, RaftLogId, TypeConfig, Vote};
 
 /// Most bytes of entries that one message to a follower is filled with.
@@ -34,7 +35,7 @@ pub struct Log {
 
 impl fmt::Debug for Log {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Log({})", self.line.name)
+        write!(f, "Log({})", self.line.wal.name)
     }
 }
 
@@ -46,7 +47,7 @@ impl Log {
     /// The line.
     #[must_use]
     pub fn reference(&self) -> &LineRef {
-        &self.line.reference
+        &self.line.wal.reference
     }
 
     /// The store that the log is in.
@@ -99,34 +100,19 @@ impl Log {
     pub fn pin(&self, pin: Pin) -> Durable {
         let mut index = self.line.index();
         index.pins.insert(pin.boundary, pin);
-        let key = pin::key(pin.boundary);
-        let value = Some(record::seal_fact(&self.line.name, &key, &pin));
         // Pushed under the lock, so that a purge decided before is carried out before.
-        self.disk.ask(Task::Fact {
-            line: Arc::clone(&self.line),
-            key,
-            value,
-        })
+        self.disk.ask(self.change(Change::Pinned(pin)))
+    }
+
+    fn change(&self, change: Change) -> Task {
+        Task::change(&self.line, Some(change))
     }
 
     /// Lets go of a pin, and of the entries that only it kept.
     pub fn release(&self, boundary: LogId) -> Durable {
         let mut index = self.line.index();
         index.pins.remove(&boundary);
-        let removal = Task::Fact {
-            line: Arc::clone(&self.line),
-            key: pin::key(boundary),
-            value: None,
-        };
-        let Some(purged) = index.purged else {
-            return self.disk.ask(removal);
-        };
-        self.disk.push(removal, Done::Nobody);
-        self.disk.ask(Task::Purge {
-            line: Arc::clone(&self.line),
-            purged,
-            kept: index.kept(),
-        })
+        self.disk.ask(self.change(Change::Unpinned(boundary)))
     }
 
     /// Resolves when all that was asked before is durable.
@@ -145,9 +131,9 @@ impl Log {
             (index.purged.map_or(0, |id| id.index + 1), index.kept())
         };
         let end = to.saturating_add(1);
-        let old = self.line.stored(from, end.min(purged), usize::MAX)?;
+        let old = self.line.wal.read(from, end.min(purged), usize::MAX)?;
         let old = old.into_iter().map(|(entry, _)| entry);
-        // Others may be left in a row with one that is needed.
+        // The writer may not have dropped the others yet.
         let pinned = old.filter(|entry| kept.contains(entry.log_id.index));
         let mut entries: Vec<Entry> = pinned.collect();
         entries.extend(self.line.read(from.max(purged), end, None)?);
@@ -222,13 +208,8 @@ impl RaftLogStorage<TypeConfig> for Log {
             return Ok(());
         }
         let (sender, receiver) = oneshot::channel();
-        let value = record::seal_fact(&self.line.name, line::VOTE, &StoredVote::from(vote));
         self.disk.push(
-            Task::Fact {
-                line: Arc::clone(&self.line),
-                key: line::VOTE.to_vec(),
-                value: Some(value),
-            },
+            self.change(Change::Vote(StoredVote::from(vote))),
             Done::Voted(Arc::clone(&self.line), *vote, sender),
         );
         receiver.await.unwrap_or_else(|_| Err(gone()))
@@ -263,7 +244,7 @@ impl RaftLogStorage<TypeConfig> for Log {
             bytes += encoded.len().max(ENTRY_BYTES_MIN);
             let index = entry.log_id.index;
             sized.push((entry, encoded.len()));
-            stored.push((index, encoded));
+            stored.push(Item::Entry((index, encoded)));
         }
         let room = u32::try_from(bytes)
             .unwrap_or(u32::MAX)
@@ -274,9 +255,9 @@ impl RaftLogStorage<TypeConfig> for Log {
             .map_err(io::Error::other)?;
         let mut index = self.line.index();
         let ticket = index.append(sized);
-        let task = Task::Append {
+        let task = Task::Write {
             line: Arc::clone(&self.line),
-            entries: stored,
+            items: stored,
             ticket,
         };
         self.disk.push(task, Done::Flushed(callback, permit));
@@ -287,9 +268,9 @@ impl RaftLogStorage<TypeConfig> for Log {
     async fn truncate_after(&mut self, last: Option<RaftLogId>) -> Result<(), io::Error> {
         let mut index = self.line.index();
         if let Some(from) = index.truncate(last.map(|id| raft::log_id(&id))) {
-            let line = Arc::clone(&self.line);
+            let task = self.change(Change::Truncated { from });
             // Whatever replaces these entries is behind this in the queue.
-            self.disk.push(Task::Truncate { line, from }, Done::Nobody);
+            self.disk.push(task, Done::Nobody);
         }
         drop(index);
         Ok(())
@@ -299,11 +280,7 @@ impl RaftLogStorage<TypeConfig> for Log {
         let mut index = self.line.index();
         let purged = raft::log_id(&upto);
         index.purge(purged);
-        let task = Task::Purge {
-            line: Arc::clone(&self.line),
-            purged,
-            kept: index.kept(),
-        };
+        let task = self.change(Change::Purged(purged));
         self.disk.push(task, Done::Nobody);
         drop(index);
         Ok(())

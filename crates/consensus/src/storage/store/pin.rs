@@ -35,25 +35,7 @@ impl Kept {
     }
 
     pub(super) fn contains(&self, index: u64) -> bool {
-        self.overlaps((index, index))
-    }
-
-    /// Whether one of the entries from the first to the last of these is kept.
-    pub(super) fn overlaps(&self, (from, to): (u64, u64)) -> bool {
-        self.0
-            .iter()
-            .any(|(first, last)| *first <= to && from <= *last)
+        let mut stretches = self.0.iter();
+        stretches.any(|(first, last)| (*first..=*last).contains(&index))
     }
 }
-
-/// The key of a pin among the line's facts.
-pub(super) fn key(boundary: LogId) -> Vec<u8> {
-    let mut key = PREFIX.to_vec();
-    key.extend_from_slice(&boundary.term.to_be_bytes());
-    key.extend_from_slice(&boundary.node.to_be_bytes());
-    key.extend_from_slice(&boundary.index.to_be_bytes());
-    key
-}
-
-/// What the keys of pins begin with.
-pub(super) const PREFIX: &[u8] = b"pin/";

@@ -8,13 +8,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use domain::LogId;
 use openraft::storage::IOFlushed;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::line::LineStore;
-use super::pin::Kept;
-use super::record::Encoded;
+use super::wal::{Change, Item};
 use crate::storage::raft::{TypeConfig, Vote};
 
 /// Most bytes of entries that one sync covers.
@@ -24,61 +22,38 @@ const BATCH_WORKS_MAX: usize = 4096;
 /// How long the disk is left alone before what is only noted as committed goes there by itself.
 const IDLE: Duration = Duration::from_millis(100);
 
-/// What is asked of the disk.
+/// A request to the writer.
 pub(super) enum Task {
-    /// Store entries.
-    Append {
+    /// Writes the items, and the line's commit mark if that has moved.
+    Write {
         line: Arc<LineStore>,
-        entries: Vec<Encoded>,
+        items: Vec<Item>,
+        /// The ticket of the entries among the items; 0 without any.
         ticket: u64,
     },
-    /// Store or remove one of the line's facts.
-    Fact {
-        line: Arc<LineStore>,
-        key: Vec<u8>,
-        value: Option<Vec<u8>>,
-    },
-    /// Remove entries from this index on.
-    Truncate { line: Arc<LineStore>, from: u64 },
-    /// Note what is purged, and remove the entries up to there but those kept for a pin.
-    Purge {
-        line: Arc<LineStore>,
-        purged: LogId,
-        kept: Kept,
-    },
-    /// Remove everything of a line.
+    /// Adds an empty line.
+    Create { line: Arc<LineStore> },
+    /// Removes everything of a line.
     Forget { name: String },
-    /// Store what is noted as committed and still waits for an entry to go with.
-    Commit { line: Arc<LineStore> },
-    /// Nothing: only wait for what was asked before.
+    /// Only waits for the earlier tasks.
     Barrier,
 }
 
 impl Task {
-    /// The size of its entries.
-    pub(super) fn bytes(&self) -> usize {
-        match self {
-            Self::Append { entries, .. } => entries.iter().map(|(_, bytes)| bytes.len()).sum(),
-            Self::Fact { .. }
-            | Self::Truncate { .. }
-            | Self::Purge { .. }
-            | Self::Forget { .. }
-            | Self::Commit { .. }
-            | Self::Barrier => 0,
+    /// Writes a change, or with none only the commit mark.
+    pub(super) fn change(line: &Arc<LineStore>, change: Option<Change>) -> Self {
+        Self::Write {
+            line: Arc::clone(line),
+            items: change.map(Item::Change).into_iter().collect(),
+            ticket: 0,
         }
     }
 
-    /// Whether there is something to be synced after it.
-    pub(super) fn changes(&self) -> bool {
+    /// The size of its entries.
+    fn bytes(&self) -> usize {
         match self {
-            Self::Append { .. }
-            | Self::Fact { .. }
-            | Self::Truncate { .. }
-            | Self::Purge { .. }
-            | Self::Forget { .. } => true,
-            // It may have gone with an entry since.
-            Self::Commit { line } => line.committed_waits(),
-            Self::Barrier => false,
+            Self::Write { items, .. } => items.iter().map(Item::bytes).sum(),
+            Self::Create { .. } | Self::Forget { .. } | Self::Barrier => 0,
         }
     }
 }
@@ -239,7 +214,7 @@ impl Waiting {
     fn commits(&mut self) -> Vec<Work> {
         let lines = std::mem::take(&mut self.later).into_iter();
         let works = lines.map(|line| Work {
-            task: Task::Commit { line },
+            task: Task::change(&line, None),
             done: Done::Nobody,
         });
         works.collect()

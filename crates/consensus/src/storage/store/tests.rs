@@ -6,10 +6,9 @@
     reason = "a test may fail loudly"
 )]
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use domain::LogId;
@@ -20,10 +19,6 @@ use openraft::type_config::TypeConfigExt;
 use openraft::{RaftLogReader, StorageError};
 use tempfile::TempDir;
 
-use super::line::LineStore;
-use super::pin::Kept;
-use super::rows::Rows;
-use super::writer::Leftover;
 use super::{Disk, Error, Log, Pin, record};
 use crate::replication::machine::Machine;
 use crate::storage::audit::Trails;
@@ -36,26 +31,30 @@ pub(super) fn open(data: &Path) -> Log {
     Disk::open(data).unwrap().log(&sample::main_line()).unwrap()
 }
 
-/// The rows of a store that was closed a moment ago.
-pub(super) fn rows(data: &Path) -> sled::Db {
-    let folder = layout::store(data);
-    super::wait_until_free(data, &folder.join("db")).unwrap();
-    sled::open(folder).unwrap()
+/// Flips a bit in a file.
+pub(super) fn flip(path: &Path, offset: usize) {
+    let mut bytes = std::fs::read(path).unwrap();
+    bytes[offset] ^= 0x40;
+    std::fs::write(path, bytes).unwrap();
+}
+
+/// Every file and folder below this one, with the files' contents.
+pub(super) fn snapshot_of(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for entry in std::fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            found.extend(snapshot_of(&path));
+        }
+        found.insert(path.clone(), std::fs::read(path).unwrap_or_default());
+    }
+    found
 }
 
 pub(super) async fn append(log: &mut Log, entries: Vec<Entry>) -> io::Result<()> {
     let (sender, receiver) = TypeConfig::oneshot();
     log.append(entries, IOFlushed::signal(sender)).await?;
     receiver.await.unwrap()
-}
-
-/// Each is written before the next one is there, so that it has a row of its own.
-async fn append_one_by_one(log: &mut Log, entries: Vec<Entry>) {
-    for entry in entries {
-        append(log, vec![entry]).await.unwrap();
-        // Any write but an append moves the journal into sled.
-        log.release(sample::at(u64::MAX)).await.unwrap();
-    }
 }
 
 struct Builder;
@@ -85,13 +84,6 @@ fn a_log_entry_has_golden_bytes() {
         encoded,
         b"\x82\xa2id\x83\xa4term\x01\xa4node\x01\xa5index\x07\xa4body\xa5Blank"
     );
-    let rows = record::rows("main.e1", &[(7, encoded.clone())]).unwrap();
-    let (key, value) = &rows[0];
-    assert_eq!(key, &[0, 0, 0, 0, 0, 0, 0, 7, 0, 0]);
-    assert_eq!(value[0], 1);
-    assert_eq!(value[1..5], [18, 207, 211, 136]);
-    assert_eq!(value[5..7], [1, 0]);
-    assert_eq!(value[7..], encoded);
 
     for entry in [sample::found(1), sample::members(2)] {
         let encoded = record::encode_entry(&entry).unwrap();
@@ -105,35 +97,8 @@ fn a_log_entry_has_golden_bytes() {
     );
 }
 
-#[test]
-fn small_entries_that_are_written_together_share_a_row() {
-    let encode = |index: u64| {
-        let entry = sample::enter(index, if index == 9 { 5_000 } else { 1_000 });
-        (index, record::encode_entry(&entry).unwrap())
-    };
-    let entries: Vec<_> = (3..13).map(encode).collect();
-    let rows = record::rows("main.e1", &entries).unwrap();
-    let spans = rows.iter().map(|(key, value)| {
-        assert!(value.len() <= record::PART_BYTES + 10);
-        record::span(key, value).unwrap()
-    });
-    let spans: Vec<_> = spans.collect();
-    assert_eq!(spans, [(3, 5), (6, 8), (9, 9), (9, 9), (10, 12)]);
-
-    let (key, value) = &rows[1];
-    assert_eq!(value[5..7], [3, 0x80]);
-    assert_eq!(
-        usize::from(value[7]) + (usize::from(value[8]) << 8),
-        entries[3].1.len()
-    );
-    let (_, shorter) = record::shortened("main.e1", key, value, 8).unwrap();
-    assert_eq!(record::span(key, &shorter), Some((6, 7)));
-    assert!(value.starts_with(&[1]) && shorter.len() < value.len());
-}
-
-/// Of a row that others are still needed of, none comes back that was purged or cut off.
 #[tokio::test]
-async fn a_log_may_be_cut_in_the_middle_of_a_row() {
+async fn purged_and_truncated_parts_of_a_record_do_not_return() {
     let folder = tempfile::tempdir().unwrap();
     let history = sample::history(20);
     {
@@ -156,36 +121,7 @@ async fn a_log_may_be_cut_in_the_middle_of_a_row() {
     log.purge(raft_log_id(sample::at(8))).await.unwrap();
     log.barrier().await.unwrap();
     drop(log);
-    // What the purge had not come to goes with the next start.
-    drop(open(folder.path()));
-    let db = rows(folder.path());
-    assert!(db.open_tree("log/main.e1").unwrap().is_empty());
-}
-
-/// A log of which half an entry is left could not be opened.
-#[tokio::test]
-async fn a_purge_removes_whole_entries_a_few_at_a_time() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = open(folder.path());
-    let large = (0..6).map(|index| sample::enter(index, 400_000));
-    append(&mut log, large.collect()).await.unwrap();
-    drop(log);
-
-    let rows = Rows::from(rows(folder.path()));
-    let line = LineStore::open(&rows, folder.path(), &sample::main_line()).unwrap();
-    let line = Arc::new(line);
-    let mut leftover = Leftover::of(Arc::clone(&line), sample::at(4), Kept::default());
-    let mut steps = 0;
-    while leftover.step().unwrap() {
-        let (first, _) = line.log.iter().next().unwrap().unwrap();
-        let (index, part) = record::index_of(&first).unwrap();
-        assert_eq!(part, 0, "of entry {index} only a part is left");
-        steps += 1;
-    }
-    assert_eq!(steps, 1, "2 MB in steps of 1 MiB");
-    let left = line.log.iter().map(|row| row.unwrap().0);
-    let left: BTreeSet<u64> = left.map(|key| record::index_of(&key).unwrap().0).collect();
-    assert_eq!(left, BTreeSet::from([5]));
+    assert_eq!(open(folder.path()).entries(0, 20).unwrap(), []);
 }
 
 #[tokio::test]
@@ -216,7 +152,7 @@ async fn what_was_acknowledged_is_there_after_a_restart() {
     let entries = log.try_get_log_entries(..).await.unwrap();
     assert_eq!(entries, sample::history(18)[5..]);
     assert!(!log.is_pristine());
-    assert_eq!(log.disk().lines().unwrap(), [sample::main_line()]);
+    assert_eq!(log.disk().lines(), [sample::main_line()]);
 }
 
 #[tokio::test]
@@ -268,9 +204,9 @@ async fn a_commit_whose_entry_is_gone_is_not_believed() {
 }
 
 #[tokio::test]
-async fn entries_of_many_parts_come_back_whole_and_leave_sleds_file_alone() {
+async fn entries_are_read_from_disk_and_memory_together() {
     let folder = tempfile::tempdir().unwrap();
-    let sizes = [record::PART_BYTES - 300, record::PART_BYTES, 300_000];
+    let sizes = [100, 4_000, 300_000];
     let entry = |index: u64| {
         let size = usize::try_from(index).unwrap() % sizes.len();
         sample::enter(index, sizes[size])
@@ -285,15 +221,11 @@ async fn entries_of_many_parts_come_back_whole_and_leave_sleds_file_alone() {
         assert_eq!(log.try_get_log_entries(..).await.unwrap(), entries);
         let some = log.limited_get_log_entries(3, 300).await.unwrap();
         assert!(!some.is_empty() && some.len() < 20, "{}", some.len());
-        // Shorter ones in their place leave no part behind.
         log.truncate_after(Some(raft_log_id(sample::at(100))))
             .await
             .unwrap();
         append(&mut log, vec![sample::blank(101)]).await.unwrap();
     }
-    // What sled puts into files of its own is not covered by the sync of its main file.
-    let blobs = layout::store(folder.path()).join("blobs");
-    assert_eq!(std::fs::read_dir(blobs).unwrap().count(), 0);
     let mut log = open(folder.path());
     let mut expected = entries[..=100].to_vec();
     expected.push(sample::blank(101));
@@ -310,114 +242,6 @@ async fn a_range_whose_beginning_was_purged_reads_as_nothing() {
     let some = log.limited_get_log_entries(5, 8).await.unwrap();
     let some: Vec<u64> = some.iter().map(|entry| entry.log_id.index).collect();
     assert_eq!(some, [5, 6, 7]);
-}
-
-#[tokio::test]
-async fn a_damaged_entry_stops_the_open_and_is_named() {
-    let folder = tempfile::tempdir().unwrap();
-    {
-        let mut log = open(folder.path());
-        append_one_by_one(&mut log, sample::history(10)).await;
-    }
-    {
-        let db = rows(folder.path());
-        let tree = db.open_tree("log/main.e1").unwrap();
-        let key = record::key(6, 0);
-        let mut value = tree.get(key).unwrap().unwrap().to_vec();
-        let middle = value.len() / 2;
-        value[middle] ^= 1;
-        tree.insert(key, value).unwrap();
-        db.flush().unwrap();
-    }
-    let disk = Disk::open(folder.path()).unwrap();
-    let error = disk.log(&sample::main_line()).unwrap_err();
-    let Error::Damaged {
-        line, index, file, ..
-    } = &error
-    else {
-        panic!("{error}");
-    };
-    assert_eq!((line.as_str(), *index), ("main.e1", Some(6)));
-    assert_eq!(file, &layout::store(folder.path()).join("db"));
-}
-
-#[tokio::test]
-async fn what_a_later_program_wrote_stops_the_open_and_is_no_damage() {
-    let (line, key) = ("main.e1", record::key(6, 0));
-    let context = record::context("log", line, &key);
-    let entry = record::encode_entry(&sample::enter(6, 20)).unwrap();
-    let row = |entry: &[u8]| {
-        let entries = [(6, entry.to_vec())];
-        record::rows(line, &entries).unwrap().remove(0).1
-    };
-    let whole = row(&entry);
-    let payload = frame::open(&context, &whole).unwrap();
-    let later_frame = frame::seal_as(frame::VERSION + 1, &context, payload);
-    let unknown_command = row(&sample::with_unknown(&entry, "SetParticipant"));
-    let unknown_fact = record::seal_fact(line, b"mood", &"good");
-    let another_vote = record::seal_fact(line, b"vote", &"everybody's");
-    for (tree, key, value) in [
-        ("log/main.e1", key.as_slice(), later_frame),
-        ("log/main.e1", key.as_slice(), unknown_command),
-        ("meta/main.e1", b"mood".as_slice(), unknown_fact),
-        ("meta/main.e1", b"vote".as_slice(), another_vote),
-    ] {
-        let folder = tempfile::tempdir().unwrap();
-        {
-            let mut log = open(folder.path());
-            append_one_by_one(&mut log, sample::history(10)).await;
-        }
-        {
-            let db = rows(folder.path());
-            db.open_tree(tree).unwrap().insert(key, value).unwrap();
-            db.flush().unwrap();
-        }
-        let disk = Disk::open(folder.path()).unwrap();
-        let error = disk.log(&sample::main_line()).unwrap_err();
-        assert!(matches!(error, Error::Later { .. }), "{error}");
-        assert!(sample::names_the_later_program(&error.to_string()));
-    }
-}
-
-#[tokio::test]
-async fn a_missing_entry_stops_the_open_and_is_named() {
-    let folder = tempfile::tempdir().unwrap();
-    {
-        let mut log = open(folder.path());
-        append_one_by_one(&mut log, sample::history(10)).await;
-    }
-    {
-        let db = rows(folder.path());
-        let tree = db.open_tree("log/main.e1").unwrap();
-        tree.remove(record::key(6, 0)).unwrap();
-        db.flush().unwrap();
-    }
-    let disk = Disk::open(folder.path()).unwrap();
-    let error = disk.log(&sample::main_line()).unwrap_err();
-    assert!(
-        matches!(error, Error::Damaged { index: Some(6), .. }),
-        "{error}"
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_end_that_sled_takes_for_a_crash_stops_the_open() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = open(folder.path());
-    append(&mut log, sample::history(3)).await.unwrap();
-    log.save_vote(&Vote::new(7, 1)).await.unwrap();
-    drop(log);
-    let file = layout::store(folder.path()).join("db");
-    let mut bytes = std::fs::read(&file).unwrap();
-    let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
-    bytes[end - 24] ^= 1;
-    std::fs::write(&file, bytes).unwrap();
-    // Twice: what sled dropped at the first open is not forgotten at the second.
-    for _ in 0..2 {
-        let error = Disk::open(folder.path()).unwrap_err();
-        assert!(matches!(error, Error::Lost { .. }), "{error}");
-        assert!(error.to_string().contains("damaged"), "{error}");
-    }
 }
 
 /// The witness is never synced: a power cut before its bytes arrived leaves it short, or zeros.
@@ -445,19 +269,6 @@ async fn a_witness_that_never_reached_the_disk_stops_no_open() {
 }
 
 #[test]
-fn a_damaged_file_of_sleds_own_stops_the_open_and_the_folder_is_named() {
-    let data = tempfile::tempdir().unwrap();
-    drop(Disk::open(data.path()).unwrap());
-    let folder = layout::store(data.path());
-    let settings = folder.join("conf");
-    let mut bytes = std::fs::read(&settings).unwrap();
-    bytes[12] ^= 0x80;
-    std::fs::write(&settings, bytes).unwrap();
-    let error = Disk::open(data.path()).unwrap_err().to_string();
-    assert!(error.contains(&folder.display().to_string()), "{error}");
-}
-
-#[test]
 fn a_folder_in_use_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::open(folder.path()).unwrap();
@@ -468,34 +279,16 @@ fn a_folder_in_use_is_refused() {
     Disk::open(folder.path()).unwrap();
 }
 
-#[test]
-fn a_store_whose_last_threads_still_hold_it_opens_when_they_let_go() {
-    let folder = tempfile::tempdir().unwrap();
-    drop(Disk::open(folder.path()).unwrap());
-    let held = std::fs::File::open(layout::store(folder.path()).join("db")).unwrap();
-    held.lock().unwrap();
-    let (sender, opened) = std::sync::mpsc::channel();
-    let data = folder.path().to_owned();
-    let opener = std::thread::spawn(move || sender.send(Disk::open(&data).map(drop)).unwrap());
-    opened
-        .recv_timeout(std::time::Duration::from_millis(100))
-        .unwrap_err();
-    held.unlock().unwrap();
-    opened.recv().unwrap().unwrap();
-    opener.join().unwrap();
-}
-
 #[tokio::test]
-async fn after_a_failed_sync_nothing_is_acknowledged() {
+async fn nothing_is_acknowledged_after_a_failed_write() {
     let folder = tempfile::tempdir().unwrap();
-    // A device cannot be synced.
-    let file = Path::new("/dev/null");
-    std::fs::create_dir(layout::store(folder.path())).unwrap();
-    let db = sled::open(layout::store(folder.path())).unwrap();
-    let lock = super::take_lock(folder.path()).unwrap();
-    let disk = Disk::start(folder.path(), db.into(), file, lock).unwrap();
+    let disk = Disk::open(folder.path()).unwrap();
+    // The line's folder cannot be created while this file exists.
+    let obstacle = layout::wal(folder.path()).join("main.e1");
+    std::fs::write(&obstacle, b"").unwrap();
     let mut log = disk.log(&sample::main_line()).unwrap();
     append(&mut log, sample::history(3)).await.unwrap_err();
+    std::fs::remove_file(obstacle).unwrap();
     log.save_vote(&Vote::new(1, 1)).await.unwrap_err();
     assert_eq!(log.read_vote().await.unwrap(), None);
     log.barrier().await.unwrap_err();
@@ -573,6 +366,6 @@ async fn a_forgotten_line_leaves_nothing_but_can_be_forgotten_again() {
     }
     disk.forget(&line).await.unwrap();
     disk.forget(&line).await.unwrap();
-    assert_eq!(disk.lines().unwrap(), []);
+    assert_eq!(disk.lines(), []);
     assert!(disk.log(&line).unwrap().is_pristine());
 }

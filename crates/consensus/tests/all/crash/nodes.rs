@@ -15,7 +15,7 @@ use domain::topology::protection::Mode;
 
 /// What a wipe removes, in its order; before it the audit is put aside, after it the marker goes.
 const REMOVED: [&str; 6] = [
-    "store",
+    "wal",
     "snapshots",
     "genesis",
     "acknowledged",
@@ -200,7 +200,7 @@ async fn a_node_that_is_lost_before_it_knows_who_it_is_asks_again() {
     let came = tokio::time::timeout(Duration::from_secs(2), cluster.start(5)).await;
     assert!(came.is_err(), "nobody told it who it is");
     let data = cluster.data(5);
-    assert!(!data.join("store").exists() && !data.join("wiping").exists());
+    assert!(!data.join("wal").exists() && !data.join("wiping").exists());
     assert!(data.join("audit.5/main.e1").is_dir());
     for id in others {
         cluster.clear(id);

@@ -167,7 +167,7 @@ async fn drop_begun(drill: &Drill, node: u64, snapshots: bool) {
     })
     .await;
     let disk = disk.unwrap();
-    let lines = disk.lines().unwrap();
+    let lines = disk.lines();
     let branch = lines.iter().find(|line| line.line != LineId::Main);
     let branch = branch.expect("it is there still").clone();
     let folder = consensus::storage::layout::snapshots(data, &branch);
@@ -206,7 +206,7 @@ async fn voters_lost_in_the_middle_of_dropping_the_branch_drop_what_is_left() {
         let mut lines = None;
         until("the folder is free", async || {
             let disk = Disk::open(drill.cluster.data(node));
-            lines = disk.ok().map(|disk| disk.lines().unwrap());
+            lines = disk.ok().map(|disk| disk.lines());
             lines.is_some()
         })
         .await;

@@ -10,7 +10,7 @@ use domain::{Digest, LineId, LineRef, NodeId, SessionId, State};
 use super::{evidence, main_line, step};
 use crate::cluster::session::branches::is_of;
 use crate::cluster::session::unplanned;
-use crate::cluster::{Error, Node, blocking};
+use crate::cluster::{Error, Node};
 use crate::replication::{Line, line, wire};
 use crate::storage::FIRST_EPOCH;
 
@@ -39,7 +39,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         Some(branch) => branch,
         None if !begins => return Ok(()),
         // One that was given up goes on where it had begun; it does not begin now.
-        None if plan.phase == Phase::Abandoned && !was_started(node, plan).await? => return Ok(()),
+        None if plan.phase == Phase::Abandoned && !was_started(node, plan) => return Ok(()),
         None => match start(node, plan).await? {
             Some(branch) => branch,
             None => return Ok(()),
@@ -89,19 +89,17 @@ fn is_another(node: &Node, branch: &Line, plan: &Plan) -> bool {
     }
 }
 
-async fn was_started(node: &Node, plan: &Plan) -> Result<bool, Error> {
-    Ok(logged(node).await?.contains_key(&plan.session.id))
+fn was_started(node: &Node, plan: &Plan) -> bool {
+    logged(node).contains_key(&plan.session.id)
 }
 
 /// The branches that have a log here, whether they run or not: session, and digest of the genesis.
-async fn logged(node: &Node) -> Result<BTreeMap<SessionId, Digest>, Error> {
-    let disk = node.disk.clone();
-    let lines = blocking(move || Ok(disk.lines()?)).await?;
+fn logged(node: &Node) -> BTreeMap<SessionId, Digest> {
     let branch = |line: LineRef| match line.line {
         LineId::Main => None,
         LineId::Branch { session, genesis } => Some((session, genesis)),
     };
-    Ok(lines.into_iter().filter_map(branch).collect())
+    node.disk.lines().into_iter().filter_map(branch).collect()
 }
 
 /// Whether the main line has sealed the session's branch, or given it up.
@@ -122,7 +120,7 @@ pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
     let attended = attended(node, state).map(|plan| plan.session.id);
     let mut unmailed = BTreeSet::new();
     let mut failed = None;
-    for session in kept(node).await? {
+    for session in kept(node) {
         if !has_ended(state, &session) || attended.as_ref() == Some(&session) {
             continue;
         }
@@ -168,7 +166,7 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
         plan.is_none_or(|plan| plan.boundary.is_none())
             && !node.order_store().may_be_ordered(session)
     };
-    let mut sessions = kept(node).await?;
+    let mut sessions = kept(node);
     sessions.retain(is_left_behind);
     if sessions.is_empty() {
         return Ok(());
@@ -186,10 +184,10 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
 
 /// The sessions of whose branches something is here, the one that runs first: it may have nothing
 /// to mail, and is not to make room for another before that is seen.
-async fn kept(node: &Node) -> Result<Vec<SessionId>, Error> {
+fn kept(node: &Node) -> Vec<SessionId> {
     let mut here: BTreeSet<SessionId> = node.branches().verified().into_keys().collect();
     // One that runs has a log, and one whose genesis went with a power cut may have.
-    here.extend(logged(node).await?.into_keys());
+    here.extend(logged(node).into_keys());
     here.extend(
         node.order_store()
             .orders()
@@ -203,7 +201,7 @@ async fn kept(node: &Node) -> Result<Vec<SessionId>, Error> {
             .as_ref()
             .is_some_and(|branch| is_of(&branch.reference(), session))
     });
-    Ok(here)
+    here
 }
 
 fn unsafe_yet(error: line::Error) -> Error {
@@ -238,7 +236,7 @@ async fn mail_has_left(node: &Node, plan: &Plan) -> Result<bool, Error> {
     {
         return Ok(true);
     }
-    Ok(running.is_none() && !was_started(node, plan).await?)
+    Ok(running.is_none() && !was_started(node, plan))
 }
 
 /// Has one of the branches run that have mail left, the first by name, which is the same at every
@@ -291,7 +289,7 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
     let is_of_main = boundary.epoch == main.reference().epoch;
     let own = is_of_main.then(|| main.digests_at(boundary.at)).flatten();
     // Where nobody has confirmed it, the name of its log says what this node once verified.
-    let begun = logged(node).await?.remove(session);
+    let begun = logged(node).remove(session);
     let expected = boundary
         .digest
         .or(own.map(|digests| digests.full))

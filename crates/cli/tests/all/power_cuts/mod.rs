@@ -1,0 +1,312 @@
+//! Power cuts that are aimed at the file operations of one phase, while clients write. Random cuts
+//! almost never hit these moments. The node must start again with all acknowledged writes (I11).
+//!
+//! They need root and loop devices, so `scripts/power aim` runs them.
+
+#![allow(clippy::print_stdout, reason = "it reports where each cut fell")]
+
+mod rig;
+mod switch;
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use proto::operator::v1::PlanStage;
+use tests::Recorder;
+use tests::cast::LAU;
+use tests::cluster::{EAST, S2, WEST};
+use tests::record::{Answer, Kept, Record};
+
+use self::rig::{Rig, binary, rounds, writers};
+use self::switch::Aim;
+use crate::cluster::{said, until, until_said};
+use crate::exit::{ALREADY, LOSS};
+use crate::outside::Outside;
+
+const fn aim(operations: &'static [&'static str], count: u64) -> Aim {
+    Aim {
+        after: None,
+        operations,
+        count,
+    }
+}
+
+/// Writes until so many requests are acknowledged, and saves the node's folder as a kill leaves it.
+fn saved_after_writes(rig: &mut Rig, count: usize) -> Record {
+    let outside = rig.outside();
+    let clients = writers(&outside, 0);
+    for _ in 0..count / 100 {
+        let more = clients.acknowledged("writes", 100, Answer::is_firm);
+        outside.runtime.block_on(more);
+        if clients.so_far().acknowledged().count() >= count {
+            break;
+        }
+    }
+    rig.save();
+    clients.so_far()
+}
+
+/// In each round, one node starts from its saved folder, and imports or writes until the cut.
+fn cut_one_node(rig: &mut Rig, saved: &Record, phase: &str, aim: Aim, import: Option<u32>) {
+    for round in rounds() {
+        rig.restore();
+        rig.power_on();
+        let cut = rig.arm(aim, round);
+        let outside = rig.outside();
+        // Slow enough for the snapshot's threshold under light load.
+        let clients = writers(&outside, 10);
+        let import = import.map(|count| rig.begin_import(count));
+        rig.reboot(phase, round, cut);
+        let record = clients.so_far();
+        drop((import, clients, outside));
+        rig.power_on();
+        rig.assert_whole(&[saved, &record]);
+        rig.kill();
+    }
+}
+
+/// Imports 40,000 accounts, and writes until shortly before the first snapshot.
+fn cut_at_first_snapshot(phase: &str, aim: Aim) {
+    let mut rig = Rig::start(&binary(), &[1]);
+    assert_eq!(rig.begin_import(40_000).end().0, 0);
+    let saved = saved_after_writes(&mut rig, 13_800);
+    cut_one_node(&mut rig, &saved, phase, aim, None);
+}
+
+fn cut_during_import(phase: &str, aim: Aim, accounts: u32) {
+    let mut rig = Rig::start(&binary(), &[1]);
+    let saved = saved_after_writes(&mut rig, 100);
+    cut_one_node(&mut rig, &saved, phase, aim, Some(accounts));
+}
+
+/// With release 0.2.0 in `TIDEMARK_BIN`, this aims at sled's clean-up, and fails.
+#[test]
+#[ignore = "needs loop devices: scripts/power aim"]
+fn aimed_purge_cut_loses_nothing_i11() {
+    let purge = Aim {
+        after: Some("rename snapshots/"),
+        operations: &["remove wal/", "write store/db"],
+        count: 4,
+    };
+    cut_at_first_snapshot("purge", purge);
+}
+
+#[test]
+#[ignore = "needs loop devices: scripts/power aim"]
+fn aimed_snapshot_cut_loses_nothing_i11() {
+    let snapshot = aim(&["create snapshots/", "rename snapshots/"], 2);
+    cut_at_first_snapshot("snapshot", snapshot);
+}
+
+#[test]
+#[ignore = "needs loop devices: scripts/power aim"]
+fn aimed_segment_change_cut_loses_nothing_i11() {
+    let change = aim(&["wal/main.e1/unfinished", "000000000002.wal"], 5);
+    cut_during_import("segment change", change, 12_000);
+}
+
+#[test]
+#[ignore = "needs loop devices: scripts/power aim"]
+fn aimed_checkpoint_cut_loses_nothing_i11() {
+    let checkpoint = aim(&["main.e1/checkpoints"], 2);
+    cut_during_import("audit checkpoint", checkpoint, 1_200);
+}
+
+/// The process restarts without a reboot, so the page cache still shows what the disk never got.
+#[test]
+#[ignore = "needs loop devices: scripts/power aim"]
+fn aimed_fsync_failure_then_restart_and_cut_loses_nothing_i11() {
+    let mut rig = Rig::start(&binary(), &[1]);
+    let saved = saved_after_writes(&mut rig, 100);
+    for round in rounds() {
+        rig.restore();
+        rig.power_on();
+        rig.disks("fail");
+        let import = rig.begin_import(2_000);
+        assert_ne!(rig.cluster.ends(1).0, 0);
+        drop(import);
+        rig.disks("heal");
+        rig.power_on();
+        let outside = rig.outside();
+        let clients = writers(&outside, 10);
+        let cut = rig.arm(aim(&["write wal/"], 20), round);
+        rig.reboot("restart after a failed fsync", round, cut);
+        let record = clients.so_far();
+        drop((clients, outside));
+        rig.power_on();
+        rig.assert_whole(&[&saved, &record]);
+        rig.kill();
+    }
+}
+
+#[test]
+#[ignore = "needs loop devices and release 0.2.0: scripts/power aim"]
+fn aimed_migration_cut_loses_nothing_i11() {
+    const STEPS: &[&str] = &[
+        "create migration",
+        "rename ",
+        "write migration/wal/",
+        "identity",
+        "remove migration",
+    ];
+    let previous = PathBuf::from(std::env::var_os("TIDEMARK_PREVIOUS_BIN").unwrap());
+    let mut rig = Rig::start(&previous, &[1]);
+    assert_eq!(rig.begin_import(2_000).end().0, 0);
+    let saved = saved_after_writes(&mut rig, 500);
+    let contents = |rig: &Rig| {
+        let mut find = Command::new("find");
+        let sums = [
+            "-type",
+            "f",
+            "-exec",
+            "sha256sum",
+            "{}",
+            "+",
+            "-o",
+            "-print",
+        ];
+        said(&find.arg("-H").arg(rig.data(1)).args(sums).output().unwrap())
+    };
+    for round in rounds() {
+        rig.restore();
+        rig.cluster.use_binary(&binary());
+        let cut = rig.arm(aim(STEPS, 30), round);
+        rig.spawn();
+        rig.reboot("migration", round, cut);
+        rig.power_on();
+        rig.assert_whole(&[&saved]);
+        rig.kill();
+
+        let before = contents(&rig);
+        rig.cluster.use_binary(&previous);
+        rig.spawn();
+        let (code, log) = rig.cluster.ends(1);
+        let is_refused = log.trim_end().contains("restart with that version");
+        assert!(code != 0 && is_refused, "{log}");
+        assert_eq!(contents(&rig), before);
+    }
+}
+
+fn has_stage(outside: &Outside, stage: PlanStage) -> bool {
+    let listed = outside.runtime.block_on(outside.cluster.sessions());
+    let mut sessions = listed.iter().filter_map(|entry| entry.session.as_ref());
+    sessions.any(|session| session.session == S2 && session.stage() == stage)
+}
+
+/// Runs a request that the cut may interrupt.
+fn attempt<T>(outside: &Outside, request: impl Future<Output = T>) {
+    let limited = async { tokio::time::timeout(Duration::from_secs(2), request).await };
+    drop(outside.runtime.block_on(limited));
+}
+
+fn branch_logs(rig: &Rig) -> usize {
+    let entries = std::fs::read_dir(rig.data(2).join("wal")).unwrap();
+    let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    names.filter(|name| name.starts_with("branch.")).count()
+}
+
+/// Both centres lose their power three times in each drill.
+#[test]
+#[ignore = "needs loop devices: scripts/power aim"]
+fn aimed_drill_cuts_at_genesis_branch_and_discard_keep_the_boundary_rule_i9_i11() {
+    let mut rig = Rig::start(&binary(), &[1, 2]);
+    let saved = saved_after_writes(&mut rig, 100);
+    for round in rounds() {
+        rig.restore();
+        rig.power_on();
+        let outside = rig.outside();
+        let (runtime, cluster) = (&outside.runtime, &outside.cluster);
+        runtime.block_on(cluster.at("2023-06-10 20:01"));
+        runtime.block_on(cluster.approved());
+        let cut = rig.arm(aim(&[" genesis", "wal/branch.", "wal/manifest"], 10), round);
+        attempt(&outside, tests::cluster::settled(|| cluster.open()));
+        rig.reboot("genesis", round, cut);
+        rig.spawn();
+        until("the branch is open", || {
+            attempt(&outside, cluster.open());
+            rig.cluster.ready() && has_stage(&outside, PlanStage::Open)
+        });
+
+        runtime.block_on(cluster.at("2023-06-10 22:00"));
+        let clients = runtime.block_on(async {
+            let mut clients = Recorder::start(cluster).await;
+            clients.changes_password(&LAU, cluster.front_at(WEST));
+            let changes = clients.acknowledged("a change", 1, Answer::is_password);
+            changes.await;
+            clients
+        });
+        let cut = rig.arm(aim(&["write wal/branch."], 7), round);
+        rig.reboot("branch", round, cut);
+        rig.power_on();
+        outside.has_kept(WEST, &runtime.block_on(clients.end()), |_| true);
+
+        assert_eq!(branch_logs(&rig), 1);
+        runtime.block_on(cluster.closed());
+        let cut = rig.arm(aim(&["wal/manifest", "remove "], 6), round);
+        let rollover = ["session", "rollover", S2, "--confirm", S2];
+        runtime.block_on(cluster.evidence());
+        let rollover = rig.cluster.begin(&rollover);
+        rig.reboot("discard", round, cut);
+        drop(rollover);
+        rig.power_on();
+        until("the branch's log is gone", || branch_logs(&rig) == 0);
+        runtime.block_on(async {
+            cluster.at("2023-06-12 08:01").await;
+            let mut clients = Recorder::start(cluster).await;
+            clients.logs_in(&LAU, cluster.front_at(EAST));
+            let login = clients.acknowledged("the old password works", 1, Answer::is_login);
+            login.await;
+            clients.end().await;
+        });
+        rig.assert_whole(&[&saved]);
+        rig.kill();
+    }
+}
+
+#[test]
+#[ignore = "needs loop devices: scripts/power aim"]
+fn aimed_promotion_cut_of_both_centres_loses_nothing_i9_i11_i12() {
+    const STEPS: &[&str] = &["standing", " genesis", "main.e2", "wal/manifest"];
+    let promote = |operator| {
+        let command = "centre promote --to west --confirm west --node 2 --reason test \
+                       --accept-loss unknown --as";
+        command
+            .split_whitespace()
+            .chain([operator])
+            .collect::<Vec<_>>()
+    };
+    let mut rig = Rig::start(&binary(), &[1, 2]);
+    saved_after_writes(&mut rig, 100);
+    for round in rounds() {
+        rig.restore();
+        rig.power_on();
+        rig.cluster.relies_on_the_other();
+        let outside = rig.outside();
+        let clients = outside.clients(&LAU);
+        rig.cluster.expect(&promote("alice"), 0, &["1 of 2"]);
+        let cut = rig.arm(aim(STEPS, 24), round);
+        let second = rig.cluster.begin(&promote("bob"));
+        rig.reboot("promotion", round, cut);
+        drop(second);
+        rig.spawn();
+        until_said("west is the primary", || {
+            let results = ["alice", "bob"].map(|name| rig.cluster.operator(&promote(name)));
+            if results.iter().any(|(_, text)| text.contains("other terms")) {
+                let release = ["centre", "release", "--centre", "west", "--reason", "retry"];
+                rig.cluster.operator(&release);
+            }
+            let is_done = results.iter().any(|(code, text)| {
+                [0, LOSS, ALREADY].contains(code) && text.contains("west is the primary")
+            });
+            is_done.then_some(()).ok_or_else(|| format!("{results:?}"))
+        });
+        outside.are_served(&clients, WEST);
+        let record = outside.runtime.block_on(clients.end());
+        assert_eq!(record.turns(EAST), 1, "I12");
+        outside.has_kept(WEST, &record, |one| one.kept() == Some(Kept::Protected));
+        rig.cluster
+            .expect(&["audit", "verify", "--node", "2"], 0, &[]);
+        rig.kill();
+    }
+}

@@ -1,0 +1,125 @@
+//! Cuts the power of disks when a node reaches a chosen file operation.
+//!
+//! inotify reports the operations, and a waiting process shuts ext4 down without a log flush.
+
+use std::collections::BTreeMap;
+use std::io::{Read as _, Write as _};
+use std::mem::MaybeUninit;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
+
+use crate::cluster::repository;
+
+/// How long the phase may take to begin.
+const PATIENCE: Duration = Duration::from_secs(120);
+/// A phase with fewer operations than expected is cut after this time.
+const PHASE_MAX: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_micros(50);
+
+/// The file operations of a phase. Each is text such as `remove wal/main.e1/000000000001.wal`.
+#[derive(Clone, Copy)]
+pub(super) struct Aim {
+    /// Nothing counts before an operation that starts with this.
+    pub(super) after: Option<&'static str>,
+    /// The operations that count contain one of these.
+    pub(super) operations: &'static [&'static str],
+    /// The rounds take turns among so many of them.
+    pub(super) count: u64,
+}
+
+/// The file operations below a folder.
+struct Watcher {
+    inotify: OwnedFd,
+    root: PathBuf,
+    folders: BTreeMap<i32, PathBuf>,
+}
+
+impl Watcher {
+    fn new(root: &Path) -> Self {
+        let mut watcher = Self {
+            inotify: inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).unwrap(),
+            root: root.to_owned(),
+            folders: BTreeMap::new(),
+        };
+        watcher.add(PathBuf::new());
+        watcher
+    }
+
+    fn add(&mut self, folder: PathBuf) {
+        let flags =
+            WatchFlags::CREATE | WatchFlags::MODIFY | WatchFlags::MOVED_TO | WatchFlags::DELETE;
+        let path = self.root.join(&folder);
+        // It may be a file, or gone already.
+        if let Ok(watch) = inotify::add_watch(&self.inotify, &path, flags | WatchFlags::ONLYDIR) {
+            for entry in std::fs::read_dir(path).into_iter().flatten().flatten() {
+                self.add(folder.join(entry.file_name()));
+            }
+            self.folders.insert(watch, folder);
+        }
+    }
+
+    /// The operations since the last call.
+    fn take(&mut self) -> Vec<String> {
+        let (mut operations, mut added) = (Vec::new(), Vec::new());
+        let mut buffer = [MaybeUninit::uninit(); 4096];
+        let mut reader = inotify::Reader::new(&self.inotify, &mut buffer);
+        while let Ok(event) = reader.next() {
+            let Some(name) = event.file_name() else {
+                continue;
+            };
+            let path = self.folders[&event.wd()].join(name.to_str().unwrap());
+            let verb = match event.events() - ReadFlags::ISDIR {
+                ReadFlags::CREATE => "create",
+                ReadFlags::MODIFY => "write",
+                ReadFlags::MOVED_TO => "rename",
+                _ => "remove",
+            };
+            operations.push(format!("{verb} {}", path.display()));
+            if event.events().contains(ReadFlags::ISDIR) {
+                added.push(path);
+            }
+        }
+        added.into_iter().for_each(|folder| self.add(folder));
+        operations
+    }
+}
+
+/// Arms the switch. The thread ends once all `disks` are off, and describes the cut.
+pub(super) fn arm(watched: &Path, disks: &[PathBuf], aim: Aim, round: u64) -> JoinHandle<String> {
+    let mut switch = Command::new(repository("scripts/power"));
+    let switch = switch.arg("armed").args(disks).stdin(Stdio::piped());
+    let mut switch = switch.stdout(Stdio::piped()).spawn().unwrap();
+    let stdout = switch.stdout.as_mut().unwrap();
+    stdout.read_exact(&mut [0]).unwrap();
+    let mut watcher = Watcher::new(watched);
+    let mut is_waiting = aim.after;
+    let mut counted = move || {
+        let mut operations = watcher.take();
+        operations.retain(|operation| {
+            is_waiting = is_waiting.filter(|start| !operation.starts_with(start));
+            is_waiting.is_none() && aim.operations.iter().any(|part| operation.contains(part))
+        });
+        operations
+    };
+    std::thread::spawn(move || {
+        let (mut seen, mut deadline) = (Vec::new(), Instant::now() + PATIENCE);
+        while seen.len() as u64 <= round % aim.count && Instant::now() < deadline {
+            std::thread::sleep(POLL);
+            seen.extend(counted());
+            if !seen.is_empty() {
+                deadline = deadline.min(Instant::now() + PHASE_MAX);
+            }
+        }
+        std::thread::sleep(Duration::from_micros(round / aim.count % 4 * 200));
+        switch.stdin.take().unwrap().write_all(b"\n").unwrap();
+        assert!(switch.wait().unwrap().success());
+        assert!(!seen.is_empty(), "none of {:?} occurred", aim.operations);
+        seen.extend(counted());
+        format!("after operation {}: {}", seen.len(), seen.last().unwrap())
+    })
+}
