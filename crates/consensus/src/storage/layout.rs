@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use domain::topology::centre::nodes::Tail;
 use domain::{LineId, LineRef, NodeId, SessionId};
 
-use crate::storage::files::{self, File};
+use crate::storage::files::{self, File, FileExt as _};
 
 /// The name of a line in paths.
 #[must_use]
@@ -210,6 +210,23 @@ pub fn checkpoints(trail: &Path) -> PathBuf {
 /// The file system's.
 pub fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
+}
+
+/// Makes the last `bytes` of a file durable that an earlier process wrote.
+///
+/// If that process's fsync failed, Linux has marked the pages clean. They can still be read, but an
+/// fsync would skip them. So they are written again first.
+///
+/// # Errors
+/// The file system's.
+pub fn resync_tail(path: &Path, bytes: u64) -> io::Result<()> {
+    let file = File::options().read(true).write(true).open(path)?;
+    let length = file.metadata()?.len();
+    let start = length.saturating_sub(bytes);
+    let mut tail = vec![0; usize::try_from(length - start).map_err(io::Error::other)?];
+    file.read_exact_at(&mut tail, start)?;
+    file.write_all_at(&tail, start)?;
+    file.sync_data()
 }
 
 /// Creates the folder and what leads to it, durably.

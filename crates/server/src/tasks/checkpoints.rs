@@ -117,6 +117,9 @@ impl CheckpointFile {
     fn open(folder: &Path) -> io::Result<Self> {
         let mut signed = None;
         let length = visit(folder, |checkpoint| signed = Some(checkpoint.seen.head))?;
+        if length > 0 {
+            layout::resync_tail(&layout::checkpoints(folder), READ_BYTES)?;
+        }
         Ok(Self {
             length,
             signed,

@@ -56,7 +56,7 @@ impl Trail {
         let bytes = (|| {
             // What comes before in the chain is durable before this file says that it ended there.
             if let Some((_, before)) = before {
-                File::open(&before.path)?.sync_data()?;
+                super::resync(&before.path)?;
             }
             let bytes = segment::encode(&self.0.line, rows)?;
             let unfinished = path.with_extension("unfinished");

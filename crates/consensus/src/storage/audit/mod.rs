@@ -371,9 +371,8 @@ impl Trail {
                 return Ok(Arc::clone(file));
             }
             let path = segment.path.clone();
-            let file = File::options()
-                .append(true)
-                .open(&path)
+            let file = resync(&path)
+                .and_then(|()| File::options().append(true).open(&path))
                 .and_then(|file| file.set_len(segment.bytes).map(|()| file))
                 .map_err(|source| Error::file(&path, source))?;
             let file = Arc::new(file);
@@ -385,7 +384,7 @@ impl Trail {
             // A closed segment is durable before another one follows it.
             match (&inner.open, last) {
                 (Some(file), _) => file.sync_data()?,
-                (None, Some(last)) => File::open(&last.path)?.sync_data()?,
+                (None, Some(last)) => resync(&last.path)?,
                 (None, None) => {}
             }
             let file = File::options()
@@ -437,7 +436,7 @@ impl Trail {
         // Not under the lock: entries are applied meanwhile.
         let synced = match file {
             Some(file) => file.sync_data(),
-            None => File::open(&path).and_then(|file| file.sync_data()),
+            None => resync(&path),
         };
         synced.map_err(|source| Error::file(&path, source))?;
         let mut inner = self.inner();
@@ -510,6 +509,11 @@ impl Trail {
     pub(crate) fn close_file(&self) {
         self.inner().open = None;
     }
+}
+
+/// Syncs a segment that this process has not opened for writing.
+fn resync(segment: &Path) -> io::Result<()> {
+    layout::resync_tail(segment, 2 * SEGMENT_BYTES_MAX)
 }
 
 impl Inner {
