@@ -67,10 +67,10 @@ fn cut_one_node(rig: &mut Rig, saved: &Record, phase: &str, aim: Aim, import: Op
 }
 
 /// Imports 40,000 accounts, and writes until shortly before the first snapshot.
-fn cut_at_first_snapshot(phase: &str, aim: Aim) {
+fn cut_at_first_snapshot(phase: &str, aim: impl FnOnce(&Rig) -> Aim) {
     let mut rig = Rig::start(&binary(), &[1]);
     assert_eq!(rig.begin_import(40_000).end().0, 0);
-    let saved = saved_after_writes(&mut rig, 13_800);
+    let (saved, aim) = (saved_after_writes(&mut rig, 13_800), aim(&rig));
     cut_one_node(&mut rig, &saved, phase, aim, None);
 }
 
@@ -84,19 +84,21 @@ fn cut_during_import(phase: &str, aim: Aim, accounts: u32) {
 #[test]
 #[ignore = "needs loop devices: scripts/power aim"]
 fn aimed_purge_cut_loses_nothing_i11() {
-    let purge = Aim {
-        after: Some("rename snapshots/"),
-        operations: &["remove wal/", "write store/db"],
-        count: 4,
-    };
-    cut_at_first_snapshot("purge", purge);
+    cut_at_first_snapshot("purge", |rig| {
+        let removals = match rig.data(1).join("store").exists() {
+            true => aim(&["write store/db"], 150),
+            false => aim(&["remove wal/"], 4),
+        };
+        let after = Some("rename snapshots/");
+        Aim { after, ..removals }
+    });
 }
 
 #[test]
 #[ignore = "needs loop devices: scripts/power aim"]
 fn aimed_snapshot_cut_loses_nothing_i11() {
     let snapshot = aim(&["create snapshots/", "rename snapshots/"], 2);
-    cut_at_first_snapshot("snapshot", snapshot);
+    cut_at_first_snapshot("snapshot", |_| snapshot);
 }
 
 #[test]

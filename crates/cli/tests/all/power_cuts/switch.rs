@@ -19,6 +19,8 @@ use crate::cluster::repository;
 const PATIENCE: Duration = Duration::from_secs(120);
 /// A phase with fewer operations than expected is cut after this time.
 const PHASE_MAX: Duration = Duration::from_millis(500);
+/// Spreads consecutive rounds over a long phase. No count is a multiple of it.
+const STRIDE: u64 = 11;
 const POLL: Duration = Duration::from_micros(50);
 
 /// The file operations of a phase. Each is text such as `remove wal/main.e1/000000000001.wal`.
@@ -108,7 +110,7 @@ pub(super) fn arm(watched: &Path, disks: &[PathBuf], aim: Aim, round: u64) -> Jo
     };
     std::thread::spawn(move || {
         let (mut seen, mut deadline) = (Vec::new(), Instant::now() + PATIENCE);
-        while seen.len() as u64 <= round % aim.count && Instant::now() < deadline {
+        while seen.len() as u64 <= round * STRIDE % aim.count && Instant::now() < deadline {
             std::thread::sleep(POLL);
             seen.extend(counted());
             if !seen.is_empty() {

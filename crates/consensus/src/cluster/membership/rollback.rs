@@ -123,15 +123,6 @@ impl RollbackGuard {
     }
 }
 
-/// The batch count that this node reports. A killed process can leave a batch that is readable but
-/// not synced, so nothing is reported before the first sync of this run.
-pub(crate) fn durable_batches(node: &Node) -> u64 {
-    match node.disk.syncs() {
-        0 => 0,
-        _ => node.disk.batches(),
-    }
-}
-
 /// The last entry that each member has acknowledged, if this node leads the line.
 pub(crate) fn acknowledged(line: &Line) -> Vec<peer::AcknowledgedEntry> {
     let members = line.group().replication().into_iter();

@@ -68,7 +68,7 @@ pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
         fenced: node.failover().is_fenced(),
         frozen: Some(node.failover().standing().releasable().is_some()),
         clock_step_held_ms: node.clock_step_held_ms(),
-        store_batches: rollback::durable_batches(node),
+        store_batches: node.disk.batches(),
         peer_progress: node.rollback().peer_progress(node.peers()),
     }
 }

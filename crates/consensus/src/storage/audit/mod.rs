@@ -148,6 +148,8 @@ struct Inner {
     open: Option<Arc<File>>,
     /// Rows before this one are durable, where there are rows.
     synced: u64,
+    /// The size at which the newest segment is closed. Tests lower it.
+    full_at: u64,
 }
 
 impl Trail {
@@ -196,6 +198,7 @@ impl Trail {
             unindexed: Backlog::new(closed, wake),
             damage: OnceLock::new(),
             inner: Mutex::new(Inner {
+                full_at: SEGMENT_BYTES_MAX,
                 // Written by an earlier process: perhaps not on the disk yet.
                 synced: segments.last_key_value().map_or(0, |(first, _)| *first),
                 segments,
@@ -356,16 +359,14 @@ impl Trail {
     /// Lets the next row begin a new segment, as if this one were full.
     #[cfg(test)]
     fn close_segment(&self) {
-        if let Some(mut segment) = self.inner().segments.last_entry() {
-            segment.get_mut().bytes = SEGMENT_BYTES_MAX;
-        }
+        self.inner().full_at = 0;
     }
 
     /// The file that takes the row: the newest segment, or a new one.
     fn open_segment(&self, inner: &mut Inner, row: &Row) -> Result<Arc<File>, Error> {
         let last = inner.segments.last_key_value().map(|(_, last)| last);
-        let fits = last
-            .filter(|last| last.head.sequence == row.sequence && last.bytes < SEGMENT_BYTES_MAX);
+        let fits =
+            last.filter(|last| last.head.sequence == row.sequence && last.bytes < inner.full_at);
         if let Some(segment) = fits {
             if let Some(file) = &inner.open {
                 return Ok(Arc::clone(file));
@@ -397,6 +398,7 @@ impl Trail {
         })();
         let file = created.map_err(|source| Error::file(&path, source))?;
         inner.synced = row.sequence;
+        inner.full_at = SEGMENT_BYTES_MAX;
         inner.open = Some(Arc::clone(&file));
         let head = Head {
             sequence: row.sequence,

@@ -78,7 +78,8 @@ impl Trail {
                     }
                 }
             }
-            at = segment.head.sequence;
+            // An earlier epoch's range can end inside a segment.
+            at = segment.head.sequence.min(end);
         }
         let next = Some(at);
         Ok(Candidates { rows, next })

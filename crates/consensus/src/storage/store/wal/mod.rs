@@ -20,7 +20,9 @@ use domain::LineRef;
 use domain::apply::planted::{self, Fault};
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::contents::{LineWal, Metadata};
+pub(super) use self::contents::LineWal;
+#[cfg(not(feature = "simulation"))]
+pub(super) use self::contents::Metadata;
 pub(super) use self::format::{Change, Item};
 pub(super) use self::recovery::RecoveredWal;
 
