@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 
 use client::rpc;
 use futures::future::join_all;
+use proto::admin::v1::participant_service_client::ParticipantServiceClient;
+use proto::admin::v1::{CreateParticipantRequest, Participant};
 use proto::token::v1::token_service_client::TokenServiceClient;
+use tests::Token;
 use tests::calls::send;
-use tests::cast::{CARD, CHAN, LEE, TAM, WONG};
+use tests::cast::WONG;
 use tests::cluster::EAST;
-use tests::{By, Person, Token};
 
 use crate::cluster::{Cluster, until};
 use crate::outside::Outside;
@@ -21,23 +23,32 @@ use crate::outside::Outside;
 const DELAY_MAX: Duration = Duration::from_millis(2_500);
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Logs in and checks a token until `stop`, always starting at one node of the primary. Returns the
-/// duration of each login and check.
+/// Writes and checks a token until `stop`, always starting at one node of the primary. Returns the
+/// duration of each call. It hashes no password: that has a low priority, and waits for a free core.
 async fn call_until(
     cluster: &tests::Cluster,
-    (first, person): (usize, &'static Person),
+    first: usize,
     token: &Token,
     stop: &AtomicBool,
 ) -> Vec<Duration> {
-    let mut front = cluster.front_at(EAST);
+    let mut operators = cluster.operators_at(EAST);
     let mut back = tidemark::drill::at(cluster.back(), &cluster.centre());
-    front.rotate_left(first);
+    operators.rotate_left(first);
     back.rotate_left(first);
     let (question, mut durations) = (token.question(token.scope(), false), Vec::new());
     while !stop.load(Ordering::SeqCst) {
+        let message = CreateParticipantRequest {
+            request_id: cluster.id(),
+            participant: Some(Participant {
+                name: format!("participants/R{first}X{:05}", durations.len()),
+                title: "A firm".to_owned(),
+                ..Participant::default()
+            }),
+            ..CreateParticipantRequest::default()
+        };
         let began = Instant::now();
-        let login = cluster.log_in_at(&front, person, person.card_option(), CARD, By::Card);
-        login.await.unwrap();
+        let create = rpc!(ParticipantServiceClient::create_participant);
+        send(&operators, &message, create).await.unwrap();
         durations.push(began.elapsed());
         let began = Instant::now();
         let checked = send(&back, &question, rpc!(TokenServiceClient::introspect_token)).await;
@@ -67,8 +78,7 @@ fn a_rolling_restart_under_load_fails_and_stalls_no_call() {
     let stop = AtomicBool::new(false);
     let (calls, stops) = std::thread::scope(|scope| {
         let load = scope.spawn(|| {
-            let clients = [&CHAN, &LEE, &TAM].into_iter().enumerate();
-            let clients = clients.map(|client| call_until(api, client, &token, &stop));
+            let clients = (0..3).map(|client| call_until(api, client, &token, &stop));
             runtime.block_on(join_all(clients)).concat()
         });
         let end_load = SetOnDrop(&stop);
@@ -89,7 +99,7 @@ fn a_rolling_restart_under_load_fails_and_stalls_no_call() {
     });
     let slowest = calls.iter().max().unwrap();
     println!(
-        "rolling restart: slowest of {} calls {slowest:.0?}; stops took {stops:.0?}",
+        "rolling restart: slowest of {} calls {slowest:.2?}; stops took {stops:.2?}",
         calls.len()
     );
     assert!(*slowest < DELAY_MAX, "{slowest:?}");

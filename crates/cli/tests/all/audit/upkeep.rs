@@ -12,14 +12,15 @@ use crate::cluster::{Cluster, repository, until};
 const CAUGHT_UP: &str = "finished verifying and indexing";
 const LIST_READS: [&str; 6] = ["audit", "list", "--line", "reads", "--output", "json"];
 
-/// A single node that has run once.
+/// A single node that has run once. Every test damages one of its trails.
 fn stopped_node() -> Cluster {
-    let timetable = repository("deploy/demo/timetable.toml");
+    let timetable = repository("deploy/local/day.toml");
     let found = || Cluster::found_as(&timetable, &["--single-centre", "--nodes", "1"]);
     let mut cluster = Cluster::start_of(&[1], found);
     cluster.expect(&["participant", "create", "C00081", "A firm"], 0, &[]);
     cluster.expect(&["audit", "list"], 0, &["ParticipantSet"]);
     cluster.kill(&[1]);
+    cluster.folder.expect_damaged_audit();
     cluster
 }
 
