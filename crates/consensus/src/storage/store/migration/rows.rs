@@ -43,14 +43,14 @@ pub(super) fn context(kind: &str, line: &str, key: &[u8]) -> Vec<u8> {
 }
 
 fn sled_error(folder: &Path, error: sled::Error) -> Error {
-    match error {
-        // A full disk is no damage.
-        sled::Error::Io(source) if source.raw_os_error().is_some() => Error::file(folder, source),
-        other => Error::OldStore {
-            folder: folder.to_owned(),
-            why: other.to_string(),
-        },
+    let why = error.to_string();
+    let source = std::io::Error::from(error);
+    // An error of the operating system, such as a full disk, is no damage.
+    if source.raw_os_error().is_some() {
+        return Error::file(folder, source);
     }
+    let folder = folder.to_owned();
+    Error::OldStore { folder, why }
 }
 
 impl OldStore {
