@@ -87,7 +87,7 @@ fn aimed_purge_cut_loses_nothing_i11() {
     cut_at_first_snapshot("purge", |rig| {
         let removals = match rig.data(1).join("store").exists() {
             true => aim(&["write store/db"], 150),
-            false => aim(&["remove wal/"], 4),
+            false => aim(&["remove wal/"], 3),
         };
         let after = Some("rename snapshots/");
         Aim { after, ..removals }

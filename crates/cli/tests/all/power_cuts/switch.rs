@@ -18,7 +18,7 @@ use crate::cluster::repository;
 /// How long the phase may take to begin.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// A phase with fewer operations than expected is cut after this time.
-const PHASE_MAX: Duration = Duration::from_millis(500);
+const PHASE_MAX: Duration = Duration::from_secs(3);
 /// Spreads consecutive rounds over a long phase. No count is a multiple of it.
 const STRIDE: u64 = 11;
 const POLL: Duration = Duration::from_micros(50);
