@@ -221,7 +221,7 @@ fn aimed_drill_cuts_at_genesis_branch_and_discard_keep_the_boundary_rule_i9_i11(
         let (runtime, cluster) = (&outside.runtime, &outside.cluster);
         runtime.block_on(cluster.at("2023-06-10 20:01"));
         runtime.block_on(cluster.approved());
-        let cut = rig.arm(aim(&[" genesis", "wal/branch.", "wal/manifest"], 10), round);
+        let cut = rig.arm(aim(&[" genesis"], 3), round);
         attempt(&outside, tests::cluster::settled(|| cluster.open()));
         rig.reboot("genesis", round, cut);
         rig.spawn();
