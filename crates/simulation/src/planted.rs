@@ -33,11 +33,7 @@ pub(crate) static ALL: [Planted; 21] = [
         Fault::EarlyAcknowledgement,
         &[ENGINE, LOGS, LOST, ORDER, TRAILS],
     ),
-    planted(
-        "skipped-sync",
-        Fault::SkipSync,
-        &["batches of records were acknowledged"],
-    ),
+    planted("skipped-sync", Fault::SkipSync, &["is damaged"]),
     planted(
         "vote-not-persisted",
         Fault::VoteNotPersisted,
