@@ -1,9 +1,6 @@
 //! Binds the card listener, and loads its TLS configuration.
 
-use std::net::SocketAddr;
-
 use rustls::ServerConfig;
-use tokio::net::TcpListener;
 
 use super::{Error, read};
 use crate::card_listener;
@@ -11,32 +8,30 @@ use crate::config::card_login::CardLoginConfig;
 use crate::config::input_file::InputFile;
 use crate::config::reloadable::Reloadable;
 use crate::edge::browser_card::CardUrls;
-use crate::transport::listener;
+use crate::transport::listener::{self, Port};
 
 /// A card listener that has its address and serves nobody yet.
 pub(super) struct BoundCardListener {
-    pub(super) socket: TcpListener,
-    pub(super) address: SocketAddr,
+    pub(super) port: Port,
     pub(super) urls: CardUrls,
     pub(super) tls: Reloadable<ServerConfig>,
 }
 
 impl BoundCardListener {
-    pub(super) async fn bind(config: &CardLoginConfig, tls: ServerConfig) -> Result<Self, Error> {
+    pub(super) fn bind(config: &CardLoginConfig, tls: ServerConfig) -> Result<Self, Error> {
         let failed = |source| listener::Error::BindCard {
             address: config.listen,
             source,
         };
-        let socket = TcpListener::bind(config.listen).await.map_err(failed)?;
-        let address = socket.local_addr().map_err(failed)?;
+        let port = Port::reserve(config.listen).map_err(failed)?;
+        let address = port.address();
         let default_url = || format!("https://{address}");
         let urls = CardUrls {
             listener: config.url.clone().unwrap_or_else(default_url),
             return_urls: config.return_urls.clone(),
         };
         Ok(Self {
-            socket,
-            address,
+            port,
             urls,
             tls: Reloadable::new(tls),
         })

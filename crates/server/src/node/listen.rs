@@ -32,12 +32,12 @@ pub(super) async fn bind(listen: &Listen) -> Result<AllBound, Error> {
 
 async fn bind_grpc(listener: Listener, address: &HostPort) -> Result<Bound, Error> {
     let address = resolve(&listener.to_string(), address).await?;
-    Ok(Bound::at(listener, address).await?)
+    Ok(Bound::at(listener, address)?)
 }
 
 async fn bind_page(key: &str, at: Option<&HostPort>) -> Result<Option<plain_http::Bound>, Error> {
     match at {
-        Some(at) => Ok(Some(plain_http::Bound::at(resolve(key, at).await?).await?)),
+        Some(at) => Ok(Some(plain_http::Bound::at(resolve(key, at).await?)?)),
         None => Ok(None),
     }
 }

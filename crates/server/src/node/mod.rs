@@ -135,11 +135,11 @@ impl Node {
         let fetcher = ListFetcher::from_config(&config.revocation_lists)?;
         let bound = listen::bind(&config.listen).await?;
         let card = match config.card_login.as_ref().zip(files.card_tls) {
-            Some((settings, tls)) => Some(BoundCardListener::bind(settings, tls).await?),
+            Some((settings, tls)) => Some(BoundCardListener::bind(settings, tls)?),
             None => None,
         };
         let addresses = Addresses {
-            card: card.as_ref().map(|card| card.address),
+            card: card.as_ref().map(|card| card.port.address()),
             front: bound.front.address(),
             back: bound.back.address(),
             operator: bound.operator.address(),
@@ -233,10 +233,6 @@ impl Node {
         if let Some(fetcher) = fetcher {
             tasks.spawn("revocation lists", fetcher.run(edge.clone()));
         }
-        if let Some(BoundCardListener { socket, tls, .. }) = card {
-            let serve = crate::card_listener::serve(socket, tls, edge.clone());
-            tasks.spawn("card listener", serve);
-        }
         let mut node = Self {
             tasks,
             certificates,
@@ -245,7 +241,7 @@ impl Node {
             serving,
             peer_listener: ListenerSet::default(),
         };
-        match node.serve(bound, founding, &config.pages, &shown) {
+        match node.serve(bound, card, founding, &config.pages, &shown) {
             Ok(()) => Ok(node),
             Err(error) => {
                 node.stop().await;
@@ -257,6 +253,7 @@ impl Node {
     fn serve(
         &mut self,
         bound: AllBound,
+        card: Option<BoundCardListener>,
         founding: Founding,
         web: &WebOrigins,
         shown: &CallerCertificates,
@@ -292,14 +289,18 @@ impl Node {
                 Listener::Peer => &self.peer_listener,
                 Listener::Front | Listener::Back | Listener::Operator => &self.serving,
             };
-            set.add(bound, credentials, gate, routes, web);
+            set.add(bound, credentials, gate, routes, web)?;
+        }
+        if let Some(BoundCardListener { port, tls, .. }) = card {
+            let serve = crate::card_listener::serve(port.listen()?, tls, self.edge.clone());
+            self.tasks.spawn("card listener", serve);
         }
         if let Some(bound) = health {
-            self.serving.add_page(bound, probes::page(&self.edge));
+            self.serving.add_page(bound, probes::page(&self.edge))?;
         }
         if let Some(bound) = bound.metrics {
             let page = metrics::page(&self.edge, &answers);
-            self.serving.add_page(bound, page);
+            self.serving.add_page(bound, page)?;
         }
         Ok(())
     }

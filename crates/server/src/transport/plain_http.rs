@@ -18,7 +18,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::transport::listener::{self, Acceptor, DescriptorBudget};
+use crate::transport::listener::{self, Acceptor, DescriptorBudget, Port};
 
 /// The content type of probes and errors.
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
@@ -31,27 +31,26 @@ const HEADERS_MAX: usize = 32;
 
 /// A listener that has its address and answers nobody yet.
 #[derive(Debug)]
-pub struct Bound {
-    socket: TcpListener,
-    address: SocketAddr,
-}
+pub struct Bound(Port);
 
 impl Bound {
     /// Takes an address; any free port for port 0.
     ///
     /// # Errors
     /// `BindHealth`.
-    pub async fn at(address: SocketAddr) -> Result<Self, listener::Error> {
+    pub fn at(address: SocketAddr) -> Result<Self, listener::Error> {
         let failed = |source| listener::Error::BindHealth { address, source };
-        let socket = TcpListener::bind(address).await.map_err(failed)?;
-        let address = socket.local_addr().map_err(failed)?;
-        Ok(Self { socket, address })
+        Port::reserve(address).map(Self).map_err(failed)
     }
 
     /// The address, with its port.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.0.address()
+    }
+
+    pub(crate) fn listen(self) -> Result<TcpListener, listener::Error> {
+        self.0.listen()
     }
 }
 
@@ -87,9 +86,9 @@ pub fn router(
 /// Serves `router` until the node stops, then drops the open connections.
 ///
 /// `axum::serve` is not used, because it cannot limit connections, header size or time.
-pub async fn serve(bound: Bound, router: Router, mut stopping: watch::Receiver<bool>) {
+pub async fn serve(socket: TcpListener, router: Router, mut stopping: watch::Receiver<bool>) {
     let cap = DescriptorBudget::current().http_connections();
-    let accepting = Acceptor::new(bound.socket, "http", cap).run(move |stream, permit| {
+    let accepting = Acceptor::new(socket, "http", cap).run(move |stream, permit| {
         let router = router.clone();
         async move {
             let _permit = permit;
@@ -134,7 +133,7 @@ mod tests {
     }
 
     async fn listening() -> Listening {
-        let bound = Bound::at("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let bound = Bound::at("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = bound.address();
         let says = Arc::new(Mutex::new(StatusCode::SERVICE_UNAVAILABLE));
         let said = Arc::clone(&says);
@@ -142,7 +141,7 @@ mod tests {
         let page = router(&["/serving"], TEXT, move |path| {
             (*said.lock().unwrap(), format!("{path}\n"))
         });
-        let task = tokio::spawn(serve(bound, page, stopping));
+        let task = tokio::spawn(serve(bound.listen().unwrap(), page, stopping));
         Listening {
             address,
             says,

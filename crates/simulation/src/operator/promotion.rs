@@ -63,7 +63,7 @@ struct Attempt {
     not_fenced: u32,
 }
 
-/// What the coordinator promised about a promotion.
+/// The coordinator's claim about a promotion.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Claim {
     /// The smaller of the signed loss and the reported one.

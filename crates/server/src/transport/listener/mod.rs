@@ -1,6 +1,7 @@
 //! The four gRPC listeners, each with mutual TLS and its own trust anchors.
 //!
-//! All are bound before anything else starts, so that a port in use fails early.
+//! All are bound before anything else starts, so that a port in use fails early. They refuse
+//! connections until the node can serve.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,7 +11,6 @@ use consensus::cluster::monitor::facts;
 use consensus::runtime::tasks::{TaskFailure, TaskSet};
 use credential::pki::certificate;
 use futures::{Stream, StreamExt as _};
-use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
@@ -28,12 +28,14 @@ mod connection;
 mod credentials;
 mod descriptors;
 mod handshake_log;
+mod port;
 
 pub(crate) use acceptor::Acceptor;
 use connection::TlsConnection;
 pub(crate) use credentials::Credentials;
 pub(crate) use descriptors::DescriptorBudget;
 use handshake_log::HandshakeLog;
+pub(crate) use port::Port;
 
 /// Most calls under way on one connection.
 const CALLS_A_CONNECTION_MAX: usize = 256;
@@ -52,6 +54,14 @@ pub enum Error {
     Bind {
         /// Which listener.
         listener: Listener,
+        /// Where.
+        address: SocketAddr,
+        /// Why.
+        source: std::io::Error,
+    },
+    /// A bound address cannot begin to listen.
+    #[error("cannot listen at {address}: {source}; free the port or change node.toml")]
+    Listen {
         /// Where.
         address: SocketAddr,
         /// Why.
@@ -129,8 +139,7 @@ pub struct Addresses {
 #[derive(Debug)]
 pub struct Bound {
     listener: Listener,
-    socket: TcpListener,
-    address: SocketAddr,
+    port: Port,
 }
 
 impl Bound {
@@ -138,25 +147,20 @@ impl Bound {
     ///
     /// # Errors
     /// `Bind`.
-    pub async fn at(listener: Listener, address: SocketAddr) -> Result<Self, Error> {
+    pub fn at(listener: Listener, address: SocketAddr) -> Result<Self, Error> {
         let failed = |source| Error::Bind {
             listener,
             address,
             source,
         };
-        let socket = TcpListener::bind(address).await.map_err(failed)?;
-        let address = socket.local_addr().map_err(failed)?;
-        Ok(Self {
-            listener,
-            socket,
-            address,
-        })
+        let port = Port::reserve(address).map_err(failed)?;
+        Ok(Self { listener, port })
     }
 
     /// The address, with its port.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.port.address()
     }
 }
 
@@ -192,7 +196,7 @@ impl ListenerSet {
         gate: Gate,
         routes: Routes,
         web: &WebOrigins,
-    ) {
+    ) -> Result<(), Error> {
         let listener = bound.listener;
         let mut server = Server::builder()
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
@@ -200,7 +204,7 @@ impl ListenerSet {
         if listener != Listener::Peer {
             server = server.concurrency_limit_per_connection(CALLS_A_CONNECTION_MAX);
         }
-        let incoming = self.accept(bound, credentials);
+        let incoming = self.accept(bound, credentials)?;
         let mut stopping = self.stop.subscribe();
         let web = web.clone();
         self.tasks.spawn("gRPC server", async move {
@@ -222,6 +226,7 @@ impl ListenerSet {
                 tracing::error!(%listener, %error, "gRPC listener failed");
             }
         });
+        Ok(())
     }
 
     /// Accepts connections until `stop`. Each handshake uses the credentials of that moment.
@@ -229,10 +234,10 @@ impl ListenerSet {
         &self,
         bound: Bound,
         credentials: Reloadable<Credentials>,
-    ) -> impl Stream<Item = std::io::Result<TlsConnection>> + use<> {
+    ) -> Result<impl Stream<Item = std::io::Result<TlsConnection>> + use<>, Error> {
         let listener = bound.listener;
         let cap = DescriptorBudget::current().connections(listener);
-        let acceptor = Acceptor::new(bound.socket, listener.role(), cap);
+        let acceptor = Acceptor::new(bound.port.listen()?, listener.role(), cap);
         let (established, incoming) = mpsc::channel(HANDOVER_QUEUE);
         let log = HandshakeLog::new(listener);
         let accepting = acceptor.run(move |socket, permit| {
@@ -252,7 +257,7 @@ impl ListenerSet {
                 _ = stopping.wait_for(|stop| *stop) => {}
             }
         });
-        ReceiverStream::new(incoming).map(Ok)
+        Ok(ReceiverStream::new(incoming).map(Ok))
     }
 
     /// A listener that has ended although the node is not stopping.
@@ -262,11 +267,14 @@ impl ListenerSet {
     }
 
     /// Answers with one page at a bound listener until `stop`.
-    pub fn add_page(&mut self, bound: plain_http::Bound, page: axum::Router) {
-        self.tasks.spawn(
-            "HTTP listener",
-            plain_http::serve(bound, page, self.stop.subscribe()),
-        );
+    pub(crate) fn add_page(
+        &self,
+        bound: plain_http::Bound,
+        page: axum::Router,
+    ) -> Result<(), Error> {
+        let serve = plain_http::serve(bound.listen()?, page, self.stop.subscribe());
+        self.tasks.spawn("HTTP listener", serve);
+        Ok(())
     }
 
     /// Takes no more calls, and notifies everything that watches `stopping`.
