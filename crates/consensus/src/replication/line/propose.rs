@@ -207,8 +207,10 @@ impl Line {
             return Attempt::Refused(Error::TooLarge { bytes });
         }
         if let Some(advance) = self.advance(&envelope) {
-            // What becomes of it, the command's own outcome tells.
-            let _attempt = self.submit(advance, deadline).await;
+            // Without that entry, the command would be rejected as a clock jump.
+            let Attempt::Done(..) = self.submit(advance, deadline).await else {
+                return Attempt::Again;
+            };
         }
         match self.submit(envelope, deadline).await {
             // A rejection tells of the state too: it waits as a change does.

@@ -37,7 +37,7 @@ pub(super) struct OldLine {
     pub(super) metadata: Metadata,
 }
 
-/// What a row's checksum covers besides its payload.
+/// The bytes that a row's checksum covers in addition to its payload.
 pub(super) fn context(kind: &str, line: &str, key: &[u8]) -> Vec<u8> {
     [kind.as_bytes(), line.as_bytes(), key].join(&0)
 }
