@@ -15,6 +15,7 @@ use crate::logging;
 pub mod evidence;
 pub mod local_time;
 mod long_list;
+pub(crate) mod output_file;
 pub(crate) mod progress;
 pub mod refusal;
 pub mod stdout;

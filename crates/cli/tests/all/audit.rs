@@ -1,5 +1,6 @@
 //! The audit stays complete across a rollover, a promotion and a reinstatement.
 
+mod failures;
 mod feed;
 mod harness;
 mod upkeep;

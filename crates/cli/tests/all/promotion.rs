@@ -208,6 +208,8 @@ fn two_halves_that_were_both_promoted_stop_and_one_goes_on_by_two_operators_word
     ]
     .concat();
     cluster.expect(&alone, USAGE, &["declare it dead", "--name-dead 5,6"]);
+    let running = [&alone[..], &["--name-dead", "4,5,6", "--dry-run"]].concat();
+    cluster.expect(&running, USAGE, &["node 4 is running", "--name-dead 5,6"]);
     let dead = [&unknown[..], &["--name-dead", "5,6"]].concat();
     both(&cluster, "4", &dead, LOSS, &["west is the primary"]);
     cluster.expect(

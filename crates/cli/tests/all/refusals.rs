@@ -147,7 +147,7 @@ fn a_damaged_record_stops_the_node_which_says_where() {
             &[
                 "damaged",
                 "nodes/5/data/wal/main.e1/000000000001.wal",
-                "restore this node",
+                "move its data folder away",
             ],
         );
         assert!(!log.contains("panicked"), "{log}");

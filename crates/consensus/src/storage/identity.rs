@@ -16,6 +16,11 @@ use crate::storage::layout;
 const FILE: &str = "identity";
 const CONTEXT: &[u8] = b"identity";
 
+/// The remedy for a damaged data folder.
+pub(super) const REPLACE_NODE: &str = "restore this node from its peers: move its data folder \
+    away, start it, and run tidemark node replace. If the primary has no quorum without it, promote \
+    the other centre or restore a backup first";
+
 /// Why the folder is not for this node.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -36,7 +41,7 @@ pub enum Error {
         node: NodeId,
     },
     /// The identity is not what was written.
-    #[error("{file} is damaged: {why}; restore this node from its peers")]
+    #[error("{file} is damaged: {why}; {REPLACE_NODE}")]
     Damaged {
         /// The file.
         file: PathBuf,

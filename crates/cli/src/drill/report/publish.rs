@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io::{BufReader, BufWriter, Write};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use credential::evidence::bundle::{self, BundleError};
@@ -17,6 +16,7 @@ use crate::args::Connection;
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, slot, told};
 use crate::profile::Profile;
+use crate::render::output_file::{persist, temporary};
 use crate::render::refusal::{self, Asked};
 use crate::render::wire;
 
@@ -135,21 +135,6 @@ pub(super) fn assess(file: &File, path: &Path, keys: &[PublicKey]) -> Result<Ass
         Failure::mismatch(format!("{} failed verification: {error}", path.display()))
             .next("do not use it as evidence; compare the key with `tidemark key list`")
     })
-}
-
-/// A temporary file that gets the usual permissions, so that a scheduler can read the result.
-fn temporary(folder: &Path) -> std::io::Result<NamedTempFile> {
-    let usual = fs::Permissions::from_mode(0o666);
-    tempfile::Builder::new()
-        .permissions(usual)
-        .tempfile_in(folder)
-}
-
-fn persist(file: NamedTempFile, path: &Path) -> Result<(), Failure> {
-    let synced = file.as_file().sync_all();
-    synced
-        .and_then(|()| file.persist(path).map(drop).map_err(|error| error.error))
-        .map_err(|error| file_failure("write", path, &error))
 }
 
 /// Writes `report.html`, `report.json` and `junit.xml`.

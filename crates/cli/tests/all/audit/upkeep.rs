@@ -19,6 +19,8 @@ fn stopped_node() -> Cluster {
     let mut cluster = Cluster::start_of(&[1], found);
     cluster.expect(&["participant", "create", "C00081", "A firm"], 0, &[]);
     cluster.expect(&["audit", "list"], 0, &["ParticipantSet"]);
+    // Also without older segments: the runbook waits for this line after each restart.
+    until(CAUGHT_UP, || cluster.log(1).contains(CAUGHT_UP));
     cluster.kill(&[1]);
     cluster.folder.expect_damaged_audit();
     cluster

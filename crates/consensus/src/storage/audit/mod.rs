@@ -51,7 +51,10 @@ const EXTENSION: &str = "audit";
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// A row on the disk is not what was written.
-    #[error("audit row {sequence} in {file} is damaged: {why}")]
+    #[error(
+        "audit row {sequence} in {file} is damaged: {why}; to copy the trail from another node, \
+         stop this node, move the trail's folder out of data/audit, and start it"
+    )]
     Damaged {
         /// The file.
         file: PathBuf,

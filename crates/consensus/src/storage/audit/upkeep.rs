@@ -28,7 +28,10 @@ pub(crate) async fn run(trails: Trails) {
         return std::future::pending().await;
     }
     let mut upkeep = Upkeep::new(trails);
-    let (mut pause, mut catching_up) = (PAUSE_MIN, false);
+    // Operators wait for the log line after every start, also if there is nothing to verify.
+    let (mut pause, mut catching_up) = (PAUSE_MIN, true);
+    // The node opens its remaining trails meanwhile.
+    tokio::time::sleep(pause).await;
     loop {
         let pass = upkeep.pass().await;
         catching_up |= pass.verified > 0;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use domain::LineRef;
 
 use crate::storage::frame::{Later, Unreadable};
-use crate::storage::identity;
+use crate::storage::identity::{self, REPLACE_NODE};
 
 /// Why the store cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +19,7 @@ pub enum Error {
     },
     /// A record differs from what was written, or is missing.
     #[error(
-        "the log of {line} is damaged{} in {file}: {why}; restore this node from its peers",
+        "the log of {line} is damaged{} in {file}: {why}; {REPLACE_NODE}",
         index.map_or_else(String::new, |index| format!(" at index {index}"))
     )]
     Damaged {
@@ -50,7 +50,7 @@ pub enum Error {
     /// Acknowledged records are missing from the end of the log.
     #[error(
         "the log in {file} is damaged: {acknowledged} batches of records were acknowledged, and \
-         {there} are there; restore this node from its peers"
+         {there} are there; {REPLACE_NODE}"
     )]
     Lost {
         /// The log's folder.
@@ -69,10 +69,7 @@ pub enum Error {
         found: Box<LineRef>,
     },
     /// The store of an earlier release cannot be read, so it cannot be migrated.
-    #[error(
-        "the store in {folder} is damaged and was not migrated: {why}; restore this node from its \
-         peers"
-    )]
+    #[error("the store in {folder} is damaged and was not migrated: {why}; {REPLACE_NODE}")]
     OldStore {
         /// The folder.
         folder: PathBuf,
@@ -82,7 +79,7 @@ pub enum Error {
     /// Both an earlier release's store and the current log exist.
     #[error(
         "both {old} and {new} exist, and only one can be this node's log; move away the one that \
-         was copied here, or restore this node from its peers"
+         was copied here, or {REPLACE_NODE}"
     )]
     TwoLogs {
         /// The earlier release's store.

@@ -15,6 +15,7 @@ use crate::commands::access::audit::args::{Audit, Export, Verify};
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, told};
 use crate::profile::Profile;
+use crate::render::output_file::OutputFile;
 use crate::render::refusal::{self, Asked};
 use crate::render::{Output, Table, progress};
 
@@ -177,12 +178,22 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     } else {
         vec![Operator::connect(&connection).await?]
     };
-    let mut found = Vec::new();
+    let (mut found, mut unread) = (Vec::new(), Vec::new());
     for node in &nodes {
-        found.push(one(node, &flags.line, &flags.keys).await?);
+        match one(node, &flags.line, &flags.keys).await {
+            Ok(verified) => found.push(verified),
+            Err(failure) => unread.push((node.node(), failure)),
+        }
     }
+    if found.is_empty() {
+        return first_failure(unread);
+    }
+    let unverified = unread.iter();
+    let unverified: Vec<_> = unverified
+        .map(|(node, failure)| serde_json::json!({ "node": node, "error": failure.what }))
+        .collect();
     output.data(
-        &serde_json::json!({ "line": flags.line, "nodes": found }),
+        &serde_json::json!({ "line": flags.line, "nodes": found, "unverified": unverified }),
         || {
             let mut table = Table::new(&["NODE", "ROWS", "HEAD", "CHAIN"]);
             for row in &found {
@@ -192,6 +203,10 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
                     row.head.clone(),
                     row.chain(),
                 ]);
+            }
+            for (node, failure) in &unread {
+                let why = format!("NOT VERIFIED: {}", failure.what);
+                table.row([&node.to_string(), "-", "-", &why]);
             }
             table.text()
         },
@@ -217,11 +232,23 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
         let head: Option<Digest> = row.head.parse().ok();
         check_head(head.as_ref(), flags.head.as_ref())?;
     }
+    first_failure(unread)?;
     let mut coverage = Coverage::default();
     for row in found {
         coverage.merge(row.coverage);
     }
     coverage.report(output)
+}
+
+/// Fails with the first node whose trail could not be read, if there is one.
+fn first_failure(unread: Vec<(u64, Failure)>) -> Result<(), Failure> {
+    match unread.into_iter().next() {
+        Some((node, failure)) => Err(Failure {
+            what: format!("node {node}: {}", failure.what),
+            ..failure
+        }),
+        None => Ok(()),
+    }
 }
 
 async fn one(node: &Operator, line: &str, keys: &[PublicKey]) -> Result<Verified, Failure> {
@@ -285,7 +312,7 @@ async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let mut chain = Chain::default();
     let failed = |error: std::io::Error| file_failure("write", &flags.file, &error);
-    let mut file = std::fs::File::create(&flags.file).map_err(failed)?;
+    let mut file = OutputFile::create(&flags.file)?;
     let wrong = |fault: Fault| Failure::mismatch(fault.to_string());
     let progress = progress::bytes("exporting");
     let coverage = read(&node, &flags.line, |part| {
@@ -296,7 +323,7 @@ async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
     .await??;
     progress.finish_and_clear();
     let whole = chain.end().map_err(wrong)?;
-    file.sync_all().map_err(failed)?;
+    file.finish(&flags.file)?;
     let (rows, head) = (whole.rows, head(&whole));
     let coverage = coverage.unwrap_or_else(|| Coverage::from_chain(&whole));
     let mut document = serde_json::json!({

@@ -1,14 +1,16 @@
 //! `log`: exports, lists and replays a Raft log. A replay lets a third party recompute the state's
 //! digests from the log alone (I4).
 
+use std::io::Write as _;
+
 use consensus::storage::export::{self, Start};
 use proto::operator::v1::ExportLogRequest;
-use tokio::io::AsyncWriteExt as _;
 
 use crate::commands::access::log::args::{Export, Log, Replay};
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, told};
 use crate::render::Output;
+use crate::render::output_file::OutputFile;
 
 pub mod args;
 mod list;
@@ -32,15 +34,15 @@ async fn write(flags: &Export, output: Output) -> Result<(), Failure> {
     };
     let mut chunks = told(node.cluster().export_log(node.request(message, None)).await)?;
     let failed = |error: std::io::Error| file_failure("write", &flags.file, &error);
-    let mut to = tokio::fs::File::create(&flags.file).await.map_err(failed)?;
+    let mut to = OutputFile::create(&flags.file)?;
     let mut bytes = 0_u64;
     while let Some(part) = chunks.message().await.map_err(|status| {
         crate::render::refusal::failure(&status, crate::render::refusal::Asked::Read)
     })? {
         bytes += u64::try_from(part.chunk.len()).unwrap_or(0);
-        to.write_all(&part.chunk).await.map_err(failed)?;
+        to.write_all(&part.chunk).map_err(failed)?;
     }
-    to.flush().await.map_err(failed)?;
+    to.finish(&flags.file)?;
     let document = serde_json::json!({
         "node": node.node(), "line": flags.line, "file": flags.file, "bytes": bytes,
     });

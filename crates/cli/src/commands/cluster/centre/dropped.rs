@@ -1,7 +1,6 @@
 //! Lists the writes that only the old primary holds, before its nodes are wiped. The list is
 //! checked against the audit head that the operators sign.
 
-use std::fs::File;
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
@@ -11,6 +10,7 @@ use proto::operator::v1::{AssessReinstatementResponse, DroppedTail};
 use crate::commands::access::audit::list::{cells, document};
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, told};
+use crate::render::output_file::OutputFile;
 use crate::render::refusal::malformed;
 use crate::render::{Output, Table};
 
@@ -42,13 +42,13 @@ fn table(records: &[AuditEvent], uncommitted_from: u64) -> String {
 
 /// The file that takes what is dropped: one JSON document, written as the records come.
 struct RecordFile {
-    file: BufWriter<File>,
+    file: BufWriter<OutputFile>,
     first: bool,
 }
 
 impl RecordFile {
     fn begin(path: &Path, found: &AssessReinstatementResponse) -> Result<Self, Failure> {
-        let file = File::create(path).map_err(|error| file_failure("write", path, &error))?;
+        let file = OutputFile::create(path)?;
         let mut written = Self {
             file: BufWriter::new(file),
             first: true,
@@ -88,9 +88,9 @@ impl RecordFile {
 
     fn end(mut self, path: &Path) -> Result<(), Failure> {
         self.text(path, "\n  ]\n}\n")?;
-        let synced = self.file.into_inner().map_err(|error| error.into_error());
-        let synced = synced.and_then(|file| file.sync_all());
-        synced.map_err(|error| file_failure("write", path, &error))
+        let file = self.file.into_inner();
+        let file = file.map_err(|error| file_failure("write", path, error.error()))?;
+        file.finish(path)
     }
 }
 

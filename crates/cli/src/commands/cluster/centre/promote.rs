@@ -160,13 +160,21 @@ fn check_dead_nodes(flags: &Promote, terms: &PromotionTerms) -> Result<(), Failu
         )
         .next("run the command again without --name-dead"));
     }
+    let names: Vec<String> = gone.iter().map(u64::to_string).collect();
+    if let Some(wrong) = flags.name_dead.iter().find(|node| !gone.contains(node)) {
+        return Err(Failure::usage(format!(
+            "node {wrong} is running or is not a node of {}, so it cannot be declared dead; \
+             nothing was promoted",
+            flags.to
+        ))
+        .next(format!("use --name-dead {}", names.join(","))));
+    }
     let what = format!(
         "node {} of {} is unreachable. To promote without it, you must declare it dead; it \
              must then be wiped before it rejoins. Nothing was promoted",
         listed(gone),
         flags.to
     );
-    let names: Vec<String> = gone.iter().map(u64::to_string).collect();
     Err(Failure::usage(what).next(format!(
         "start it, or make sure that it stays off and add --name-dead {}",
         names.join(",")
@@ -379,10 +387,13 @@ fn decided(
         .clone()
         .ok_or_else(|| malformed("promotion terms"))?;
     print_assessment(found, &terms, output);
+    // A dry run without `--name-dead` is how operators learn which nodes to name.
+    if !flags.dry_run || !flags.name_dead.is_empty() {
+        check_dead_nodes(flags, &terms)?;
+    }
     if flags.dry_run {
         return Ok(None);
     }
-    check_dead_nodes(flags, &terms)?;
     let (accepted_loss, accepted_loss_entries) =
         match accepted(flags, found, terms.accepted_loss())? {
             AcceptedLoss::None => (Loss::None, 0),

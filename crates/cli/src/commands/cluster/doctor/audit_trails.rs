@@ -101,8 +101,9 @@ fn compare(inventories: &Inventories) -> Check {
         Level::Warning,
         NAME,
         format!("records are missing: {}", problems.join("; ")),
-        "nodes copy missing records automatically; if this persists, start any stopped nodes \
-             and run tidemark audit list --line LINE --node NUMBER",
+        "nodes copy missing records automatically; if this persists, start any stopped nodes. \
+         If a node's log calls the trail damaged, stop that node, move the trail's folder out of \
+         data/audit, and start it",
     )
 }
 
