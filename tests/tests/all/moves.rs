@@ -380,10 +380,11 @@ async fn a_list_of_more_than_a_page_is_whole_holds_no_secret_and_is_read_later_t
         clients.enters_firms(letter, cluster.operators_at(EAST));
     }
     let alone = |one: &Answer| one.kept() == Some(Kept::Alone) && one.is_of(EAST);
-    for _ in 0..5 {
+    // Each wait has its own deadline, so small steps also pass on a busy machine.
+    for _ in 0..35 {
         let firms = |one: &Answer| alone(one) && one.is_firm();
         clients
-            .acknowledged("the east answers alone", 210, firms)
+            .acknowledged("the east answers alone", 30, firms)
             .await;
     }
     let terms = PromotionTerms {
