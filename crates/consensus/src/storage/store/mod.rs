@@ -190,6 +190,10 @@ impl Disk {
             // Queued under the lock, so that a new line of this name is created afterwards.
             let mut lines = self.open_lines();
             lines.remove(&name);
+            // A restart must replay the entry that ended the branch, or it would start it again.
+            for line in lines.values() {
+                self.push(Task::change(line, None), Done::Nobody);
+            }
             self.ask(Task::Forget { name })
         };
         removed.await?;

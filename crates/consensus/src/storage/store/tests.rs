@@ -369,3 +369,20 @@ async fn a_forgotten_line_leaves_nothing_but_can_be_forgotten_again() {
     assert_eq!(disk.lines(), []);
     assert!(disk.log(&line).unwrap().is_pristine());
 }
+
+#[tokio::test]
+async fn the_commit_mark_is_durable_before_another_line_is_removed() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut log = open(folder.path());
+    append(&mut log, sample::history(3)).await.unwrap();
+    let other = domain::LineRef {
+        epoch: 2,
+        ..sample::main_line()
+    };
+    log.disk().log(&other).unwrap();
+    let committed = Some(raft_log_id(sample::at(2)));
+    log.save_committed(committed).await.unwrap();
+    log.disk().forget(&other).await.unwrap();
+    let stored = log.disk().open_lines()["main.e1"].wal.metadata();
+    assert_eq!(stored.committed, Some(sample::at(2)));
+}
