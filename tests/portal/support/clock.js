@@ -3,6 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { connect } from "node:http2";
+import { setTimeout as sleep } from "node:timers/promises";
 import { DEADLINE_MS } from "./process.js";
 
 const varint = (n) => (n < 128 ? [n] : [(n % 128) + 128, ...varint(Math.floor(n / 128))]);
@@ -14,6 +15,9 @@ function readSeconds(message) {
   const digits = rest.slice(0, rest.findIndex((byte) => byte < 128) + 1);
   return digits.reduceRight((sum, byte) => sum * 128 + (byte % 128), 0);
 }
+
+const GRPC_ABORTED = "10";
+const RETRY_PAUSE_MS = 1000;
 
 /** Rounds the time up, because a line refuses ids from before its last change of session. */
 function requestId(seconds) {
@@ -47,10 +51,17 @@ export class SimulatedClock {
     return this.#advance((now) => now + seconds);
   }
 
-  async #advance(target) {
+  /** A change of session refuses requests from before it. Such a request is made again with a new id. */
+  async #advance(target, triesLeft = 5) {
     const now = await this.now();
     const [id, seconds] = [Buffer.from(requestId(now)), target(now)];
-    await this.#call("AdvanceClock", [...bytesField(1, id), ...bytesField(2, [8, ...varint(seconds)])]);
+    try {
+      await this.#call("AdvanceClock", [...bytesField(1, id), ...bytesField(2, [8, ...varint(seconds)])]);
+    } catch (error) {
+      if (error.cause !== GRPC_ABORTED || triesLeft === 1) throw error;
+      await sleep(RETRY_PAUSE_MS);
+      await this.#advance(target, triesLeft - 1);
+    }
   }
 
   #call(method, message) {
@@ -71,8 +82,9 @@ export class SimulatedClock {
       stream.on("trailers", (received) => Object.assign(metadata, received));
       stream.on("data", (chunk) => chunks.push(chunk));
       stream.on("close", () => {
-        if (metadata["grpc-status"] === "0") resolve(Buffer.concat(chunks).subarray(5));
-        else reject(new Error(`${method} failed: ${decodeURIComponent(metadata["grpc-message"])}`));
+        const cause = metadata["grpc-status"];
+        if (cause === "0") resolve(Buffer.concat(chunks).subarray(5));
+        else reject(new Error(`${method} failed: ${decodeURIComponent(metadata["grpc-message"])}`, { cause }));
       });
       stream.end(Buffer.from([0, 0, 0, 0, message.length, ...message]));
     }).finally(() => session.destroy());
