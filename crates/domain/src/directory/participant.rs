@@ -23,17 +23,17 @@ use crate::schedule::session::{self, Whose};
 use crate::state::State;
 use crate::topology::cluster;
 
-/// A firm.
+/// A member firm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Participant {
-    /// Its id.
+    /// The participant's id.
     pub id: ParticipantId,
-    /// Its name.
+    /// The participant's name.
     pub title: String,
-    /// Whether its people may log in.
+    /// Whether the participant's accounts may log in.
     #[serde(default, skip_serializing_if = "is_active")]
     pub status: Status,
-    /// Counts how often all tokens of its people were ended at once.
+    /// The number of times that all of the participant's tokens were ended together.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub endings: u64,
 }
@@ -51,7 +51,7 @@ fn is_zero(endings: &u64) -> bool {
 }
 
 impl Participant {
-    /// A firm that nothing was done to yet.
+    /// Creates an active participant.
     #[must_use]
     pub fn new(id: ParticipantId, title: String) -> Self {
         Self {
@@ -62,13 +62,13 @@ impl Participant {
         }
     }
 
-    /// What a caller shows to say which version it saw: it moves with every field.
+    /// Returns a version tag for optimistic concurrency. It changes when any field does.
     #[must_use]
     pub fn etag(&self) -> Digest {
         Digest::of("etag", &[&encoding::encode(self)])
     }
 
-    /// Whether its people may log in.
+    /// Whether the participant is neither suspended nor deleted.
     #[must_use]
     pub fn active(&self) -> bool {
         match self.status {
@@ -77,7 +77,7 @@ impl Participant {
         }
     }
 
-    /// Whether it is gone for good.
+    /// Whether the participant is permanently deleted.
     #[must_use]
     pub fn deleted(&self) -> bool {
         match self.status {
@@ -95,23 +95,23 @@ impl Record for Participant {
     }
 }
 
-/// What takes two operators.
+/// A change to a participant that needs two operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ParticipantChange {
-    /// A suspended firm's people may log in again.
+    /// Lets a suspended participant's accounts log in again.
     Resume,
-    /// The firm goes for good, with all its accounts; its id is never used again.
+    /// Permanently deletes the participant and its accounts. Its id is never reused.
     Delete,
 }
 
-/// What two operators say alike before it is carried out (S34).
+/// An operation on a participant. Two operators must approve identical values (S34).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Act {
-    /// The firm.
+    /// The target participant.
     pub participant: ParticipantId,
-    /// What is to be done.
+    /// The requested change.
     pub wanted: ParticipantChange,
-    /// The firm as the operator saw it, if the operator says so.
+    /// The participant's expected etag, if the operator sent one.
     pub seen: Option<Digest>,
 }
 
@@ -140,21 +140,21 @@ impl Act {
     }
 }
 
-/// What is asked about a firm as a whole, by operators.
+/// An operator's command about a whole participant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Takes the access of all of a firm's people away at once; their tokens end.
+    /// Blocks all of the participant's accounts at once and ends their tokens.
     Suspend {
-        /// The firm.
+        /// The target participant.
         participant: ParticipantId,
-        /// Why, for the record.
+        /// The reason, for the audit trail.
         reason: String,
     },
-    /// An operator says what is to be done. It is carried out once enough have said the same.
+    /// Records an operator's approval. The operation is applied once enough operators approve it.
     Say {
-        /// What.
+        /// The operation.
         act: Act,
-        /// Why, for the record.
+        /// The reason, for the audit trail.
         reason: String,
     },
 }
@@ -178,7 +178,7 @@ impl Command {
     }
 }
 
-/// Whether the account's firm lets its people in: it is not suspended, and not held.
+/// Whether the account's participant allows logins: it is active and has no hold.
 #[must_use]
 pub fn lets_in(state: &State, account: &Account) -> bool {
     let held = Whose::Participant(account.participant.clone());
@@ -186,7 +186,7 @@ pub fn lets_in(state: &State, account: &Account) -> bool {
     firm.is_none_or(Participant::active) && state.holds.get(&held).is_none()
 }
 
-/// That the account's firm lets nobody in, if so: told only after a factor was proved.
+/// Returns a rejection if the participant blocks logins. Report it only after a factor is verified.
 pub(crate) fn refusal(state: &State, account: &Account) -> Option<Rejection> {
     (!lets_in(state, account)).then_some(Rejection::ParticipantSuspended)
 }
@@ -209,12 +209,12 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     }
 }
 
-/// The firm, unless it was deleted.
+/// Returns the participant, unless it is unknown or deleted.
 fn found<'a>(state: &'a State, id: &ParticipantId) -> Result<&'a Participant, Rejection> {
     state.firm(id).ok_or(Rejection::OtherParticipant)
 }
 
-/// Takes access away at once. A fenced main line takes it too, as it takes an account's.
+/// Suspends the participant at once. A paused main line accepts this too, as for an account.
 fn suspend(
     state: &mut State,
     context: &Context<'_>,
@@ -254,7 +254,7 @@ fn suspend(
     review::note(state, context, &by, effect)
 }
 
-/// Whether the act can be carried out as things stand.
+/// Checks that the operation is possible in the current state, and returns its participant.
 fn judge(state: &State, act: &Act) -> Result<Participant, Rejection> {
     if *act == canary::enabling() && state.participant(&act.participant).is_none() {
         let title = "Canary accounts".to_owned();
@@ -270,7 +270,7 @@ fn judge(state: &State, act: &Act) -> Result<Participant, Rejection> {
     }
 }
 
-/// Notes what an operator says; carries it out with the last one that it takes.
+/// Records an operator's approval, and applies the operation once there are enough.
 fn say(state: &mut State, context: &Context<'_>, act: &Act, reason: &str, event: Event) -> Effect {
     let judged = cluster::may_set(state, context)
         .and_then(|()| reason_fits(reason))

@@ -132,9 +132,10 @@ fn refused(rejection: Rejection, mut event: Event, account: &AccountId) -> Effec
     Effect::rejected(rejection, event)
 }
 
-/// The account, and who acts on it: a DA on its own participant's users alone (R9, R47), an operator
-/// on anybody, from whom access is taken away. What a DA may not touch looks to it like what is not
-/// there.
+/// Authorises the actor, and returns the target account and the actor's identity.
+///
+/// A delegated administrator may manage only its own participant's users (R9, R47), and cannot
+/// distinguish other accounts from missing ones. An operator may remove anyone's access.
 fn administer(
     state: &State,
     context: &Context<'_>,
@@ -172,8 +173,8 @@ fn administer(
     }
 }
 
-/// What gives access to a firm's users, or names them, is its delegated administrators', and an
-/// operator's where it has none beside those who may not (R9).
+/// Rejects an operator who renames a user or grants access, unless the participant has no delegated
+/// administrator other than those in `excluded` (R9).
 fn looked_after(
     state: &State,
     found: (Account, By),
@@ -190,7 +191,7 @@ fn looked_after(
     }
 }
 
-/// Giving access needs an open session on the line, or an unfenced main line.
+/// Granting access needs an open session or, for an operator, a main line that is not paused.
 fn open_for_people(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     match context.actor {
         Actor::Operator(_) if state.header.line == LineId::Main => match &state.header.fence {
@@ -207,8 +208,8 @@ fn open_for_people(state: &State, context: &Context<'_>) -> Result<(), Rejection
     }
 }
 
-/// Takes access away at once. A fenced main line takes it too: an emergency is two commands, one
-/// a line, and nothing flows between them (accounts.md, "Administration").
+/// Suspends the account at once. A paused main line accepts this too: lines share no changes, so an
+/// emergency needs one command per line (accounts.md, "Administration").
 fn suspend(
     state: &mut State,
     context: &Context<'_>,
@@ -259,7 +260,7 @@ fn revoke_otp(
     review::note(state, context, &by, effect)
 }
 
-/// Ends one of the account's tokens, or all. Where none was left nothing was taken away.
+/// Ends one or all of the account's tokens. A review is needed only if a token was ended.
 fn end_tokens(
     state: &mut State,
     context: &Context<'_>,
@@ -285,7 +286,7 @@ fn end_tokens(
     }
 }
 
-/// Takes the card away at once, as a suspension takes everything.
+/// Revokes the card at once and ends the account's tokens.
 fn revoke_card(
     state: &mut State,
     context: &Context<'_>,
@@ -307,7 +308,7 @@ fn revoke_card(
     Effect::done(Answer::Changed { carry }, event.repeat(repeat))
 }
 
-/// Switches a method off. A switch is for logins: tokens go on, unless they are ended too.
+/// Disables a login method. This affects only new logins: existing tokens stay valid.
 fn disable_method(
     state: &mut State,
     context: &Context<'_>,
@@ -326,7 +327,7 @@ fn disable_method(
     if account.methods.get(method).is_so(switch, context.now) {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
-    // A time to come in the place of one that has come would give access.
+    // If the method is already off, a future start time would enable it again until then.
     let off = account.methods.get(method).off(method, context.now);
     if let (Some(_), Switch::OffFrom(from)) = (off, switch)
         && context.now < from
@@ -406,7 +407,7 @@ fn issue_activation(
     let now = context.now;
     match &account.email {
         None => return Effect::rejected(Rejection::NoEmail, event),
-        // Half and mailbox would be one person's (accounts.md, "Initiation").
+        // Otherwise one person could control both halves of the code (accounts.md, "Initiation").
         Some(email) if email.held_for(by, now) && email.unproved => {
             return Effect::rejected(Rejection::IssuerChoseEmail, event);
         }
@@ -416,7 +417,7 @@ fn issue_activation(
         }
         Some(_) => {}
     }
-    // A delegated administrator's word rests on token and step-up, an operator's on its certificate.
+    // A delegated administrator needs a token and a step-up, an operator only its certificate.
     if let Some(token) = token {
         let act = change::Act::IssueActivation(account.id.clone());
         if let Err(rejection) = change::use_step_up(state, context, token, &act) {

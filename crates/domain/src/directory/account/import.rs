@@ -18,26 +18,26 @@ use crate::primitives::digest::Digest;
 use crate::state::State;
 use crate::topology::cluster;
 
-/// Most entries of one import: about a million rows.
+/// Maximum log entries per import: about a million rows.
 pub const PARTS_MAX: usize = 2_048;
-/// Most entries of all imports that were approved lately, be it by one operator or by enough.
+/// Maximum total entries of all imports with an unexpired approval, partial or complete.
 pub const PARTS_LATELY_MAX: usize = 16 * PARTS_MAX;
-/// Most conflicts that a refusal names.
+/// Maximum conflicts listed in a rejection.
 const CONFLICTS_NAMED: usize = 20;
 
-/// What operators approve: all rows, by the digest of each entry's.
+/// An import as operators approve it: row counts, and the digest of each entry's rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
-    /// How many firms there are.
+    /// The number of participants.
     pub participants: u32,
-    /// How many people.
+    /// The number of accounts.
     pub accounts: u32,
-    /// The digests of the entries, in their order.
+    /// The digest of each entry's rows, in order.
     pub parts: Vec<Digest>,
 }
 
 impl Terms {
-    /// What the approval is shown to be of.
+    /// Returns the arguments that are displayed with the approval.
     #[must_use]
     pub fn arguments(&self) -> Vec<(&'static str, String)> {
         vec![
@@ -47,50 +47,50 @@ impl Terms {
         ]
     }
 
-    /// Names the import.
+    /// Returns the import's id, a digest of all its parts.
     #[must_use]
     pub fn id(&self) -> Digest {
         let parts: Vec<&[u8]> = self.parts.iter().map(|part| part.0.as_slice()).collect();
         Digest::of("tidemark import", &parts)
     }
 
-    /// The act that operators approve.
+    /// Returns the operation that operators approve.
     #[must_use]
     pub fn act(&self) -> Act {
         Act::Import(Box::new(self.clone()))
     }
 }
 
-/// Which rows of an import an entry brings.
+/// Identifies the part of an approved import that a log entry carries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
-    /// The import, as `Terms::id` names it.
+    /// The import's id, from `Terms::id`.
     pub import: Digest,
-    /// Which of its entries, from 0.
+    /// The part's position, from 0.
     pub index: u32,
-    /// Names the verifiers of the rows' cards, which the entry itself holds sealed.
+    /// The digest of the cards' password verifiers. The entry holds them encrypted.
     pub verifiers: Digest,
 }
 
-/// An account's row as it was read.
+/// An account row as read from the import file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Row<'a> {
     /// The user id.
     pub id: &'a str,
-    /// The firm's id.
+    /// The participant's id.
     pub participant: &'a str,
     /// User or delegated administrator.
     pub class: Class,
     /// The person's name.
     pub title: &'a str,
-    /// The address; empty for none.
+    /// The e-mail address, or empty.
     pub email: &'a str,
-    /// The card's number; empty for none.
+    /// The card number, or empty.
     pub card: &'a str,
 }
 
 impl<'a> Row<'a> {
-    /// The row that an account is of.
+    /// Returns the row of an imported account.
     #[must_use]
     pub fn of(account: &'a Imported) -> Self {
         Self {
@@ -108,15 +108,15 @@ impl<'a> Row<'a> {
     }
 }
 
-/// Names the verifiers of the cards of an entry's accounts, in their order; empty for no card. A
-/// verifier holds a random salt, so that its digest tells nothing of the password.
+/// Hashes an entry's card password verifiers in order, with an empty slice for no card. Verifiers
+/// are salted, so the digest reveals nothing about the passwords.
 #[must_use]
 pub fn verifiers_digest<'a>(verifiers: impl IntoIterator<Item = &'a [u8]>) -> Digest {
     let verifiers: Vec<&[u8]> = verifiers.into_iter().collect();
     Digest::of("tidemark import verifiers", &verifiers)
 }
 
-/// Names the rows of an entry: firms by id and name, then people.
+/// Hashes an entry's rows: participants (id and name), accounts and the verifiers' digest.
 #[must_use]
 pub fn part_digest<'a>(
     participants: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -153,8 +153,8 @@ fn about(import: &Digest) -> String {
     format!("import {import}")
 }
 
-/// Notes an operator's approval. With the last one that it takes, the rows may come, as long as the
-/// approvals count.
+/// Records an operator's approval. With enough approvals, the rows are accepted for as long as
+/// those approvals stay valid.
 pub(super) fn approve(state: &mut State, context: &Context<'_>, terms: &Terms) -> Effect {
     let import = terms.id();
     let (firms, people) = (terms.participants, terms.accounts);
@@ -199,7 +199,7 @@ fn judge(state: &State, context: &Context<'_>, terms: &Terms) -> Result<(), Reje
     }
 }
 
-/// The digest of what enough operators have approved, these rows among it, and who they are.
+/// Checks that the rows belong to an approved import. Returns its digest and its approvers.
 fn approved(
     state: &State,
     context: &Context<'_>,
@@ -235,7 +235,7 @@ fn approved(
     }
 }
 
-/// Brings an entry's rows in, all or none.
+/// Imports an entry's rows atomically.
 pub(super) fn carry_out(
     state: &mut State,
     context: &Context<'_>,
@@ -281,7 +281,7 @@ pub(super) fn carry_out(
     )
 }
 
-/// What contradicts the state, or the other rows.
+/// Lists the rows that conflict with the state or with each other.
 fn conflicts(state: &State, participants: &[Participant], accounts: &[Imported]) -> Vec<String> {
     let mut conflicts = Vec::new();
     let mut ids = BTreeSet::new();

@@ -24,11 +24,11 @@ use crate::primitives::id::{AccountId, CardNumber, OperatorId, ParticipantId};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
 
-/// Longest e-mail address, in bytes (RFC 5321 §4.5.3.1).
+/// Maximum length of an e-mail address, in bytes (RFC 5321 §4.5.3.1).
 pub const EMAIL_BYTES_MAX: usize = 254;
-/// Longest name of a person or firm, in bytes.
+/// Maximum length of a person's or participant's name, in bytes.
 pub const TITLE_BYTES_MAX: usize = 128;
-/// Most rows in one import entry; longer files become several.
+/// Maximum rows per import entry. Longer files are split into several entries.
 pub const IMPORT_ROWS_MAX: usize = 500;
 
 /// The two classes of accounts, never interchangeable (R50).
@@ -49,7 +49,7 @@ impl fmt::Display for Class {
     }
 }
 
-/// Who took or gave access.
+/// The person who removed or granted access.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum By {
     /// A delegated administrator of the same participant.
@@ -70,21 +70,21 @@ impl fmt::Display for By {
 /// Whether the account may log in.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Status {
-    /// It may.
+    /// The account may log in.
     #[default]
     Active,
-    /// It may not, until resumed.
+    /// The account may not log in until it is resumed.
     Suspended {
-        /// Since when.
+        /// The time of the suspension.
         at: UnixMs,
-        /// By whom.
+        /// The person who suspended the account.
         by: By,
     },
-    /// It never may again: what is left keeps the id from being used for another person.
+    /// Permanently deleted. The record remains so that the id is never reused.
     Deleted {
-        /// Since when.
+        /// The time of the deletion.
         at: UnixMs,
-        /// By whom.
+        /// The person who approved the deletion.
         by: By,
     },
 }
@@ -94,19 +94,20 @@ pub enum Status {
 pub struct Email {
     /// The address.
     pub address: String,
-    /// When it was registered.
+    /// The time of registration.
     pub since: UnixMs,
-    /// From when on it gets codes: a changed address waits (accounts.md, "Initiation").
+    /// No codes are mailed before this time: a changed address must wait (accounts.md,
+    /// "Initiation").
     pub codes_from: UnixMs,
-    /// Who chose it: those who made and approved the change, or the account with it.
+    /// The people who requested or approved this address, or the account's creation with it.
     pub changed_by: Vec<By>,
-    /// Whether nobody has set the account up yet, with this address or a former one.
+    /// Whether the account has never been initiated, with this address or an earlier one.
     #[serde(default)]
     pub unproved: bool,
 }
 
 impl Email {
-    /// An address that gets codes at once: the first one of an account.
+    /// Creates an account's first address, which receives codes at once.
     pub(crate) fn first(address: String, now: UnixMs, chosen_by: Vec<By>) -> Self {
         Self {
             address,
@@ -117,22 +118,23 @@ impl Email {
         }
     }
 
-    /// Whether codes are sent to it.
+    /// Whether codes may be mailed to the address at `now`.
     #[must_use]
     pub fn gets_codes(&self, now: UnixMs) -> bool {
         self.codes_from <= now
     }
 
-    /// Whether whoever chose the address may not yet reset the account, nor issue the half of a code
-    /// that goes with one mailed there. After a change that is for a time, in which the former
-    /// address was told of it. Where no holder has set the account up, there was nobody to tell: no
-    /// time makes it right.
+    /// Whether `by` chose this address, and so may not yet reset the account or issue the spoken
+    /// half of an activation code.
+    ///
+    /// After a change, this lasts for a waiting period, so that the old address can be warned. If
+    /// the account was never initiated, there is no owner to warn, so it does not expire.
     #[must_use]
     pub fn held_for(&self, by: &By, now: UnixMs) -> bool {
         self.holds(now) && self.changed_by.contains(by)
     }
 
-    /// Those for whom the account is held now.
+    /// Returns the people to whom `restricts` applies at `now`.
     #[must_use]
     pub fn held(&self, now: UnixMs) -> &[By] {
         match self.holds(now) {
@@ -151,7 +153,7 @@ impl Email {
 pub struct Account {
     /// The user id.
     pub id: AccountId,
-    /// The firm.
+    /// The participant that the account belongs to.
     pub participant: ParticipantId,
     /// User or delegated administrator.
     pub class: Class,
@@ -159,23 +161,24 @@ pub struct Account {
     pub title: String,
     /// The registered address, if any (R8).
     pub email: Option<Email>,
-    /// Whether it may log in.
+    /// Whether the account may log in.
     pub status: Status,
-    /// The smartcard, if any. Apart, as the next one is: what an account does not have takes no room.
+    /// The smartcard, if any. Boxed, like `otp`, to keep accounts without one small.
     pub card: Option<Box<Card>>,
     /// Password and OTP, once initiated.
     pub otp: Option<Box<Otp>>,
-    /// Failures by method, of a password that is not set too: so an account without one waits
-    /// like one that has it (S23).
+    /// Failed attempts per method. They are also counted if no password is set, so that delays do
+    /// not reveal whether an account has one (S23).
     pub attempts: BTreeMap<Method, Attempts>,
-    /// Counts the changes of passwords, for `factor::Password::version`, and revocations.
+    /// Incremented by password changes and revocations. The source of `factor::Password::version`.
     pub passwords_set: u64,
     /// The last login, if any.
     pub last_login: Option<UnixMs>,
-    /// When an administrator last took access from it; older requests that give it some are void.
+    /// The last time an administrator removed access. Older requests to grant access are void.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_at: Option<UnixMs>,
-    /// Which methods are on for it, where the service and its firm have them on.
+    /// The account's login method switches. The service and the participant must also allow a
+    /// method.
     #[serde(default, skip_serializing_if = "Methods::untouched")]
     pub methods: Methods,
 }
@@ -188,32 +191,32 @@ impl Record for Account {
     }
 }
 
-/// How far an account's migration is (R10).
+/// An account's progress in the migration to 2FA (R10).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Stage {
-    /// No e-mail registered: it cannot initiate.
+    /// No e-mail address is registered, so initiation is impossible.
     NoEmail,
-    /// It can initiate, and has not.
+    /// Ready for initiation.
     EmailRegistered,
-    /// It has initiated, and has a card too.
+    /// Initiated, and also has a card.
     Initiated,
-    /// It has initiated, and has no card.
+    /// Initiated, and has no card.
     TwoFactorOnly,
 }
 
-/// What somebody sets up with an activation code.
+/// The credentials that a person sets up with an activation code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SetUp {
     /// Password and channel: initiation (R30).
     Both,
-    /// The password, after a reset; the channel proves the person.
+    /// The password, after a reset. The existing channel authenticates the person.
     Password,
-    /// The channel, after a reset; the password proves the person.
+    /// The channel, after a reset. The existing password authenticates the person.
     Channel,
 }
 
 impl Account {
-    /// How far the migration is.
+    /// Returns the account's migration stage.
     #[must_use]
     pub fn stage(&self) -> Stage {
         match (&self.otp, &self.card, &self.email) {
@@ -224,7 +227,7 @@ impl Account {
         }
     }
 
-    /// Whether it may log in.
+    /// Whether the account may log in.
     #[must_use]
     pub fn active(&self) -> bool {
         match self.status {
@@ -233,7 +236,7 @@ impl Account {
         }
     }
 
-    /// Whether it is gone for good.
+    /// Whether the account is permanently deleted.
     #[must_use]
     pub fn deleted(&self) -> bool {
         match self.status {
@@ -242,13 +245,13 @@ impl Account {
         }
     }
 
-    /// What a caller shows to say which version it saw: it moves with every field.
+    /// Returns a version tag for optimistic concurrency. It changes when any field does.
     #[must_use]
     pub fn etag(&self) -> Digest {
         Digest::of("etag", &[&encoding::encode(self)])
     }
 
-    /// What the person can set up now, if anything.
+    /// Returns the credentials that the person can set up, if any.
     #[must_use]
     pub fn set_up(&self) -> Option<SetUp> {
         match self.otp.as_ref().map(|otp| otp.reset) {
@@ -259,19 +262,19 @@ impl Account {
         }
     }
 
-    /// Takes password and channel away: the account must be initiated again.
+    /// Removes the password and the OTP channel. The account must be initiated again.
     pub(crate) fn revoke_otp(&mut self) {
         self.otp = None;
         self.attempts.remove(&Method::Otp);
         self.outdate_procedures();
     }
 
-    /// What was begun on the strength of the account as it was does not come to an end.
+    /// Invalidates logins and other procedures that are in progress for this account.
     pub(crate) fn outdate_procedures(&mut self) {
         self.passwords_set = self.passwords_set.saturating_add(1);
     }
 
-    /// Leaves nothing but the id, and that it was used.
+    /// Erases the account's data, keeping a record that the id was used.
     pub(crate) fn delete(&mut self, at: UnixMs, by: By) {
         self.status = Status::Deleted { at, by };
         self.title = String::new();
@@ -297,13 +300,13 @@ impl Account {
         }
     }
 
-    /// Whether the password of the method is disabled until it is unlocked (S12).
+    /// Whether the method's password is locked (S12).
     #[must_use]
     pub fn locked(&self, method: Method) -> bool {
         self.attempts.get(&method).is_some_and(Attempts::locked)
     }
 
-    /// Until when this address must wait before the password of the method is looked at.
+    /// Returns the time until which password attempts from `address` must wait, if any.
     #[must_use]
     pub fn wait_until(
         &self,
@@ -314,12 +317,12 @@ impl Account {
         self.attempts.get(&method)?.wait_until(address, now)
     }
 
-    /// The failures of the method, to count one or to end them.
+    /// Returns the method's failure counters, creating them if necessary.
     pub(crate) fn attempts_mut(&mut self, method: Method) -> &mut Attempts {
         self.attempts.entry(method).or_default()
     }
 
-    /// A new password of this account, with its version.
+    /// Builds a password record with the account's next version number.
     pub(crate) fn next_password(&mut self, verifier: Sealed, now: UnixMs) -> Password {
         self.passwords_set = self.passwords_set.saturating_add(1);
         Password {
@@ -330,12 +333,12 @@ impl Account {
     }
 }
 
-/// An account as an import gives it.
+/// The data of a new account, from an import or a change request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Imported {
     /// The user id.
     pub id: AccountId,
-    /// The firm; it must exist or be in the same import.
+    /// The participant. It must exist or be part of the same import.
     pub participant: ParticipantId,
     /// User or delegated administrator.
     pub class: Class,
@@ -343,12 +346,12 @@ pub struct Imported {
     pub title: String,
     /// The registered address, if any.
     pub email: Option<String>,
-    /// The card's number and the sealed verifier of its password, if there is a card.
+    /// The card's number and its encrypted password verifier, if there is a card.
     pub card: Option<(CardNumber, Sealed)>,
 }
 
 impl Imported {
-    /// The account, and who chose what is in it.
+    /// Builds the account. `by` lists the people who chose its e-mail address.
     pub(crate) fn into_account(self, now: UnixMs, by: Vec<By>) -> Account {
         let mut account = Account {
             id: self.id,
@@ -375,109 +378,109 @@ impl Imported {
     }
 }
 
-/// What is asked about accounts.
+/// An account administration command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// An operator approves that firms and people be brought in. Their rows may come once enough
-    /// have approved the same.
+    /// Records an operator's approval of an import. Its rows are accepted once enough operators
+    /// have approved the same terms.
     ApproveImport {
-        /// Which rows.
+        /// The import to approve.
         terms: import::Terms,
     },
-    /// New participants and accounts, all or none, of rows that were approved.
+    /// Atomically creates the participants and accounts in one part of an approved import.
     Import {
-        /// Firms, of which id and name count; one that exists is left as it is.
+        /// The participants. Only id and name are used, and existing ones are left unchanged.
         participants: Vec<Participant>,
-        /// People; one that exists refuses the import.
+        /// The accounts. If one already exists, the entry is rejected.
         accounts: Vec<Imported>,
-        /// Which of the approved rows they are; none in a record from before it took approvals.
+        /// The approved part that these rows form. Absent in entries written by older versions.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         part: Option<import::Part>,
     },
-    /// Takes access away at once; all tokens end.
+    /// Suspends the account at once and ends its tokens.
     Suspend {
-        /// Whose.
+        /// The target account.
         account: AccountId,
-        /// The administrator's token; none when the actor is an operator.
+        /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
-        /// Why, for the record.
+        /// The reason, for the audit trail.
         reason: String,
     },
-    /// Takes password and OTP channel away: the account must be initiated again.
+    /// Removes the password and the OTP channel. The account must be initiated again.
     RevokeOtp {
-        /// Whose.
+        /// The target account.
         account: AccountId,
-        /// Why, for the record.
+        /// The reason, for the audit trail.
         reason: String,
     },
-    /// Takes the card away; all tokens end.
+    /// Revokes the card and ends the account's tokens.
     RevokeCard {
-        /// Whose.
+        /// The target account.
         account: AccountId,
-        /// The administrator's token; none when the actor is an operator.
+        /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
-        /// Why, for the record.
+        /// The reason, for the audit trail.
         reason: String,
     },
-    /// Switches a login method of the account off: at once, or from a time on.
+    /// Disables one of the account's login methods, at once or from a given time.
     DisableMethod {
-        /// Whose.
+        /// The target account.
         account: AccountId,
-        /// The administrator's token; none when the actor is an operator.
+        /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
-        /// Which.
+        /// The method to disable.
         method: Method,
-        /// From when on, if not at once.
+        /// The start time, or `None` for at once.
         from: Option<UnixMs>,
-        /// Why, for the record.
+        /// The reason, for the audit trail.
         reason: String,
     },
-    /// Another name of the person.
+    /// Changes the person's name.
     SetTitle {
-        /// Whose.
+        /// The target account.
         account: AccountId,
-        /// The administrator's token; none when the actor is an operator.
+        /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
-        /// The name.
+        /// The new name.
         title: String,
-        /// The account as the caller saw it, if the caller says so.
+        /// The account's expected etag, if the caller sent one.
         seen: Option<Digest>,
     },
-    /// A new firm, or another name of one.
+    /// Creates or renames a participant.
     SetParticipant {
-        /// The firm, of which id and name count.
+        /// The participant. Only id and name are used.
         participant: Participant,
-        /// Whether it is new; else it must be there.
+        /// Whether to create the participant. If false, it must exist.
         new: bool,
-        /// The firm as the caller saw it, if the caller says so.
+        /// The participant's expected etag, if the caller sent one.
         seen: Option<Digest>,
     },
-    /// Notes the second half of an activation code, which the administrator passes on by voice.
+    /// Stores the second half of an activation code, which the administrator passes on by voice.
     IssueActivationCode {
-        /// For whom.
+        /// The target account.
         account: AccountId,
-        /// The administrator's token; none when the actor is an operator.
+        /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
-        /// The sealed half.
+        /// The encrypted half of the code.
         code: Sealed,
     },
     /// Ends the account's tokens (S33).
     EndTokens {
-        /// Whose.
+        /// The target account.
         account: AccountId,
-        /// The one to end; all for none.
+        /// The token to end, or `None` for all.
         one: Option<TokenId>,
-        /// The administrator's token; none when the actor is an operator.
+        /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
-        /// Why, for the record; empty in one from before it was said.
+        /// The reason, for the audit trail. Empty in entries written by older versions.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         reason: String,
     },
-    /// A second person has looked at an act by which one person took access away.
+    /// Records that a second person has reviewed a removal of access.
     Review {
-        /// Which.
+        /// The removal that was reviewed.
         act: review::ReviewId,
-        /// The administrator's token; none when the actor is an operator.
+        /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
     },
 }

@@ -23,17 +23,17 @@ use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// Most acts on the list. No act waits for room: the oldest goes, reviewed ones first, and the
-/// audit says of one that was not.
+/// Maximum reviews on the list. A full list never blocks a removal: it evicts the oldest entry,
+/// reviewed ones first. Evicting an unreviewed entry is audited.
 pub const REVIEWS_MAX: usize = 10_000;
-/// How many acts of a full list may be one firm's before its own make room for its next, so that
-/// nobody pushes another firm's off the list.
+/// When the list is full, a participant with this many entries evicts its own, so that it cannot
+/// flush other participants' entries.
 pub const A_FIRMS_SHARE: usize = REVIEWS_MAX / 10;
-/// How long an act stays to be read after its review.
+/// The retention time of an entry after its review.
 pub const KEPT_MS: u64 = 30 * 24 * 3_600_000;
 
-/// Names an act on its line: the sequence number of its record in the audit, which never falls and
-/// goes on in a cluster that begins with a backup.
+/// Identifies a removal on its line by its audit sequence number. That number never decreases, and
+/// continues in a cluster restored from a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReviewId(pub u64);
 
@@ -51,31 +51,31 @@ impl FromStr for ReviewId {
     }
 }
 
-/// An act by which one person took access away.
+/// A removal of access by one person, and its review.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Review {
-    /// Its name.
+    /// The id.
     pub id: ReviewId,
-    /// What was done, as the audit has it.
+    /// The kind of the removal's audit event.
     pub kind: Kind,
-    /// From whom; none where it was a firm as a whole, or a caller.
+    /// The affected account, or `None` if the target was a whole participant or a caller.
     pub account: Option<AccountId>,
-    /// The firm; none for a caller.
+    /// The affected participant, or `None` if the target was a caller.
     pub participant: Option<ParticipantId>,
-    /// The account's class: it says who may review.
+    /// The account's class, which determines who may review.
     pub class: Option<Class>,
-    /// Why, with what the audit says beside it.
+    /// The detail of the audit event, including the reason.
     pub reason: String,
-    /// Who did it.
+    /// The person who removed the access.
     pub by: By,
-    /// When, by the line's clock.
+    /// The time of the removal, by the line's clock.
     pub at: UnixMs,
-    /// Who reviewed it and when; none while it waits.
+    /// The reviewer and the time of the review, or `None` while pending.
     pub reviewed: Option<(By, UnixMs)>,
 }
 
 impl Review {
-    /// Whether it is about a user of the firm, and so for the firm's delegated administrators too.
+    /// Whether the target is a user of `firm`, whose delegated administrators may then review.
     #[must_use]
     pub fn is_of_user_of(&self, firm: &ParticipantId) -> bool {
         self.participant.as_ref() == Some(firm) && self.class == Some(Class::User)
@@ -103,7 +103,7 @@ impl Record for Review {
 }
 
 impl Expires for Review {
-    /// One that waits never ends by itself.
+    /// A pending review never expires.
     fn expires(&self) -> UnixMs {
         self.reviewed
             .as_ref()
@@ -111,8 +111,8 @@ impl Expires for Review {
     }
 }
 
-/// Puts the act on the list with the entry that carried it out. `effect` begins with the act's own
-/// event.
+/// Adds a successful removal to the review list, in the same log entry. The first event of `effect`
+/// must be the removal's own.
 pub(crate) fn note(
     state: &mut State,
     context: &Context<'_>,
@@ -123,7 +123,7 @@ pub(crate) fn note(
         return effect;
     };
     let review = Review {
-        // The act's event is the first that this entry chains.
+        // The removal's event is this entry's first audit record.
         id: ReviewId(state.header.audit.sequence),
         kind: event.kind,
         account: event.account.clone(),
@@ -139,7 +139,7 @@ pub(crate) fn note(
             break;
         };
         if gone.reviewed.is_none() {
-            // Without who acts now: it may be another firm's, which reads this record.
+            // Omit the current actor: the record's readers may belong to another participant.
             let unreviewed = gone.event(Kind::ActUnreviewed, "; nobody reviewed it in time");
             effect.events.push(unreviewed);
         }
@@ -148,7 +148,7 @@ pub(crate) fn note(
     effect
 }
 
-/// Takes the act out that goes first, so that one of this firm, or of a caller for none, has room.
+/// Evicts one entry to make room for a removal at `firm` (`None` if the target is a caller).
 fn make_room(state: &mut State, firm: Option<&ParticipantId>) -> Option<Arc<Review>> {
     let alike = || {
         let all = state.reviews.iter();
@@ -163,7 +163,7 @@ fn make_room(state: &mut State, firm: Option<&ParticipantId>) -> Option<Arc<Revi
     state.reviews.remove(&first)
 }
 
-/// A second person has looked at an act.
+/// Marks a removal as reviewed by a second person.
 pub(super) fn review(
     state: &mut State,
     context: &Context<'_>,
@@ -197,7 +197,7 @@ pub(super) fn review(
     Effect::done(Answer::Changed { carry }, event)
 }
 
-/// Who asks, and the firm whose users a delegated administrator looks after; none for an operator.
+/// Returns the reviewer and, for a delegated administrator, its participant.
 fn reviewer(
     state: &State,
     context: &Context<'_>,

@@ -8,7 +8,7 @@ use crate::primitives::encoding::encode;
 use crate::primitives::id::AccountId;
 use crate::state::State;
 
-/// Names what the act changes, as it is now; none for an account that is not there yet.
+/// Hashes the current value of the fields that `act` changes. `None` for a new account.
 pub(super) fn of(state: &State, account: &AccountId, act: &Act) -> Option<Digest> {
     let account = state.account(account)?;
     let part = match act {
@@ -33,8 +33,8 @@ pub(super) fn of(state: &State, account: &AccountId, act: &Act) -> Option<Digest
     Some(Digest::of("tidemark change request basis", &[&part]))
 }
 
-/// Whether what the request changes has changed since it was made, or access was taken from the
-/// account: who asked before knew nothing of that.
+/// Whether the affected fields changed, or access was removed, after the request was made. The
+/// maker could not have known of either.
 pub(super) fn outdated(state: &State, request: &ChangeRequest) -> bool {
     let account = state.account(&request.account);
     let taken_at = account.and_then(|account| account.taken_at);
@@ -49,7 +49,7 @@ pub(super) fn outdated(state: &State, request: &ChangeRequest) -> bool {
         | Act::ResetBoth
         | Act::AllowMethod(_) => taken_at.is_some_and(|at| request.made_at < at),
     };
-    // A request of an earlier version names none.
+    // Requests made by older versions have no basis.
     let is = of(state, &request.account, &request.act);
     taken || (request.basis.is_some() && request.basis != is)
 }

@@ -13,8 +13,8 @@ use crate::primitives::id::CardNumber;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// Whether the act can be carried out now, and `by` may have a part in it. Asked when it is made,
-/// and again of both people when it is approved: the account may be another by then.
+/// Checks that the change is possible and that `by` may take part in it. Runs on creation, and
+/// again for maker and checker on approval, because the account may have changed.
 pub(super) fn judge(
     state: &State,
     now: UnixMs,
@@ -102,8 +102,8 @@ fn card_free(
     }
 }
 
-/// One half alone is reset while the other proves the person; without an address no code gets
-/// there.
+/// Checks a reset of one factor, during which the other factor authenticates the person. The
+/// account needs an e-mail address to receive the code.
 fn may_reset(account: &Account, what: Reset) -> Result<(), Rejection> {
     let otp = account.otp.as_ref().ok_or(Rejection::InitiationRequired)?;
     if account.email.is_none() {
@@ -115,7 +115,7 @@ fn may_reset(account: &Account, what: Reset) -> Result<(), Rejection> {
     }
 }
 
-/// Carries the act out; it was judged to be possible.
+/// Applies a change that `validate` has accepted.
 pub(super) fn carry_out(
     state: &mut State,
     now: UnixMs,
@@ -147,7 +147,7 @@ pub(super) fn carry_out(
                     ..first
                 },
             });
-            // What was begun with the former address does not come to an end.
+            // Invalidate procedures that were started with the old address.
             account.outdate_procedures();
             state.short.activations.remove(&account.id);
         }
@@ -173,8 +173,8 @@ pub(super) fn carry_out(
     event.detail(request.reason.clone())
 }
 
-/// The repeat that the act asks for if it is forgotten: where it takes access away, or what it
-/// replaces may be in other hands.
+/// Returns the must-repeat item for a change on a branch that removes access, or replaces something
+/// that may be compromised.
 fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<Repeat> {
     if state.header.line.carry() == Carry::CarriedForward {
         return None;
@@ -185,7 +185,7 @@ fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<R
         Act::ResetBoth => Some(Repeat::OtpRevocation),
         Act::ResetPassword => was_lost.then_some(Repeat::PasswordReset),
         Act::ResetChannel => was_lost.then_some(Repeat::ChannelReset),
-        // A first address replaces none.
+        // A first address does not replace a compromised one.
         Act::SetEmail(_) => {
             (was_lost && account.email.is_some()).then_some(Repeat::EmailCompromised)
         }
@@ -197,7 +197,7 @@ fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<R
     }
 }
 
-/// Starts a reset; the second of the two makes it an initiation.
+/// Resets one factor. If the other is already reset, the account must be initiated again.
 fn reset(account: &mut Account, what: Reset) {
     account.outdate_procedures();
     match &mut account.otp {

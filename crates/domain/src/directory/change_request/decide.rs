@@ -1,4 +1,4 @@
-//! Who may create, approve, reject and withdraw a change request.
+//! Authorises and applies the creation, approval, rejection and withdrawal of change requests.
 
 use super::{
     Act, ChangeRequest, Command, Decision, REASON_BYTES_MAX, REQUESTS_A_PARTICIPANT_MAX, basis,
@@ -20,16 +20,16 @@ use crate::primitives::time::UnixMs;
 use crate::state::State;
 use crate::topology::cluster;
 
-/// Who acts.
+/// The delegated administrator or operator who sent the command.
 struct Person {
     by: By,
-    /// The firm whose users a delegated administrator looks after; none for an operator.
+    /// A delegated administrator's participant, or `None` for an operator.
     firm: Option<ParticipantId>,
 }
 
 impl Person {
-    /// Whether the account of this firm and class is the person's to look after (R9). What a
-    /// delegated administrator may not touch looks to it like what is not there.
+    /// Checks that this person manages accounts of this participant and class (R9). A delegated
+    /// administrator cannot distinguish other accounts from missing ones.
     fn looks_after(
         &self,
         participant: &ParticipantId,
@@ -106,8 +106,8 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     }
 }
 
-/// Who asks. An operator's requests are of the main line (no branch takes an operator's change); a
-/// delegated administrator's are of the line that serves.
+/// Authenticates the sender. Operators work on the main line only, and delegated administrators on
+/// the line that serves logins.
 fn person(
     state: &State,
     context: &Context<'_>,
@@ -143,7 +143,7 @@ fn person(
     }
 }
 
-/// What a maker asks for.
+/// The arguments of `Command::Make`.
 struct NewRequest<'a> {
     id: ChangeRequestId,
     account: &'a AccountId,
@@ -212,8 +212,8 @@ fn reason_fits(reason: &str) -> Result<(), Rejection> {
     Err(Rejection::BadValues(vec![problem]))
 }
 
-/// Who approves a card approves its password's verifier too: else its maker would choose the
-/// password alone (S25).
+/// Requires a verifier digest with a card, and only then. The checker must approve the verifier
+/// too, or the maker alone could choose the password (S25).
 fn verifier_named(request: &ChangeRequest) -> Result<(), Rejection> {
     if request.act.brings_card() == request.verifier.is_some() {
         return Ok(());
@@ -222,7 +222,7 @@ fn verifier_named(request: &ChangeRequest) -> Result<(), Rejection> {
     Err(Rejection::BadValues(vec![problem.to_owned()]))
 }
 
-/// Whether there is room for it, its id is new, and the account is what the maker saw.
+/// Checks the participant's request limit, that the id is unused, and the account's etag.
 fn fresh(
     state: &State,
     now: UnixMs,
@@ -246,7 +246,7 @@ fn fresh(
     Ok(())
 }
 
-/// The request, if it is one that the person may see.
+/// Returns the request, if it exists and the person may see it.
 fn found(
     state: &State,
     now: UnixMs,
@@ -264,7 +264,7 @@ fn found(
         .ok_or(Rejection::NoSuchChangeRequest)
 }
 
-/// Whether the person is the second one that the request needs.
+/// Checks that the person may be the request's checker.
 fn may_check(state: &State, person: &Person, request: &ChangeRequest) -> Result<(), Rejection> {
     if request.maker == person.by {
         return Err(Rejection::MakerIsChecker);
@@ -282,8 +282,8 @@ fn may_check(state: &State, person: &Person, request: &ChangeRequest) -> Result<
     }
 }
 
-/// Whether the maker could still make it: a request does not outlive its maker's rights. An operator
-/// who was registered anew since, with whatever key, makes it anew.
+/// Whether the maker still has the right to make the request. An operator who has been registered
+/// again since, even with the same key, must make a new request.
 fn maker_stands(state: &State, request: &ChangeRequest) -> bool {
     match &request.maker {
         By::Account(id) => state.account(id).is_some_and(|account| {
@@ -329,7 +329,7 @@ fn approve(
             true => Err(Rejection::ChangeRequestOutdated),
             false => Ok(()),
         })
-        // Last, for it uses a step-up up.
+        // This check comes last because it consumes the step-up.
         .and_then(|()| proved(state, context, token, &request));
     if let Err(rejection) = may {
         return Effect::rejected(rejection, event);
@@ -345,7 +345,7 @@ fn approve(
     effect
 }
 
-/// A delegated administrator's approval rests on token and step-up, an operator's on its signature.
+/// Verifies the checker's proof: a delegated administrator's step-up, or an operator's signature.
 fn proved(
     state: &mut State,
     context: &Context<'_>,
@@ -369,7 +369,7 @@ fn still_open(request: &ChangeRequest, now: UnixMs) -> Result<(), Rejection> {
     }
 }
 
-/// Closes a request without carrying it out.
+/// Rejects or withdraws a request, without applying the change.
 fn decide(
     state: &mut State,
     now: UnixMs,

@@ -25,45 +25,45 @@ use crate::primitives::id::{AccountId, CardNumber, ChangeRequestId, ParticipantI
 use crate::primitives::table::{Expires, Expiring, Record};
 use crate::primitives::time::UnixMs;
 
-/// Most requests of one firm, decided ones included.
+/// Maximum requests per participant, including decided ones.
 pub const REQUESTS_A_PARTICIPANT_MAX: usize = 2_000;
-/// How long a request stays to be read after it was decided or has expired.
+/// The retention time of a request after its decision or expiry.
 pub const KEPT_MS: u64 = 30 * 24 * 3_600_000;
-/// Longest reason, in bytes.
+/// Maximum length of a reason, in bytes.
 pub const REASON_BYTES_MAX: usize = 512;
 
-/// What is asked for.
+/// The requested change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Act {
-    /// A new account.
+    /// Creates an account.
     Create(Box<Imported>),
-    /// A suspended account may log in again.
+    /// Resumes a suspended account.
     Resume,
-    /// Failures of the method's password are forgotten.
+    /// Clears the failed attempts of the method's password.
     Unlock(Method),
-    /// Another registered e-mail address, or the first one.
+    /// Sets or replaces the registered e-mail address.
     SetEmail(String),
-    /// A card, in the place of the one that the account has.
+    /// Registers a card, replacing any existing one.
     RegisterCard {
-        /// Its number.
+        /// The card number.
         number: CardNumber,
-        /// The sealed verifier of its password.
+        /// The encrypted verifier of the card's password.
         password: Sealed,
     },
-    /// The OTP password is to be set anew, with the channel that is there (S26).
+    /// Resets the OTP password. The person sets a new one using the existing channel (S26).
     ResetPassword,
-    /// The channel is to be set up anew, with the password that is there (S26).
+    /// Resets the channel. The person sets up a new one using the existing password (S26).
     ResetChannel,
-    /// Both: the account is to be initiated again.
+    /// Resets password and channel. The account must be initiated again.
     ResetBoth,
-    /// The account goes for good; its id is never used again.
+    /// Deletes the account permanently. Its id is never reused.
     Delete,
-    /// A login method that was switched off for the account is on again.
+    /// Enables a login method that was disabled for the account.
     AllowMethod(Method),
 }
 
 impl Act {
-    /// What the act does, as the audit has it.
+    /// Returns the kind of the change's audit event.
     #[must_use]
     pub fn kind(&self) -> audit::Kind {
         match self {
@@ -80,7 +80,7 @@ impl Act {
         }
     }
 
-    /// The account that it makes; every other act is about one that is there.
+    /// Returns the account to create, or `None` if the change is to an existing account.
     pub(crate) fn new_account(&self) -> Option<&Imported> {
         if let Self::Create(account) = self {
             Some(account.as_ref())
@@ -89,7 +89,7 @@ impl Act {
         }
     }
 
-    /// Whether it brings a card, with the verifier of its password: the clearing house issues those.
+    /// Whether the change includes a card and its password verifier. Only operators issue cards.
     pub(crate) fn brings_card(&self) -> bool {
         match self {
             Self::Create(account) => account.card.is_some(),
@@ -105,13 +105,13 @@ impl Act {
         }
     }
 
-    /// Whether it is about a card alone, and so the clearing house's, whoever holds the card.
+    /// Whether the change only registers a card, which operators handle for any account.
     pub(crate) fn is_card(&self) -> bool {
         self.brings_card() && !matches!(self, Self::Create(_))
     }
 
-    /// Whether its request says if what it replaces may be in other hands: on that depends
-    /// whether a rollover may forget it unasked.
+    /// Whether the request must state if the replaced item may be compromised. That decides whether
+    /// the change goes on a branch's must-repeat list.
     #[must_use]
     pub fn wants_change_reason(&self) -> bool {
         match self {
@@ -126,7 +126,8 @@ impl Act {
         }
     }
 
-    /// Whether it opens a way around a factor, which who changed the e-mail may not do (accounts.md).
+    /// Whether the change resets a factor, which a person who just changed the e-mail address may
+    /// not do (accounts.md).
     pub(crate) fn resets(&self) -> bool {
         match self {
             Self::ResetPassword | Self::ResetChannel | Self::ResetBoth => true,
@@ -141,64 +142,64 @@ impl Act {
     }
 }
 
-/// Names the verifier of a card's password, as its issuer handed it over: who approves a card can
-/// compare. A verifier holds a random salt, so that its digest tells nothing of the password.
+/// Hashes a card's password verifier as the issuer supplied it, for the checker to compare.
+/// Verifiers are salted, so the digest reveals nothing about the password.
 #[must_use]
 pub fn verifier_digest(verifier: &[u8]) -> Digest {
     Digest::of("tidemark card verifier", &[verifier])
 }
 
-/// How a request was decided.
+/// The decision on a change request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
-    /// It was carried out.
+    /// The change was approved and applied.
     Approved,
-    /// It was refused.
+    /// A checker rejected the request.
     Rejected {
-        /// Why.
+        /// The checker's reason.
         reason: String,
     },
-    /// Its maker took it back.
+    /// The maker withdrew the request.
     Withdrawn,
 }
 
-/// A request.
+/// A requested change to an account, which needs a second person's approval.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeRequest {
-    /// Its id.
+    /// The request's id.
     pub id: ChangeRequestId,
-    /// The account that it is about, there or to be.
+    /// The account to change or create.
     pub account: AccountId,
-    /// The account's firm.
+    /// The account's participant.
     pub participant: ParticipantId,
-    /// The account's class: it says who may make and check.
+    /// The account's class, which determines who may be maker and checker.
     pub class: Class,
-    /// What is asked for.
+    /// The requested change.
     pub act: Act,
-    /// Names the verifier of the card's password, which the act itself holds sealed; none where it
-    /// brings no card.
+    /// The digest of the card's password verifier, which `act` holds encrypted. `None` without a
+    /// card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verifier: Option<Digest>,
-    /// Names what the act changes, as it was when the request was made; none for a new account.
+    /// The digest of the affected fields when the request was made. `None` for a new account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub basis: Option<Digest>,
-    /// Why.
+    /// The maker's reason.
     pub reason: String,
-    /// Whether what a reset or another address replaces may be in other hands.
+    /// Whether the factor or address being replaced may be compromised.
     #[serde(default, skip_serializing_if = "change::Reason::is_default")]
     pub change_reason: change::Reason,
-    /// Who made it.
+    /// The person who made the request.
     pub maker: By,
-    /// When.
+    /// The time of creation.
     pub made_at: UnixMs,
-    /// Until when it can be approved.
+    /// The deadline for approval.
     pub expires_at: UnixMs,
-    /// How it was decided, by whom and when; none while it is open.
+    /// The decision, its author and its time, or `None` if undecided.
     pub decided: Option<(Decision, By, UnixMs)>,
 }
 
 impl ChangeRequest {
-    /// Whether it waits for a checker.
+    /// Whether the request is undecided and has not expired.
     #[must_use]
     pub fn open(&self, now: UnixMs) -> bool {
         self.decided.is_none() && now < self.expires_at
@@ -206,14 +207,14 @@ impl ChangeRequest {
 }
 
 impl ChangeRequest {
-    /// What an operator approves.
+    /// Returns the operation that an operator signs to approve this request.
     #[must_use]
     pub fn approved_as(&self) -> approval::Act {
         approval::Act::ChangeRequest(self.id, self.content(), self.verifier)
     }
 
-    /// Names what is asked for. A sealed verifier, which may be sealed anew in the meantime, is not
-    /// part of it: its own digest is.
+    /// Hashes the request without its decision. An encrypted verifier may be re-encrypted
+    /// meanwhile, so only its digest is included.
     #[must_use]
     pub fn content(&self) -> Digest {
         let unsealed = Sealed {
@@ -266,7 +267,7 @@ impl Expires for ChangeRequest {
     }
 }
 
-/// All requests, with a look-up by firm.
+/// All change requests, with an index by participant.
 #[derive(Debug, Clone, Default)]
 pub struct ChangeRequests {
     all: Expiring<ChangeRequest>,
@@ -285,7 +286,7 @@ impl ChangeRequests {
         self.all.iter()
     }
 
-    /// A firm's requests, by id, from `from` on.
+    /// Returns a participant's requests in id order, starting at `from`.
     pub fn of<'a>(
         &'a self,
         participant: &'a ParticipantId,
@@ -304,7 +305,7 @@ impl ChangeRequests {
         self.all.set(request);
     }
 
-    /// Changes a request without moving it to another firm.
+    /// Modifies a request. The closure must not change its participant.
     pub(crate) fn change(&mut self, id: &ChangeRequestId, change: impl FnOnce(&mut ChangeRequest)) {
         self.all.change(id, change);
     }
@@ -321,58 +322,57 @@ impl ChangeRequests {
     }
 }
 
-/// What is asked about change requests.
+/// A command that creates or decides a change request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// A new request.
+    /// Creates a request.
     Make {
-        /// Its id.
+        /// The new request's id.
         id: ChangeRequestId,
-        /// The account that it is about.
+        /// The account to change or create.
         account: AccountId,
-        /// What is asked for.
+        /// The requested change.
         act: Act,
-        /// Names the verifier of the card's password, as `verifier_digest` does; none where the act
-        /// brings no card.
+        /// The `verifier_digest` of the card's password verifier. `None` without a card.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         verifier: Option<Digest>,
-        /// Why.
+        /// The maker's reason.
         reason: String,
-        /// Whether what a reset or another address replaces may be in other hands.
+        /// Whether the factor or address being replaced may be compromised.
         #[serde(default, skip_serializing_if = "change::Reason::is_default")]
         change_reason: change::Reason,
-        /// The administrator's token; none when the actor is an operator.
+        /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
-        /// The account as the maker saw it, if the maker says so.
+        /// The account's expected etag, if the maker sent one.
         seen: Option<Digest>,
     },
-    /// A second person agrees: the act is carried out.
+    /// Approves a request and applies the change.
     Approve {
-        /// Which request.
+        /// The request's id.
         id: ChangeRequestId,
-        /// The administrator's token; none when the actor is an operator.
+        /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
     },
-    /// A second person does not agree.
+    /// Rejects a request.
     Reject {
-        /// Which request.
+        /// The request's id.
         id: ChangeRequestId,
-        /// Why.
+        /// The checker's reason.
         reason: String,
-        /// The administrator's token; none when the actor is an operator.
+        /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
     },
-    /// The maker takes it back.
+    /// Withdraws the sender's own request.
     Withdraw {
-        /// Which request.
+        /// The request's id.
         id: ChangeRequestId,
-        /// The administrator's token; none when the actor is an operator.
+        /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
     },
 }
 
 impl Command {
-    /// The method's name in request records.
+    /// Returns the method name that is stored in request records.
     #[must_use]
     pub fn method(&self) -> &'static str {
         match self {

@@ -5,12 +5,12 @@ use crate::auth::attempts::{Attempts, CONSECUTIVE_FAILURES_MAX, FREE_FAILURES};
 use crate::auth::factor::{Channel, Method, Otp, Reset};
 use crate::directory::account::{Account, Status};
 
-/// What an account's holder is told when the account becomes another, and at which address.
+/// Returns the notices for a change to an account, each with its recipient's address.
 pub(super) fn told<'a>(former: &'a Account, now: &'a Account) -> Vec<(Kind, &'a str)> {
     let address = |account: &'a Account| account.email.as_ref().map(|email| &*email.address);
     let (old, new) = (address(former), address(now));
     if now.deleted() {
-        // Nothing is left of it, the address either.
+        // Deletion erases the address, so use the old one.
         let told = old.filter(|_| !former.deleted());
         return told.map(|to| (Kind::Deleted, to)).into_iter().collect();
     }
@@ -22,7 +22,7 @@ pub(super) fn told<'a>(former: &'a Account, now: &'a Account) -> Vec<(Kind, &'a 
     kinds.extend(unlocked(former, now));
     kinds.extend((former.methods != now.methods).then_some(Kind::MethodsChanged));
     let mut told = Vec::new();
-    // An address that was replaced hears of it first: the new one may be an intruder's.
+    // Notify the old address first: the new one may be an intruder's.
     if old != new {
         told.extend(old.map(|to| (Kind::EmailChanged, to)));
         told.extend(new.map(|to| (Kind::EmailChanged, to)));
@@ -71,7 +71,7 @@ fn otp_told(former: Option<&Otp>, now: Option<&Otp>) -> Vec<Kind> {
     }
 }
 
-/// Whether the person's channel is another one. A seed that was only sealed anew is the same.
+/// Whether the OTP channel was replaced. Re-encrypting the same seed does not count.
 fn replaced(former: &Otp, now: &Otp) -> bool {
     match (&former.channel, &now.channel) {
         (Channel::Email, Channel::Email) => {
@@ -96,7 +96,7 @@ fn card_told(former: &Account, now: &Account) -> Option<Kind> {
     }
 }
 
-/// Failures that have just become many, of passwords or of codes.
+/// Returns notices for password or code failures that have just crossed a threshold.
 fn attempts_told(former: &Account, now: &Account) -> Vec<Kind> {
     let failures = |account: &Account, method: Method| {
         let passwords = account.attempts.get(&method).map_or(0, worst);
@@ -121,7 +121,7 @@ fn attempts_told(former: &Account, now: &Account) -> Vec<Kind> {
     told
 }
 
-/// Passwords that count again as they are: one that was replaced is told of as such.
+/// Returns a notice for each unlocked password, unless it was replaced, which has its own notice.
 fn unlocked(former: &Account, now: &Account) -> impl Iterator<Item = Kind> {
     let version = |account: &Account, method| account.password(method).map(|one| one.version);
     [Method::Smartcard, Method::Otp]
@@ -135,8 +135,8 @@ fn failures_of_codes(account: &Account) -> u32 {
     account.otp.as_ref().map_or(0, |otp| otp.failures)
 }
 
-/// The most failures of any origin: each success of the owner ends the consecutive ones, not a
-/// stranger's.
+/// Returns the highest failure count over all sources. A successful login by the owner resets the
+/// consecutive count, but not the count for unknown addresses.
 fn worst(attempts: &Attempts) -> u32 {
     attempts
         .known

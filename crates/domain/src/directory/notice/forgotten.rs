@@ -17,20 +17,20 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::session::Plan;
 use crate::state::State;
 
-/// Most accounts whose holders one entry tells.
+/// Maximum accounts notified by one log entry.
 pub const TOLD_MAX: usize = 1_000;
 
-/// What was changed of accounts on a branch, and when it was last changed there.
+/// The kinds of change made to each account on a branch, with the last time of each.
 pub type Changes = BTreeMap<AccountId, BTreeMap<audit::Kind, UnixMs>>;
 
-/// How far the telling is.
+/// The progress of the notices about a discarded branch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Telling {
-    /// The last account whose holder was told; none before the first.
+    /// The last account that was notified, or `None` before the first.
     pub after: Option<AccountId>,
 }
 
-/// The next accounts of which there is something to tell, gathered from audit records.
+/// Collects the next batch of accounts to notify from a branch's audit records.
 #[derive(Debug)]
 pub struct Gathering {
     after: Option<AccountId>,
@@ -40,7 +40,7 @@ pub struct Gathering {
 }
 
 impl Gathering {
-    /// Gathers at most so many accounts that come after the last one told.
+    /// Starts a batch of at most `accounts_max` accounts, after the last one notified.
     #[must_use]
     pub fn new(telling: &Telling, accounts_max: usize) -> Self {
         Self {
@@ -51,7 +51,7 @@ impl Gathering {
         }
     }
 
-    /// Looks at the next record.
+    /// Adds an audit record, if it is a change that needs a notice.
     pub fn add(&mut self, row: &audit::Row) {
         let Some(account) = row.account.as_ref() else {
             return;
@@ -62,27 +62,27 @@ impl Gathering {
         let changes = self.changes.entry(account.clone()).or_default();
         changes.insert(row.kind, row.at);
         if self.changes.len() > self.accounts_max {
-            // Another pass over the records finds it.
+            // A later pass over the records collects this account.
             self.changes.pop_last();
             self.is_whole = false;
         }
     }
 
-    /// What was gathered, and whether there is nothing after it.
+    /// Returns the batch, and whether it is the last one.
     #[must_use]
     pub fn done(self) -> (Changes, bool) {
         (self.changes, self.is_whole)
     }
 }
 
-/// A part of what is told.
+/// One batch of notices about a discarded branch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
-    /// The session whose branch is forgotten.
+    /// The session whose branch was discarded.
     pub session: SessionId,
-    /// What was changed there, of accounts after those told before.
+    /// The discarded changes. The accounts must sort after those already notified.
     pub changes: Changes,
-    /// Whether nothing comes after it.
+    /// Whether this is the last batch.
     pub last: bool,
 }
 
@@ -99,7 +99,7 @@ fn judge(state: &State, context: &Context<'_>, part: &Part) -> Result<(), Reject
         return Err(Rejection::TooMany);
     }
     match part.changes.keys().next() {
-        // Another leader has told them.
+        // Another leader has already notified these accounts.
         Some(first) if telling.after.as_ref() >= Some(first) => Err(Rejection::AlreadySo),
         None if !part.last => Err(Rejection::AlreadySo),
         Some(_) | None => Ok(()),

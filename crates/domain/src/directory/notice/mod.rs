@@ -28,22 +28,22 @@ mod remind;
 
 pub use remind::{REMINDED_MAX, REMINDERS_ROOM, is_to_be_reminded};
 
-/// Most notices that wait; the oldest goes, and is counted.
+/// Maximum queued notices. Beyond this, the oldest is dropped and counted.
 pub const NOTICES_MAX: usize = 100_000;
-/// Most notices that one entry settles.
+/// Maximum notices that one log entry marks as sent or abandoned.
 pub const SETTLED_MAX: usize = 256;
-/// The window in which notices to one person are counted.
+/// The window of the per-account rate limit on notices.
 pub const HOUR_MS: u64 = 3_600_000;
-/// Most notices of one kind about one account in an hour.
+/// Maximum notices of one kind per account and hour.
 pub const AN_HOUR_MAX: u32 = 10;
 
-/// A notice's name on its line: the entry that put it, and its place among that entry's. People
-/// are shown it, so that a support desk finds the entry in the audit (R11).
+/// Identifies a notice on its line. Recipients see the id, so that a support desk can find the
+/// entry in the audit trail (R11).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NoticeId {
-    /// The entry.
+    /// The log entry that queued the notice.
     pub entry: LogId,
-    /// Its place, from 0.
+    /// The position among that entry's notices, from 0.
     pub part: u32,
 }
 
@@ -53,7 +53,7 @@ impl fmt::Display for NoticeId {
     }
 }
 
-/// What somebody is told.
+/// The subject of a notice.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
     /// Password and OTP channel were set up.
@@ -62,13 +62,13 @@ pub enum Kind {
     PasswordChanged(Method),
     /// The OTP channel was replaced.
     ChannelReplaced,
-    /// The registered address was changed: told to the old one and the new one.
+    /// The registered address was changed. Sent to both the old and the new address.
     EmailChanged,
     /// A reset of the OTP password was started.
     PasswordReset,
     /// A reset of the OTP channel was started.
     ChannelReset,
-    /// OTP password and channel were taken away.
+    /// The OTP password and channel were revoked.
     OtpRevoked,
     /// The account was suspended.
     Suspended,
@@ -78,21 +78,21 @@ pub enum Kind {
     Deleted,
     /// A card was registered.
     CardRegistered,
-    /// The card was taken away.
+    /// The card was revoked.
     CardRevoked,
-    /// A password that was disabled counts again.
+    /// A locked password was unlocked.
     Unlocked(Method),
     /// A login method of the account was switched on or off.
     MethodsChanged,
-    /// Somebody failed to log in, again and again.
+    /// Logins failed repeatedly.
     SuspiciousAttempts,
-    /// So often that a password or a channel is disabled.
+    /// Repeated failures locked a password or a channel.
     Locked,
-    /// What was changed in a secondary session was forgotten with it.
+    /// Changes made in a session at the secondary were discarded at rollover.
     NotCarriedForward {
         /// The session.
         session: SessionId,
-        /// What, and when it was last changed there.
+        /// The kinds of change, with the last time of each.
         changes: BTreeMap<audit::Kind, UnixMs>,
     },
     /// The account has yet to be set up for 2FA.
@@ -100,7 +100,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// A stable name.
+    /// Returns the kind's stable name.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -127,8 +127,8 @@ impl Kind {
         }
     }
 
-    /// How often it is told of one account until [`Kind::counted_until`]. What a stranger can cause
-    /// is told once: otherwise guessing would fill a mailbox.
+    /// The maximum notices per account until [`Kind::counted_until`]. Notices that an attacker can
+    /// trigger are sent once, so that password guessing cannot flood a mailbox.
     fn count_max(&self) -> u32 {
         match self {
             Self::SuspiciousAttempts | Self::Locked | Self::Reminder => 1,
@@ -150,8 +150,7 @@ impl Kind {
         }
     }
 
-    /// Until when it is counted how often it was told: for an hour, a reminder until the local
-    /// day is over.
+    /// The end of the rate limit window: after an hour or, for reminders, at local midnight.
     fn counted_until(&self, at: UnixMs, zone: &Zone) -> UnixMs {
         match self {
             Self::Reminder => remind::day_ends(at, zone),
@@ -176,18 +175,18 @@ impl Kind {
     }
 }
 
-/// Something to tell somebody.
+/// A notice that is waiting to be mailed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notice {
-    /// Its name on the line.
+    /// The notice's id on this line.
     pub id: NoticeId,
-    /// The account that it is about.
+    /// The account concerned.
     pub account: AccountId,
-    /// Where it is sent: the address as it was registered when it was put.
+    /// The recipient's address, as registered when the notice was queued.
     pub address: String,
-    /// What is told.
+    /// The subject.
     pub kind: Kind,
-    /// When it was put, by the line's clock.
+    /// The time of queueing, by the line's clock.
     pub at: UnixMs,
 }
 
@@ -199,16 +198,16 @@ impl Record for Notice {
     }
 }
 
-/// How often somebody was told something lately.
+/// The rate limit counter for one account and one kind of notice.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoticeHistory {
     /// The account.
     pub account: AccountId,
     /// The kind's name.
     pub kind: String,
-    /// Until when is counted.
+    /// The end of the window.
     pub until: UnixMs,
-    /// How often.
+    /// The number of notices in the window.
     pub count: u32,
 }
 
@@ -226,16 +225,16 @@ impl Expires for NoticeHistory {
     }
 }
 
-/// What was not kept for want of room.
+/// Counters of notices that were discarded unsent.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// Notices that made room for newer ones.
+    /// Notices evicted from a full queue.
     pub dropped: u64,
-    /// Notices of a kind that was told too often of late.
+    /// Notices suppressed by the rate limit.
     pub withheld: u64,
 }
 
-/// What is to be told by an entry that is being applied.
+/// A notice produced by the entry being applied, which has no id yet.
 #[derive(Debug, Clone)]
 struct Due {
     account: AccountId,
@@ -243,48 +242,48 @@ struct Due {
     kind: Kind,
 }
 
-/// The notices of a line that wait for their mail.
+/// A line's queue of notices to mail.
 #[derive(Debug, Clone, Default)]
 pub struct Outbox {
     notices: Table<Notice>,
     told: Expiring<NoticeHistory>,
     counts: Counts,
-    /// Put while an entry is applied, and stamped at its end: never there between entries.
+    /// Filled while an entry is applied, and drained at its end. Empty between entries.
     due: Vec<Due>,
 }
 
 impl Outbox {
-    /// The notices that wait, the oldest first.
+    /// Returns the queued notices, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = &Notice> {
         self.notices.iter()
     }
 
-    /// How many wait.
+    /// Returns the number of queued notices.
     #[must_use]
     pub fn len(&self) -> usize {
         self.notices.len()
     }
 
-    /// Whether none waits.
+    /// Whether the queue is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.notices.is_empty()
     }
 
-    /// Whether the notice waits.
+    /// Whether the notice is queued.
     #[must_use]
     pub fn holds(&self, id: &NoticeId) -> bool {
         self.notices.get(id).is_some()
     }
 
-    /// Whether the account was reminded on this day.
+    /// Whether the account has been reminded today.
     #[must_use]
     pub fn was_reminded(&self, account: &AccountId, now: UnixMs) -> bool {
         let key = (account.clone(), Kind::Reminder.name().to_owned());
         self.told.get(&key, now).is_some()
     }
 
-    /// What was not kept.
+    /// Returns the counters of discarded notices.
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.counts
@@ -298,7 +297,7 @@ impl Outbox {
         [self.notices.hash(), self.told.hash()]
     }
 
-    /// Puts a notice that stood in the outbox before.
+    /// Inserts a stored notice unchanged.
     pub(crate) fn restore(&mut self, notice: Notice) {
         self.notices.set(notice);
     }
@@ -311,7 +310,7 @@ impl Outbox {
         self.counts = counts;
     }
 
-    /// Names all notices after this entry: of a line whose entries count from 0 again.
+    /// Gives all notices new ids under `entry`, for a line whose log restarts at index 0.
     pub(crate) fn rename(&mut self, entry: LogId) {
         let waiting: Vec<Notice> = self.notices.iter().cloned().collect();
         self.notices = (0..)
@@ -323,7 +322,7 @@ impl Outbox {
             .collect();
     }
 
-    /// Notes what the account's holder is to be told of what it became.
+    /// Stages the notices for a change to an account.
     pub(crate) fn note_change(&mut self, former: &Account, now: &Account) {
         let differences = differences::told(former, now);
         self.due
@@ -334,7 +333,7 @@ impl Outbox {
             }));
     }
 
-    /// Notes something to tell the account's holder; nothing, if there is no address.
+    /// Stages a notice for the account, if it has an e-mail address.
     pub(crate) fn note(&mut self, account: &Account, kind: Kind) {
         if let Some(email) = &account.email {
             self.due.push(Due {
@@ -345,7 +344,7 @@ impl Outbox {
         }
     }
 
-    /// Puts what the entry has to tell, under the entry's name.
+    /// Queues the staged notices with ids under `entry`, applying the rate and size limits.
     pub(crate) fn stamp(&mut self, entry: LogId, at: UnixMs, zone: &Zone) {
         for (part, due) in (0..).zip(std::mem::take(&mut self.due)) {
             if !self.may_tell(&due, at, zone) {
@@ -367,7 +366,7 @@ impl Outbox {
         }
     }
 
-    /// Whether the account may be told this once more for now; it is counted if so.
+    /// Whether the rate limit allows this notice. If so, counts it.
     fn may_tell(&mut self, due: &Due, at: UnixMs, zone: &Zone) -> bool {
         let key = (due.account.clone(), due.kind.name().to_owned());
         let mut told = self.told.get(&key, at).cloned().unwrap_or(NoticeHistory {
@@ -389,8 +388,8 @@ impl Outbox {
     }
 }
 
-/// Whether the holder of an account is told that such a change was not carried forward. Requests
-/// that were open on a branch are between administrators.
+/// Whether the account holder is notified when a rollover discards this kind of change. Change
+/// requests that were not applied concern only administrators.
 #[must_use]
 pub fn tells_of(kind: audit::Kind) -> bool {
     use audit::Kind as Audited;
@@ -408,24 +407,24 @@ pub fn tells_of(kind: audit::Kind) -> bool {
         )
 }
 
-/// What is asked about notices.
+/// A command that queues or settles notices.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// An operator has people reminded to set up 2FA: those of them that it is for, and that were
-    /// not reminded on this day. On the main line alone.
+    /// An operator reminds people to set up 2FA. Skips accounts that need no reminder or had one
+    /// today. Main line only.
     Remind {
-        /// Whom, by user id.
+        /// The accounts to remind.
         accounts: Vec<AccountId>,
-        /// Why, for the record.
+        /// The reason, for the audit trail.
         reason: String,
     },
-    /// A node that leads the main line tells people what a rollover forgot.
+    /// The main line's leader queues notices about changes that a rollover discarded.
     TellForgotten(forgotten::Part),
-    /// A node that leads the line says that they need not stand here any more.
+    /// The line's leader removes finished notices from the queue.
     Sent {
-        /// A mail server has them.
+        /// Notices that a mail server has accepted.
         sent: Vec<NoticeId>,
-        /// Their addresses take no mail, and did not for long enough.
+        /// Notices abandoned because their addresses refused mail for too long.
         given_up: Vec<NoticeId>,
     },
 }
@@ -479,7 +478,7 @@ fn settle(
     let named = named.chain(given_up.iter().map(|id| (id, audit::Kind::NoticeGivenUp)));
     let mut events = Vec::new();
     for (id, kind) in named {
-        // Another leader may have sent it too.
+        // Another leader may already have reported this notice.
         if let Some(notice) = state.outbox.notices.remove(id) {
             let detail = format!("{} ({id})", notice.kind.name());
             events.push(match state.account(&notice.account) {

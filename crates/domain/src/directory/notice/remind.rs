@@ -18,22 +18,21 @@ use crate::schedule::session::REASON_BYTES_MAX;
 use crate::state::State;
 use crate::topology::cluster;
 
-/// Most people that one entry reminds.
+/// Maximum accounts reminded by one log entry.
 pub const REMINDED_MAX: usize = 256;
-/// Reminders are put while no more notices wait than this: they never push out what people are
-/// told of changes of their accounts.
+/// Reminders may fill the queue only to this size, so they never evict notices of account changes.
 pub const REMINDERS_ROOM: usize = NOTICES_MAX / 2;
-/// What a day is where its end cannot be told from the calendar.
+/// The fallback day length, if local midnight cannot be computed.
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// When the local day is over.
+/// Returns the next local midnight.
 pub(super) fn day_ends(at: UnixMs, zone: &Zone) -> UnixMs {
     let next = zone.day_of(at).and_then(Day::tomorrow);
     let next = next.and_then(|day| zone.start_of(day));
     next.unwrap_or(at.plus(DAY_MS))
 }
 
-/// Whether a reminder is for this account: it can be initiated, and was not.
+/// Whether the account is active and ready for initiation, but not initiated.
 #[must_use]
 pub fn is_to_be_reminded(account: &Account) -> bool {
     match account.stage() {

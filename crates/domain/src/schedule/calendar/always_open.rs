@@ -51,10 +51,10 @@ fn continuous(
     Some(Session::business(id, primary.clone(), day, opens..closes))
 }
 
-/// The session that the timetable wants to be open at `now`.
+/// Returns the session that should be open at `now`, according to the timetable.
 ///
-/// An always-open service does not wait for the planned end of a session that has finished early.
-/// A continuous session is returned with `now` as its opening time.
+/// An always-open service does not wait for the planned end of a session that has finished early. A
+/// continuous session is returned with `now` as its opening time.
 #[must_use]
 pub fn due_session(state: &State, now: UnixMs) -> Option<Session> {
     let (calendar, primary) = (state.calendar(), &state.primary()?.name);
@@ -75,7 +75,7 @@ pub fn due_session(state: &State, now: UnixMs) -> Option<Session> {
     }
 }
 
-/// The continuous session that an operator has closed, while nothing else serves.
+/// Returns the continuous session that an operator has closed, if no other session is serving.
 pub(super) fn closed_by_operator(state: &State, now: UnixMs) -> Option<&SessionId> {
     let header = state.header();
     if header.current.is_some() || header.fence.is_some() {
@@ -87,7 +87,7 @@ pub(super) fn closed_by_operator(state: &State, now: UnixMs) -> Option<&SessionI
     due_session(state, now).is_none().then_some(&closed.id)
 }
 
-/// The session at the secondary that keeps the service closed, because nobody has opened it.
+/// Returns the due session at the secondary that nobody has opened, which keeps the service closed.
 pub(super) fn awaiting_opening(state: &State, now: UnixMs) -> Option<SessionId> {
     let primary = &state
         .primary()

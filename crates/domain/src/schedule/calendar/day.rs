@@ -9,18 +9,18 @@ use serde::{Deserialize, Serialize};
 use super::Zone;
 use crate::UnixMs;
 
-/// Why a text is no day, weekday, time of day or time zone.
+/// An error in parsing a date, weekday, time of day or time zone.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Wrong {
-    /// Not a date in the form that was asked for.
+    /// Not a date in the expected format.
     #[error("\"{text}\" is not a date: write it as {form}")]
     Date {
-        /// What was written.
+        /// The input.
         text: String,
-        /// What would have been right.
+        /// An example of the expected format.
         form: &'static str,
     },
-    /// The heading's weekday is not the date's (R13).
+    /// The heading's weekday does not match its date (R13).
     #[error("{date} was a {actual}, not a {stated}: correct the date or the weekday")]
     Weekday {
         /// The date, as the heading writes it.
@@ -73,7 +73,7 @@ impl Weekday {
         Self::Sunday,
     ];
 
-    /// The weekend of a timetable that names none.
+    /// The default weekend.
     pub const WEEKEND: [Self; 2] = [Self::Saturday, Self::Sunday];
 
     /// The English name.
@@ -135,7 +135,7 @@ impl From<civil::Weekday> for Weekday {
 pub struct Day(pub(super) civil::Date);
 
 impl Day {
-    /// The day with this year, month and day of the month, where there is one.
+    /// Returns the date, or `None` if it does not exist.
     #[must_use]
     pub fn new(year: i16, month: i8, day: i8) -> Option<Self> {
         civil::Date::new(year, month, day).ok().map(Self)
@@ -147,25 +147,25 @@ impl Day {
         Zone::HongKong.day_of(at)
     }
 
-    /// Its weekday.
+    /// Returns the weekday.
     #[must_use]
     pub fn weekday(self) -> Weekday {
         self.0.weekday().into()
     }
 
-    /// Its year.
+    /// Returns the year.
     #[must_use]
     pub fn year(self) -> i16 {
         self.0.year()
     }
 
-    /// The day after; none after the last day of 9999.
+    /// Returns the next day, or `None` after the last day of 9999.
     #[must_use]
     pub fn tomorrow(self) -> Option<Self> {
         self.0.tomorrow().ok().map(Self)
     }
 
-    /// The day before; none before the first day that dates can name.
+    /// Returns the previous day, or `None` before the earliest representable date.
     #[must_use]
     pub fn yesterday(self) -> Option<Self> {
         self.0.yesterday().ok().map(Self)
@@ -183,23 +183,23 @@ impl Day {
         Zone::HongKong.start_of(self)
     }
 
-    /// For people: `Mon 12 Jun 2023`.
+    /// Formats the date for display: `Mon 12 Jun 2023`.
     #[must_use]
     pub fn long(self) -> String {
         self.0.strftime("%a %-d %b %Y").to_string()
     }
 
-    /// As a heading says it: `10 June 2023 (Saturday)`.
+    /// Formats the date as a timetable heading: `10 June 2023 (Saturday)`.
     #[must_use]
     pub fn heading(self) -> String {
         self.0.strftime("%-d %B %Y (%A)").to_string()
     }
 
-    /// Reads a heading such as `10 June 2023 (Saturday) – Post-release connectivity test`: the
-    /// day, and the title if there is one.
+    /// Parses a heading such as `10 June 2023 (Saturday) – Post-release connectivity test` into its
+    /// day and optional title.
     ///
     /// # Errors
-    /// `Wrong` if it is no date, or if the weekday is not that date's (R13).
+    /// If the date is malformed, or the weekday does not match it (R13).
     pub fn from_heading(heading: &str) -> Result<(Self, Option<String>), Wrong> {
         const FORM: &str = "10 June 2023 (Saturday)";
         let malformed = || Wrong::Date {
@@ -231,14 +231,14 @@ impl Day {
 impl FromStr for Day {
     type Err = Wrong;
 
-    /// Reads `2023-06-12`, and nothing looser.
+    /// Parses exactly the format `2023-06-12`.
     fn from_str(text: &str) -> Result<Self, Wrong> {
         let wrong = || Wrong::Date {
             text: text.to_owned(),
             form: "2023-06-12",
         };
         let day = Self(civil::Date::strptime("%Y-%m-%d", text).map_err(|_| wrong())?);
-        // The lenient reader takes 2023-6-12 too; a day has one spelling.
+        // `strptime` also accepts 2023-6-12, but only the canonical form is allowed.
         if day.to_string() == text {
             Ok(day)
         } else {
@@ -331,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_annex_s_own_heading_is_refused_naming_both_facts_r13() {
+    fn annex_heading_with_wrong_weekday_is_rejected_naming_both_weekdays_r13() {
         let refused = Day::from_heading("10 June 2022 (Saturday) – Post-release connectivity test");
         assert_eq!(
             refused.unwrap_err().to_string(),
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn the_annex_s_heading_with_the_body_s_year_is_read() {
+    fn annex_heading_with_corrected_year_is_parsed() {
         let (day, title) =
             Day::from_heading("10 June 2023 (Saturday) – Post-release connectivity test").unwrap();
         assert_eq!(day.to_string(), "2023-06-10");
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heading_that_is_no_date_is_refused() {
+    fn malformed_heading_is_rejected() {
         for heading in [
             "",
             "10 June 2023",
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_and_a_time_have_one_spelling_each() {
+    fn dates_and_times_parse_only_in_canonical_format() {
         assert!("2023-06-12".parse::<Day>().is_ok());
         for bad in ["2023-6-12", "12/06/2023", "2023-02-29", " 2023-06-12", ""] {
             assert!(bad.parse::<Day>().is_err(), "{bad}");

@@ -5,21 +5,21 @@ use super::Session;
 /// A session that differs between two calendars.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionChange {
-    /// Only the new calendar has it.
+    /// The session is only in the new calendar.
     Added(Session),
-    /// Its times or its centre differ.
+    /// The session's times or centre differ.
     Moved {
         /// The session in the old calendar.
         from: Box<Session>,
-        /// The session in the new one.
+        /// The session in the new calendar.
         to: Box<Session>,
     },
-    /// Only the old calendar has it.
+    /// The session is only in the old calendar.
     Removed(Session),
 }
 
 impl SessionChange {
-    /// The session as it will be, or as it was if it is removed.
+    /// Returns the new version of the session, or the old one if it is removed.
     #[must_use]
     pub fn session(&self) -> &Session {
         match self {

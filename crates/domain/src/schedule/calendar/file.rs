@@ -6,8 +6,8 @@ use super::timetable::keeps_weekly_by_default;
 use super::{Calendar, Day, Initiation, Purpose, Session, WeeklyRule, Zone, link};
 
 impl Calendar {
-    /// The timetable file that yields this calendar's weekly rules, sessions and links;
-    /// holidays apart.
+    /// Returns this calendar's weekly rules, sessions and links as a timetable file, without
+    /// holidays.
     #[must_use]
     pub fn timetable_file(&self) -> String {
         let weekly = self.weekly.iter().map(weekly);

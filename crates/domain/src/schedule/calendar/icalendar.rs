@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::timetable::Problem;
 use super::{Day, HOLIDAYS_MAX, Zone};
 
-/// The longest event that is taken as a holiday.
+/// The longest event that is accepted as a holiday.
 const EVENT_DAYS_MAX: usize = 31;
 
 pub(super) fn is_icalendar(text: &str) -> bool {

@@ -25,28 +25,28 @@ use crate::UnixMs;
 use crate::auth::portal::Portal;
 use crate::primitives::id::LinkId;
 
-/// Most links that a timetable may hold: all go into one answer.
+/// Maximum links in a timetable. All must fit in one response.
 pub const LINKS_MAX: usize = 32;
 
-/// Longest address of a link, in bytes.
+/// Maximum length of a link's URL, in bytes.
 pub const URL_BYTES_MAX: usize = 512;
 
 const SCHEME: &str = "https://";
 
-/// Why a text is no address of a link.
+/// The error for an invalid link URL.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "must be an address such as https://www.example.com/guide, in ASCII, of at most {URL_BYTES_MAX} bytes"
 )]
 pub struct Malformed;
 
-/// An address that a page can link to: `https` alone, and nothing in it that ends an attribute.
+/// An `https` URL that is safe inside an HTML attribute.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Arc<str>", into = "Arc<str>")]
 pub struct Url(Arc<str>);
 
 impl Url {
-    /// The address.
+    /// Returns the URL as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -100,34 +100,34 @@ impl From<Url> for Arc<str> {
     }
 }
 
-/// One link of the landing pages.
+/// A help link on the landing pages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Link {
-    /// Its name in the timetable.
+    /// The link's id in the timetable.
     pub id: LinkId,
-    /// What it says, in English: the canonical text (R12).
+    /// The link text in English, which is canonical (R12).
     pub text: String,
-    /// The same in Traditional Chinese, if there is one.
+    /// The link text in Traditional Chinese, if any.
     #[serde(default)]
     pub text_zh_hant: Option<String>,
-    /// Where it leads.
+    /// The target.
     pub url: Url,
-    /// The day on which it is released, from its midnight in Hong Kong (R14).
+    /// The release day. The link is shown from local midnight (R14).
     pub from: Day,
-    /// The portals whose landing pages show it.
+    /// The portals whose landing pages show the link.
     pub portals: BTreeSet<Portal>,
 }
 
 impl Link {
-    /// Whether it may be shown at `now` (R7).
+    /// Whether the link may be shown at `now` (R7).
     #[must_use]
     pub fn is_released(&self, now: UnixMs, zone: &super::Zone) -> bool {
         zone.start_of(self.from).is_some_and(|start| start <= now)
     }
 }
 
-/// Reads one `[[link]]`; none if anything in it is wrong.
+/// Parses one `[[link]]` table. Returns `None` and adds to `problems` if it is invalid.
 pub(super) fn read(at: String, table: &Table, problems: &mut Vec<Problem>) -> Option<Link> {
     let mut fields = Fields::new(at, table, problems);
     let id = fields.parsed("id", Presence::Required);
@@ -169,7 +169,7 @@ fn portals(fields: &mut Fields<'_, '_>) -> BTreeSet<Portal> {
     named
 }
 
-/// The link as the file that would set it.
+/// Converts the link to its `[[link]]` table.
 pub(super) fn written(link: &Link) -> Value {
     let mut table = Table::new();
     let mut set = |name: &str, text: String| table.insert(name.to_owned(), Value::String(text));

@@ -13,28 +13,28 @@ use crate::primitives::id::{CentreName, SessionId};
 use crate::state::State;
 use crate::topology::centre::Centres;
 
-/// Most sessions that one finding names.
+/// Maximum sessions listed in one finding.
 const NAMED_MAX: usize = 10;
 const OVERNIGHT_HINT: &str = "to cross midnight, add overnight = true";
 
-/// How bad a finding is.
+/// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Severity {
-    /// Somebody should look at it.
+    /// An operator should check this.
     Warning,
-    /// The service will not do what is expected of it.
+    /// The service will not work as expected.
     Error,
 }
 
-/// One thing that somebody should know about the calendar.
+/// An error or warning about the calendar.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// How bad it is.
+    /// The severity.
     pub severity: Severity,
     /// Stable name, for scripts.
     pub code: String,
-    /// What it is and what to do, for people.
+    /// A readable description of the problem and its fix.
     pub what: String,
 }
 
@@ -49,8 +49,8 @@ impl Finding {
 }
 
 impl Calendar {
-    /// What no calendar may have, whatever the time: sessions that overlap (one centre serves at
-    /// a time, R18), close before they open or share an id; links that share one. A calendar with a problem is refused.
+    /// Returns the errors that make a calendar invalid at any time, such as sessions that overlap
+    /// (R18: one centre serves at a time) or close before they open, and duplicate ids.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = self.always_open_problems();
@@ -125,7 +125,7 @@ impl Calendar {
                 );
                 add(at(), what);
             }
-            // The date is 11 characters with its hyphen.
+            // Session ids append a hyphen and the date: 11 characters.
             if rule.id.as_str().len() + 11 > crate::primitives::id::NAME_BYTES_MAX {
                 add(
                     at(),
@@ -146,7 +146,7 @@ impl Calendar {
                     .and_then(|rest| rest.strip_prefix('-'))
                     .and_then(|rest| match rest.split_once('.') {
                         None => rest.parse::<Day>().ok(),
-                        // A later part of a weekly session, on a day that keeps its weekly rules.
+                        // A `.N` suffix marks a later part of a weekly session, if the day has any.
                         Some((day, _)) => day
                             .parse()
                             .ok()
@@ -196,7 +196,7 @@ impl Calendar {
         Some(Finding::new(Severity::Warning, "ZONE_RULES_CHANGED", what))
     }
 
-    /// What somebody should know at `now`, worst first.
+    /// Returns the errors and warnings that apply at `now`, most severe first.
     #[must_use]
     pub fn lint(&self, now: UnixMs, primary: &CentreName) -> Vec<Finding> {
         let mut findings: Vec<Finding> = self
@@ -292,7 +292,7 @@ impl Calendar {
         findings
     }
 
-    /// Describes the weekly business hours that tests and drills take away on a business day.
+    /// Describes the usual business hours that a business day loses to tests and drills.
     fn lost_business_hours(
         &self,
         day: Day,
@@ -328,8 +328,7 @@ impl Calendar {
     }
 }
 
-/// What somebody should know of this calendar at `now`, with the centres as they are; worst
-/// first.
+/// Lints `calendar` against the cluster's current centres and sessions, most severe first.
 #[must_use]
 pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<Finding> {
     let Some(centres) = state.centres() else {
@@ -350,11 +349,11 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
         );
         findings.push(Finding::new(Severity::Warning, "SESSION_NOT_OPENED", what));
     }
-    // What has begun stands where it does.
+    // Skip sessions that have started: they cannot move.
     let coming = calendar.timetable.iter();
     let coming = coming.filter(|one| one.closes > now && state.plan(&one.id).is_none());
     let coming: Vec<&Session> = coming.collect();
-    // A timetable that is not in force yet is looked at with the roles as they are.
+    // Warn about swapped roles only for the calendar in force, not for a proposed one.
     let has_turned = centres.timetable_of.is_some() && *calendar == *state.calendar;
     for centre in centres.all() {
         let here = coming.iter().filter(|one| one.centre == centre.name);
@@ -364,7 +363,7 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
             let all = here.map(|one| &one.id).chain(rules.map(|rule| &rule.id));
             findings.extend(named(all).map(|all| nowhere(centres, &centre.name, &all)));
         } else if has_turned {
-            // Ordinary business has gone with the role.
+            // Business sessions have already moved with the primary role.
             let tests = here.filter(|one| one.purpose != Purpose::Business);
             let tests = named(tests.map(|one| &one.id));
             findings.extend(tests.map(|tests| turned(centres, &centre.name, &tests)));
@@ -374,7 +373,7 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
     findings
 }
 
-/// Their names in one text; none of none.
+/// Joins the session ids into a truncated list. Returns `None` if there are none.
 fn named<'a>(sessions: impl Iterator<Item = &'a SessionId>) -> Option<String> {
     let mut names: Vec<&str> = sessions.map(SessionId::as_str).collect();
     let more = names.len().saturating_sub(NAMED_MAX);
@@ -387,7 +386,7 @@ fn named<'a>(sessions: impl Iterator<Item = &'a SessionId>) -> Option<String> {
     }
 }
 
-/// Sessions that cannot open, since their centre has no nodes.
+/// Reports sessions that cannot open because their centre has no nodes.
 fn nowhere(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
     let primary = &centres.primary.name;
     let what = format!(
@@ -397,7 +396,7 @@ fn nowhere(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
     Finding::new(Severity::Error, "CENTRE_WITHOUT_NODES", what)
 }
 
-/// Sessions that became another kind when the primary's role moved.
+/// Reports sessions whose centre has changed role since the timetable was set.
 fn turned(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
     let is_now = if *centre == centres.primary.name {
         "now the primary, so changes will be kept"
@@ -411,7 +410,8 @@ fn turned(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
     Finding::new(Severity::Warning, "ROLE_HAS_MOVED", what)
 }
 
-/// Pairs of sessions that share a moment, the earlier first. The list is short by its limit.
+/// Returns overlapping pairs of sessions, the earlier first, with at most one pair per later
+/// session.
 fn overlapping(sessions: &[Session]) -> Vec<(&Session, &Session)> {
     let mut by_opening: Vec<&Session> = sessions.iter().collect();
     by_opening.sort_by_key(|session| session.opens);

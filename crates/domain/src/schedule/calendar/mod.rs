@@ -37,38 +37,38 @@ pub use timetable::{Problem, Timetable};
 pub use weekly::WeeklyRule;
 pub use zone::{Zone, ZoneRules};
 
-/// How far a search over days goes before it says that there is nothing.
+/// Maximum days that a search for a business day or session covers.
 const SEARCH_DAYS_MAX: usize = 400;
 
 /// The length of a date such as `2023-06-12`.
 const DATE_BYTES: usize = 10;
 
-/// Most sessions that a timetable may hold.
+/// Maximum sessions in a timetable.
 pub const SESSIONS_MAX: usize = 4_096;
 
-/// Most holidays that a calendar may hold.
+/// Maximum holidays in a calendar.
 pub const HOLIDAYS_MAX: usize = 4_096;
 
-/// Which days are business days, and which centre serves when.
+/// The business days, and the times at which each centre serves.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Calendar {
-    /// The zone of every day and time in it.
+    /// The time zone of all days and times in the calendar.
     pub zone: Zone,
-    /// Weekdays that are no business days.
+    /// The holidays, on which no weekly rule applies.
     pub holidays: BTreeSet<Day>,
-    /// Sessions of ordinary days.
+    /// The rules that generate sessions on ordinary business days.
     pub weekly: Vec<WeeklyRule>,
     /// Days on which no weekly rule applies. On other days, the timetable's sessions are added to
     /// the weekly ones.
     pub days_named: BTreeSet<Day>,
-    /// Sessions of the named days, ordered by opening.
+    /// The explicitly listed sessions, by opening time.
     pub timetable: Vec<Session>,
-    /// What landing pages link to, each from its day on (R7), in the order of the file.
+    /// The landing pages' help links, in file order. Each has a release day (R7).
     #[serde(default)]
     pub links: Vec<Link>,
-    /// Whether a weekend day in a weekly rule counts. Calendars that were set under rules
-    /// version 1 ignore them, and their log entries must replay unchanged.
+    /// Whether weekly rules apply on weekend days. Calendars set under rules version 1 ignore those
+    /// days, and their log entries must replay unchanged.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub weekend_rules: bool,
     /// The weekend days, unless they are Saturday and Sunday.
@@ -84,7 +84,7 @@ pub struct Calendar {
 }
 
 impl Calendar {
-    /// A calendar of a timetable file and a holidays file.
+    /// Builds a calendar from a parsed timetable and holidays.
     #[must_use]
     pub fn new(timetable: Timetable, holidays: BTreeSet<Day>) -> Self {
         let Timetable {
@@ -125,14 +125,14 @@ impl Calendar {
         weekdays.any(|weekday| self.is_weekend(*weekday))
     }
 
-    /// Whether the id is that of a continuous session: one that an always-open service holds
-    /// between the listed sessions.
+    /// Whether the id is that of a continuous session, which fills a gap between listed sessions in
+    /// an always-open service.
     #[must_use]
     pub fn is_continuous(&self, id: &SessionId) -> bool {
         self.always_open && always_open::is_reserved(id)
     }
 
-    /// A continuous session as its plan records it, with the time at which it really started.
+    /// Returns a continuous session with its actual start time, as its plan records it.
     pub(crate) fn started_at(&self, session: Session, opens: UnixMs) -> Option<Session> {
         let day = self.zone.day_of(opens)?;
         Some(Session {
@@ -174,8 +174,8 @@ impl Calendar {
                 .any(|one| one.is_overnight(&self.zone))
     }
 
-    /// Whether `day` is a business day: no holiday, and no weekend day unless a weekly rule names
-    /// it. Every day of an always-open service is one.
+    /// Whether `day` is a business day: not a holiday, and not a weekend day unless a weekly rule
+    /// names it. In an always-open service, every day is a business day.
     #[must_use]
     pub fn is_business_day(&self, day: Day) -> bool {
         let weekday = day.weekday();
@@ -185,8 +185,9 @@ impl Calendar {
         self.always_open || (works && !self.holidays.contains(&day))
     }
 
-    /// The first business session at the primary that follows `session` on the same day, or in
-    /// the night before it. In an always-open service: the next session, whatever it is.
+    /// Returns the first business session at the primary after `session`, among those of the same
+    /// day and overnight ones of the day before. In an always-open service, returns the next
+    /// session of any kind.
     #[must_use]
     pub fn business_after(&self, session: &Session, primary: &CentreName) -> Option<Session> {
         if self.always_open {
@@ -200,8 +201,8 @@ impl Calendar {
         })
     }
 
-    /// The first business day after `day` (R49: Monday 12 June after Saturday 10 June 2023).
-    /// None if there is none within 400 days.
+    /// Returns the first business day after `day`, searching 400 days (R49: Monday 12 June follows
+    /// Saturday 10 June 2023).
     #[must_use]
     pub fn next_business_day(&self, day: Day) -> Option<Day> {
         std::iter::successors(day.tomorrow(), |day| day.tomorrow())
@@ -209,7 +210,7 @@ impl Calendar {
             .find(|day| self.is_business_day(*day))
     }
 
-    /// The last business day before `day`. None if there is none within 400 days.
+    /// Returns the last business day before `day`, searching 400 days.
     #[must_use]
     pub fn previous_business_day(&self, day: Day) -> Option<Day> {
         std::iter::successors(day.yesterday(), |day| day.yesterday())
@@ -217,9 +218,9 @@ impl Calendar {
             .find(|day| self.is_business_day(*day))
     }
 
-    /// The sessions of a day, by opening: the timetable's, and on a business day the weekly rules'
-    /// in the hours that those leave free. `primary` serves where a rule names no centre.
-    /// Continuous sessions belong to no day.
+    /// Returns a day's sessions by opening time, without continuous ones. On a business day, weekly
+    /// rules fill the hours that listed sessions leave free. `primary` is the rules' default
+    /// centre.
     #[must_use]
     pub fn sessions_on(&self, day: Day, primary: &CentreName) -> Vec<Session> {
         // A session of the day before or after can overlap an overnight one.
@@ -241,7 +242,8 @@ impl Calendar {
         sessions
     }
 
-    /// The sessions that can hold during `day`, by opening: its own and those of the day before.
+    /// Returns the sessions of `day` and of the day before, which may run overnight, by opening
+    /// time.
     fn sessions_reaching(&self, day: Day, primary: &CentreName) -> Vec<Session> {
         let days = day.yesterday().into_iter().chain([day]);
         let mut sessions: Vec<Session> = days
@@ -259,7 +261,7 @@ impl Calendar {
         sessions
     }
 
-    /// The session that holds at `at`, if one does.
+    /// Returns the session scheduled at `at`, if any.
     #[must_use]
     pub fn session_at(&self, at: UnixMs, primary: &CentreName) -> Option<Session> {
         let sessions = if self.always_open {
@@ -270,8 +272,7 @@ impl Calendar {
         sessions.into_iter().find(|session| session.holds(at))
     }
 
-    /// The first session that opens after `after`. None if there is none within 400 days and the
-    /// timetable has no later one.
+    /// Returns the first session that opens after `after`. Weekly rules are searched for 400 days.
     #[must_use]
     pub fn next_session(&self, after: UnixMs, primary: &CentreName) -> Option<Session> {
         if self.always_open {
@@ -294,8 +295,8 @@ impl Calendar {
         })
     }
 
-    /// The last session that opened before `before`, open still or not. With a session's own
-    /// opening as `before`: the one whose close it must wait for (R17).
+    /// Returns the last session that opened before `before`, even if it has closed. Given a
+    /// session's opening time, this is the session that must close first (R17).
     #[must_use]
     pub fn previous_session(&self, before: UnixMs, primary: &CentreName) -> Option<Session> {
         if self.always_open {
@@ -319,8 +320,8 @@ impl Calendar {
         })
     }
 
-    /// The sessions that open from `from` on and before `until`, by opening; those of the first
-    /// 400 days if the range is longer. An always-open service adds the one that holds at `from`.
+    /// Returns the sessions that open in `from..until`, by opening time, for at most 400 days. An
+    /// always-open service also includes the session in progress at `from`.
     #[must_use]
     pub fn sessions_between(
         &self,
@@ -342,7 +343,7 @@ impl Calendar {
             .collect()
     }
 
-    /// The session of this name: a listed one, a continuous one, or one of a weekly rule.
+    /// Finds a listed, continuous or weekly session by id.
     #[must_use]
     pub fn session(&self, id: &SessionId, primary: &CentreName) -> Option<Session> {
         if let Some(found) = self.timetable.iter().find(|session| session.id == *id) {
@@ -366,7 +367,7 @@ impl Calendar {
         })
     }
 
-    /// The moment at which the first session of `day` opens; none if none is planned.
+    /// Returns the opening time of the first session of `day`, if any.
     #[must_use]
     pub fn opening_of(&self, day: Day, primary: &CentreName) -> Option<UnixMs> {
         self.sessions_on(day, primary)
@@ -411,8 +412,8 @@ impl Calendar {
             .collect()
     }
 
-    /// The links that `portal` shows at `now`, in the order of the file; of both portals if none
-    /// is named (R7).
+    /// Returns the links that `portal` shows at `now`, in file order. `None` selects both portals
+    /// (R7).
     pub fn links_released(
         &self,
         now: UnixMs,
@@ -424,8 +425,8 @@ impl Calendar {
         })
     }
 
-    /// This calendar with the sessions at `from` that are not over held at `to`, and how many
-    /// entries of the timetable that changed, weekly rules among them.
+    /// Returns a copy in which weekly rules and unfinished sessions move from centre `from` to
+    /// `to`, and the number of rules and sessions moved.
     #[must_use]
     pub fn moved(
         &self,
@@ -456,12 +457,12 @@ impl Calendar {
     }
 }
 
-/// Which of a centre's sessions move.
+/// Selects the sessions that move to the other centre.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Which {
-    /// All of them.
+    /// All sessions.
     All,
-    /// Those of ordinary business: a drill or a test is of the centre that it names.
+    /// Business sessions only. Drills and tests stay at their centre.
     Business,
 }
 

@@ -8,20 +8,20 @@ use super::{Day, Zone};
 use crate::UnixMs;
 use crate::primitives::id::{CentreName, SessionId};
 
-/// What a session is for.
+/// The purpose of a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Purpose {
-    /// An ordinary day's work.
+    /// Ordinary business.
     Business,
     /// A connectivity test as the circular announces it (R51).
     ConnectivityTest,
-    /// A drill of the clearing house's own.
+    /// An internal drill of the clearing house.
     Drill,
 }
 
 impl Purpose {
-    /// The word for it, as in the timetable file.
+    /// Returns the keyword used in the timetable file.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -32,55 +32,55 @@ impl Purpose {
     }
 }
 
-/// Whether people may initiate 2FA in a session (R42). At the secondary an allowed initiation
-/// comes with the warning that it will be discarded.
+/// Whether people may initiate 2FA in a session (R42). At the secondary, they are warned that the
+/// initiation will be discarded.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Initiation {
-    /// They may.
+    /// Initiation is allowed.
     #[default]
     Allow,
-    /// They may not.
+    /// Initiation is refused.
     Deny,
 }
 
-/// A window in which one centre serves. It holds from `opens`, and no longer at `closes`.
+/// A time window, `opens..closes`, in which one centre serves logins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Session {
-    /// Its name, unique in the calendar.
+    /// The session's id, unique in the calendar.
     pub id: SessionId,
     /// The centre that serves.
     pub centre: CentreName,
-    /// Its business day: the local day on which it opens, or on which its weekly rule does.
+    /// The business day: the local day on which the session, or its weekly rule, opens.
     pub day: Day,
-    /// First moment at which it serves.
+    /// The start time, inclusive.
     pub opens: UnixMs,
-    /// First moment at which it serves no more.
+    /// The end time, exclusive.
     pub closes: UnixMs,
-    /// What it is for.
+    /// The session's purpose.
     pub purpose: Purpose,
-    /// What it is called, for people.
+    /// The display name.
     #[serde(default)]
     pub title: Option<String>,
-    /// The circular that announced it (R57).
+    /// The circular that announced the session (R57).
     #[serde(default)]
     pub source: Option<String>,
-    /// Whether CCMS's functions are open after a login, or "Function not available" shows (R27).
+    /// Whether CCMS's functions work after login. If not, "Function not available" is shown (R27).
     pub business_functions_open: bool,
     /// Whether only enrolled participants may log in (R5).
     #[serde(default)]
     pub enrolled_only: bool,
-    /// The last local day on which a participant is enrolled (R6); the session's own if not said.
+    /// The last local day to enrol a participant (R6). Defaults to the session's day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enrol_by: Option<Day>,
-    /// What people of a participant that is not enrolled are told.
+    /// The message shown to users of a participant that is not enrolled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_enrolled_text: Option<String>,
-    /// The same in Traditional Chinese (R12).
+    /// `not_enrolled_text` in Traditional Chinese (R12).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_enrolled_text_zh_hant: Option<String>,
-    /// Whether 2FA can be set up in it (R42).
+    /// Whether 2FA can be set up during the session (R42).
     #[serde(default)]
     pub initiation: Initiation,
 }
@@ -111,24 +111,24 @@ impl Session {
         }
     }
 
-    /// Whether it closes on a later day than its own.
+    /// Whether the session closes on a later day than `day`.
     pub(super) fn is_overnight(&self, zone: &Zone) -> bool {
         zone.day_of(self.closes) > Some(self.day)
     }
 
-    /// Whether the session holds at `at`: `opens` is inside, `closes` is not (R15).
+    /// Whether `at` is in `opens..closes` (R15).
     #[must_use]
     pub fn holds(&self, at: UnixMs) -> bool {
         self.opens <= at && at < self.closes
     }
 
-    /// The last local day on which a participant is enrolled for it, itself included (R6).
+    /// Returns the last local day, inclusive, to enrol a participant (R6).
     #[must_use]
     pub fn last_day_to_enrol(&self) -> Day {
         self.enrol_by.unwrap_or(self.day)
     }
 
-    /// Whether the two windows share a moment.
+    /// Whether the two sessions overlap in time.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         self.opens < other.closes && other.opens < self.closes
@@ -160,8 +160,8 @@ impl Session {
         free.zip(1..).filter_map(part).collect()
     }
 
-    /// The window for people, local and UTC (R14):
-    /// `Sat 10 Jun 2023 18:00–20:00 HKT (10:00–12:00 UTC)`.
+    /// Formats the window in local time and UTC (R14): `Sat 10 Jun 2023 18:00–20:00 HKT
+    /// (10:00–12:00 UTC)`.
     #[must_use]
     pub fn window(&self, zone: &Zone) -> String {
         let name = match zone {

@@ -44,7 +44,7 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar)
         reopen: false,
         ..calendar.clone()
     });
-    // Whoever sets it sees which centre is the primary.
+    // Setting the timetable confirms it for the centres' current roles.
     if let Some(centres) = state.centres()
         && centres.timetable_of.is_some()
     {
