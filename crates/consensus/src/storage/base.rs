@@ -1,6 +1,7 @@
-//! What the main line of a restored cluster begins with: a state as a file in each node's folder,
-//! beside the founding record that names its digest. It is read at every start, and a node that
-//! lacks it or holds another one does not start.
+//! The initial state of a restored cluster's main line.
+//!
+//! Each node keeps it in a file beside the bootstrap record (`founding.json`), which holds its
+//! digest. A node reads the file at every start, and does not start if it is missing or different.
 
 use std::path::{Path, PathBuf};
 
@@ -14,22 +15,22 @@ use crate::storage::files;
 use crate::storage::image::{self, Error, Header, Kind};
 use crate::storage::raft::Members;
 
-/// The name of the file.
+/// The file name of the restored state.
 pub const FILE: &str = "restored.image";
-/// How the name of a cluster's folder ends while a restore writes it.
+/// The extension of a cluster's folder while a restore is writing it.
 pub const UNFINISHED: &str = "restoring";
 
-/// Where it is: beside the founding record.
+/// Returns the path of the restored state, given the path of the bootstrap record.
 #[must_use]
 pub fn path(founding: &Path) -> PathBuf {
     founding.with_file_name(FILE)
 }
 
-/// Writes what the cluster's main line begins with, made of a backup's state, durably; gives its
-/// full digest. Blocks.
+/// Durably writes the main line's initial state, derived from a backup. Returns its full digest.
+/// Blocks.
 ///
 /// # Errors
-/// The file system's.
+/// If a file system operation fails.
 pub fn write(path: &Path, cluster: domain::ClusterId, backup: &State) -> Result<Digest, Error> {
     let header = Header {
         format: image::FORMAT,
@@ -47,11 +48,11 @@ pub fn write(path: &Path, cluster: domain::ClusterId, backup: &State) -> Result<
     Ok(written.full)
 }
 
-/// The state that the founded cluster's main line begins with: for a restored cluster from the
-/// file, all of it checked. Blocks.
+/// Returns the main line's initial state. For a restored cluster, reads and fully verifies the
+/// file. Blocks.
 ///
 /// # Errors
-/// `File` when it is not there, `Damaged` saying where, `Other` when it is another one.
+/// `File` if the file is missing, `Damaged` with the position, or `Mismatch` for the wrong image.
 pub fn read(path: &Path, founding: &Founding) -> Result<State, Error> {
     let Some(restored) = &founding.restored else {
         return Ok(State::unfounded());
@@ -75,15 +76,15 @@ pub fn read(path: &Path, founding: &Founding) -> Result<State, Error> {
     Ok(image.state)
 }
 
-/// Whether it is in a folder that a restore is writing, or left behind.
+/// Whether the path is inside the folder of a running or interrupted restore.
 fn is_unfinished(path: &Path) -> std::io::Result<bool> {
     let whole = files::canonicalize(path)?;
     let mut folders = whole.ancestors();
     Ok(folders.any(|folder| folder.extension().is_some_and(|name| name == UNFINISHED)))
 }
 
-/// Checks that a founding record and a beginning go together: a node that began from nothing where
-/// the others began with a backup would come to another state from the same log.
+/// Checks that the initial state has the digest that the bootstrap record expects. A node with a
+/// different initial state would diverge from its peers on the same log.
 pub(crate) fn check(founding: &Founding, base: &State) -> Result<(), String> {
     let wanted = match &founding.restored {
         Some(restored) => restored.base,

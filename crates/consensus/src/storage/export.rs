@@ -1,5 +1,6 @@
-//! A line's log as a file, for another process to replay (I4): nothing but this file, and an image
-//! where the log does not reach back to its first entry, is needed to get the same state.
+//! Exports a line's log to a file that another process can replay (I4).
+//!
+//! The file alone reproduces the state. If the log was purged, the replay also needs a snapshot.
 
 use std::io::{self, BufReader, BufWriter};
 use std::path::{Path, PathBuf};
@@ -19,19 +20,19 @@ use crate::storage::raft::{self, Proposed};
 use crate::storage::store::{Log, record};
 use crate::storage::{base, layout};
 
-/// The only version of the format so far.
+/// The version of the export format.
 pub const FORMAT: u32 = 1;
 
-/// What an exported log begins with.
+/// The header of an exported log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// The version of the format.
     pub format: u32,
-    /// The line.
+    /// The line that the log belongs to.
     pub reference: LineRef,
-    /// The index of the first entry; 0 when the log is whole.
+    /// The index of the first entry; 0 if nothing was purged.
     pub first: u64,
-    /// The last entry.
+    /// The id of the last entry.
     pub last: LogId,
 }
 
@@ -43,11 +44,10 @@ fn context(record: u64) -> [u8; 15] {
     context
 }
 
-/// Writes the log up to and with `last`, which must be committed, from the first entry that is on
-/// the disk. Blocks.
+/// Exports the log from its first unpurged entry through `last`, which must be committed. Blocks.
 ///
 /// # Errors
-/// When the log does not hold `last`; else the file system's.
+/// If the log does not hold `last`, or a file system operation fails.
 pub fn write_log(log: &Log, last: LogId, path: &Path) -> Result<Header, Error> {
     let (first, end) = log.range();
     let other = |why: String| Error::Other {
@@ -88,7 +88,7 @@ pub fn write_log(log: &Log, last: LogId, path: &Path) -> Result<Header, Error> {
     Ok(header)
 }
 
-/// An exported log that is being written: there under its name once it is whole and durable.
+/// Writes an exported log. The file gets its final name only when it is complete and durable.
 #[derive(Debug)]
 pub(crate) struct Writer {
     to: BufWriter<File>,
@@ -107,7 +107,7 @@ impl Writer {
         })
     }
 
-    /// The next entry, as the store encodes it.
+    /// Appends an entry in the store's encoding.
     pub(crate) fn add(&mut self, entry: &[u8]) -> io::Result<()> {
         self.record += 1;
         frame::write(&mut self.to, &context(self.record), entry)?;
@@ -121,7 +121,7 @@ impl Writer {
     }
 }
 
-/// An entry of an exported log: its envelope, and nothing for the engine's own entries.
+/// An exported entry: its id and envelope. Blank and membership entries have no envelope.
 pub type Exported = (LogId, Option<Arc<Envelope>>);
 
 fn cut_short() -> Unreadable {
@@ -141,8 +141,8 @@ pub struct Reader {
 /// Opens an exported log.
 ///
 /// # Errors
-/// `Damaged` when it does not begin as one, `Later` when a later program wrote it; else the file
-/// system's.
+/// `Damaged` if the header is invalid, `NewerVersion` if a newer version wrote the file, or a file
+/// system error.
 pub fn read_log(path: &Path) -> Result<Reader, Error> {
     let mut from = BufReader::new(at(path, File::open(path))?);
     let unreadable = |why: Unreadable| Error::unreadable(path, 0, why);
@@ -166,7 +166,7 @@ pub fn read_log(path: &Path) -> Result<Reader, Error> {
 }
 
 impl Reader {
-    /// What the file begins with.
+    /// The file's header.
     #[must_use]
     pub fn header(&self) -> &Header {
         &self.header
@@ -211,35 +211,34 @@ impl Iterator for Reader {
     }
 }
 
-/// Where a replay began.
+/// The starting point of a replay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Start {
-    /// With the first entry of the line.
+    /// The line's first entry, applied to an empty state.
     FirstEntry,
-    /// With a verified snapshot that ends with this entry.
+    /// A verified snapshot that ends with this entry.
     Snapshot(LogId),
-    /// With the first entry, on what the cluster was restored from.
+    /// The line's first entry, applied to the state that the cluster was restored from.
     Restored,
 }
 
-/// What a replay gave.
+/// The result of a replay.
 #[derive(Debug, Clone)]
 pub struct Replayed {
     /// The state after the last entry.
     pub state: State,
-    /// Where it began.
+    /// The starting point.
     pub start: Start,
-    /// The last entry.
+    /// The id of the last entry.
     pub last: LogId,
-    /// How many entries were applied.
+    /// The number of entries applied.
     pub entries: u64,
 }
 
-/// Replays an exported main line: from its first entry, or from the image of a snapshot when the
-/// log does not reach back. Blocks.
+/// Replays an exported main line, from its first entry or from the given image. Blocks.
 ///
 /// # Errors
-/// `Damaged`, saying where; `Other` when log and image do not fit together.
+/// `Damaged` with the position, or `Mismatch` if the log and the image do not belong together.
 pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<Replayed, Error> {
     let reader = read_log(log)?;
     let header = reader.header().clone();
@@ -304,7 +303,7 @@ pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<Replayed, Error> {
     })
 }
 
-/// Whether the line began with a backup's state, and the replay without it.
+/// Whether `command` bootstraps a restored cluster although the replay began with an empty state.
 fn begins_with_another(command: &Command, start: Start) -> bool {
     match start {
         Start::FirstEntry => matches!(

@@ -1,5 +1,5 @@
-//! The files that a node keeps: the machine's, or in a build of the simulation those of its
-//! simulated disks (`simulated::files`). All that this crate reads and writes goes through here.
+//! File system access for this crate: `std::fs`, or simulated disks (`simulated::files`) in a
+//! simulation build. All of the crate's file I/O goes through this module.
 
 #[cfg(not(feature = "simulation"))]
 pub use std::fs::{
@@ -15,14 +15,14 @@ pub use crate::simulated::files::{
     read_dir, remove_dir_all, remove_file, rename,
 };
 
-/// Whether something is at the path.
+/// Whether the path exists.
 #[cfg(not(feature = "simulation"))]
 #[must_use]
 pub fn exists(path: &std::path::Path) -> bool {
     path.exists()
 }
 
-/// Whether a folder is at the path.
+/// Whether the path is a folder.
 #[cfg(not(feature = "simulation"))]
 #[must_use]
 pub fn is_dir(path: &std::path::Path) -> bool {

@@ -1,11 +1,11 @@
 //! The frame around every record on disk: `[version][crc32c][payload]`.
 //!
-//! The checksum covers the version and the record's context (its key or kind) before the payload,
-//! so that a record found in the wrong place is as damaged as one with a flipped bit. In files,
-//! where no key gives the length, the frame has its length before it.
+//! The checksum covers the version, the record's context (its key or kind) and the payload. A
+//! record in the wrong position therefore counts as damaged. In a file, a length precedes each
+//! frame.
 //!
-//! All of this holds for the versions to come too: what a later program wrote is told from what is
-//! damaged by its checksum, and nothing of a record is judged before that.
+//! Future versions must keep this layout. The checksum is verified first, because it distinguishes
+//! a newer version's record from a damaged record.
 
 use std::io::{self, Read, Seek, Write};
 
@@ -14,15 +14,15 @@ use serde::de::DeserializeOwned;
 
 /// The first version of the frame.
 const FIRST: u8 = 1;
-/// The version that this program writes, and the only one so far.
+/// The frame version that this binary writes.
 pub const VERSION: u8 = FIRST;
 /// Bytes of a frame before its payload.
 pub const HEAD_BYTES: usize = 5;
-/// The largest frame that a file may hold: a bound on what a damaged length makes us allocate.
+/// The largest frame in a file. It limits the allocation that a corrupt length can cause.
 pub const FRAME_BYTES_MAX: usize = 16 << 20;
 
-/// A record that is as it was written, and that this program does not know. It knows all that
-/// earlier ones wrote.
+/// The error for an intact record that this binary cannot decode. Every version reads all older
+/// formats, so a newer version must have written the record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("it was written by a newer tidemark version; restart with that version ({0})")]
 pub struct Later(pub String);
@@ -30,27 +30,27 @@ pub struct Later(pub String);
 /// Why a record cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unreadable {
-    /// It is not what was written, or belongs somewhere else; how that shows.
+    /// The record is corrupt or in the wrong position. Holds a description of the defect.
     #[error("{0}")]
     Damaged(String),
-    /// Nothing is wrong with it.
+    /// The record is intact, but a newer version wrote it.
     #[error(transparent)]
     Later(#[from] Later),
 }
 
 fn checksum(version: u8, context: &[u8], payload: &[u8]) -> u32 {
-    // 0 in the first version and something else in every other: a flipped bit there is found too.
+    // The seed is 0 only in the first version, so the checksum also covers the version byte.
     let start = u32::from(version ^ FIRST);
     crc32c::crc32c_append(crc32c::crc32c_append(start, context), payload)
 }
 
-/// Frames the payload.
+/// Wraps the payload in a checksummed frame.
 #[must_use]
 pub fn seal(context: &[u8], payload: &[u8]) -> Vec<u8> {
     seal_as(VERSION, context, payload)
 }
 
-/// Frames the payload as a program does that writes this version.
+/// Wraps the payload in a frame of the given version.
 pub(crate) fn seal_as(version: u8, context: &[u8], payload: &[u8]) -> Vec<u8> {
     let mut framed = Vec::with_capacity(HEAD_BYTES + payload.len());
     framed.push(version);
@@ -59,10 +59,10 @@ pub(crate) fn seal_as(version: u8, context: &[u8], payload: &[u8]) -> Vec<u8> {
     framed
 }
 
-/// Checks the frame and gives its payload.
+/// Verifies the frame and returns its payload.
 ///
 /// # Errors
-/// `Damaged`, saying how; `Later` when it is whole and of another version.
+/// `Damaged` with a description, or `NewerVersion` for an intact frame of another version.
 pub fn open<'a>(context: &[u8], framed: &'a [u8]) -> Result<&'a [u8], Unreadable> {
     let (head, payload) = framed
         .split_first_chunk()
@@ -90,10 +90,10 @@ fn check(context: &[u8], head: [u8; HEAD_BYTES], payload: &[u8]) -> Result<(), U
     Ok(())
 }
 
-/// Decodes the payload of a frame that was found whole.
+/// Decodes the payload of a verified frame.
 ///
 /// # Errors
-/// `Later`: what is whole and cannot be decoded holds something that came with a later program.
+/// `NewerVersion`: if an intact payload cannot be decoded, a newer version wrote it.
 pub fn decode<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Unreadable> {
     encoding::decode(payload).map_err(|error| Later(error.to_string()).into())
 }
@@ -102,10 +102,10 @@ fn too_long(length: usize) -> String {
     format!("record claims {length} bytes, but the limit is {FRAME_BYTES_MAX}")
 }
 
-/// Writes the framed payload with its length before it; gives the bytes written.
+/// Writes a length prefix and the framed payload. Returns the number of bytes written.
 ///
 /// # Errors
-/// The file's.
+/// If the write fails, or the frame exceeds `FRAME_BYTES_MAX`.
 pub fn write(to: &mut impl Write, context: &[u8], payload: &[u8]) -> io::Result<u64> {
     let framed = seal(context, payload);
     let length = u32::try_from(framed.len())
@@ -117,23 +117,23 @@ pub fn write(to: &mut impl Write, context: &[u8], payload: &[u8]) -> io::Result<
     Ok(u64::from(length) + 4)
 }
 
-/// What reading a frame from a file found.
+/// The result of reading one frame from a file.
 #[derive(Debug)]
 pub enum Next {
     /// A whole, undamaged payload.
     Payload(Vec<u8>),
     /// The end of the file, between two records.
     End,
-    /// The file ends within the record: it was being written.
+    /// The file ends inside the record, because the write did not finish.
     Torn,
-    /// The record is there and cannot be read.
+    /// The record is present, but damaged or from a newer version.
     Unreadable(Unreadable),
 }
 
 /// Reads the next framed payload.
 ///
 /// # Errors
-/// The file's; an unreadable record is no error here, since callers know where they are.
+/// I/O errors only. An unreadable record is a `Next` value, so the caller can add its position.
 pub fn read(from: &mut impl Read, context: &[u8]) -> io::Result<Next> {
     let mut length = [0_u8; 4];
     match fill(from, &mut length)? {
@@ -167,10 +167,10 @@ pub(crate) fn at(file: &[u8], offset: usize) -> Option<&[u8]> {
     rest.get(..usize::try_from(u32::from_le_bytes(*length)).ok()?)
 }
 
-/// Passes over the next frame without looking at it; gives the bytes passed.
+/// Skips the next frame without verifying it. Returns the number of bytes skipped.
 ///
 /// # Errors
-/// The file's; `UnexpectedEof` when it ends before.
+/// I/O errors; `UnexpectedEof` if the file ends before the length prefix does.
 pub fn pass(from: &mut (impl Read + Seek)) -> io::Result<u64> {
     let mut length = [0_u8; 4];
     from.read_exact(&mut length)?;
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_frame_has_golden_bytes() {
+    fn frame_encoding_matches_golden_bytes() {
         assert_eq!(
             seal(b"kind", b"payload"),
             [
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn any_flipped_bit_is_found() {
+    fn any_flipped_bit_is_detected() {
         let framed = seal(b"kind", b"payload");
         assert_eq!(open(b"kind", &framed).unwrap(), b"payload");
         for bit in 0..framed.len() * 8 {
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_version_is_told_from_a_flipped_bit() {
+    fn newer_frame_version_is_distinguished_from_a_flipped_bit() {
         let framed = seal_as(VERSION + 1, b"kind", b"payload");
         let error = open(b"kind", &framed).unwrap_err();
         assert!(matches!(error, Unreadable::Later(_)), "{error}");
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misplaced_record_is_damaged() {
+    fn record_read_with_wrong_context_is_reported_as_damaged() {
         let framed = seal(b"here", b"payload");
         assert!(matches!(
             open(b"there", &framed),
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_ends_between_records_or_is_torn() {
+    fn read_distinguishes_end_of_file_from_torn_record() {
         let mut file = Vec::new();
         write(&mut file, b"k", b"one").unwrap();
         let whole = file.len();

@@ -1,5 +1,6 @@
-//! Genesis files: the state at a session's boundary, from which its branch starts. They are kept
-//! outside the snapshots, and removed only when the branch is.
+//! Genesis files: the state at a session's boundary, from which its branch starts.
+//!
+//! They are stored apart from the snapshots, and removed only together with the branch.
 
 use std::path::{Path, PathBuf};
 
@@ -10,27 +11,27 @@ use crate::storage::image::{self, Error, Header, Image, Kind};
 use crate::storage::layout;
 use crate::storage::raft::Members;
 
-/// A state that a node has, and has verified. A session may have had more boundaries than one: an
-/// opening can be cut short, or be left behind by a promotion.
+/// Identifies a genesis that this node has verified. A session can have several boundaries, because
+/// an opening can be interrupted, or dropped by a promotion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Verified {
-    /// The entry after which the main line had it.
+    /// The main-line entry that produced this state.
     pub boundary: LogId,
-    /// Its full digest.
+    /// The state's full digest.
     pub digest: Digest,
 }
 
-/// Where the genesis of a session's branch is.
+/// Returns the path of the genesis file for a session's branch.
 #[must_use]
 pub fn path(data: &Path, session: &SessionId) -> PathBuf {
     layout::genesis(data, session)
 }
 
-/// Writes the state at the boundary of the parent line. It is durable when this returns; until
-/// then the boundary must stay pinned. Blocks.
+/// Durably writes the parent line's state at the boundary. The boundary must stay pinned until this
+/// returns. Blocks.
 ///
 /// # Errors
-/// The file system's.
+/// If a file system operation fails.
 pub fn write(
     path: &Path,
     parent: &LineRef,
@@ -48,10 +49,10 @@ pub fn write(
     image::write(path, &header, state)
 }
 
-/// Reads a genesis and checks all of it. Blocks.
+/// Reads and fully verifies a genesis file. Blocks.
 ///
 /// # Errors
-/// `Damaged`, saying where; `Other` when the file is a snapshot.
+/// `Damaged` with the position, or `Mismatch` if the file is another kind of image.
 pub fn read(path: &Path) -> Result<Image, Error> {
     let image = image::read(path)?;
     match image.header.kind {
@@ -63,10 +64,10 @@ pub fn read(path: &Path) -> Result<Image, Error> {
     }
 }
 
-/// Reads a genesis, and checks that it is the one of this boundary with this full digest. Blocks.
+/// Reads a genesis file, and checks that it has this boundary and full digest. Blocks.
 ///
 /// # Errors
-/// As `read`; `Other` when the digest or the boundary is another.
+/// As `read`; `Mismatch` if the digest or the boundary differs.
 pub fn verify(path: &Path, boundary: LogId, full: &Digest) -> Result<Image, Error> {
     let image = read(path)?;
     let other = |why: String| Error::Other {
@@ -86,10 +87,10 @@ pub fn verify(path: &Path, boundary: LogId, full: &Digest) -> Result<Image, Erro
     Ok(image)
 }
 
-/// Removes a genesis; gone already is fine.
+/// Removes a genesis file, if it exists.
 ///
 /// # Errors
-/// The file system's.
+/// If a file system operation fails.
 pub fn remove(data: &Path, session: &SessionId) -> Result<(), Error> {
     let path = path(data, session);
     image::at(&path, layout::remove_file(&path))

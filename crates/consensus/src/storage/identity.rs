@@ -1,5 +1,7 @@
-//! Whose data folder this is. Written once, when a node first uses the folder, and compared at
-//! every start: a folder of another cluster or node is refused before anything in it is read.
+//! The `identity` file, which records the cluster and node that own a data folder.
+//!
+//! It is written at first use and checked at every start, before anything else in the folder is
+//! read.
 
 use std::io::{self, BufReader, BufWriter};
 use std::path::{Path, PathBuf};
@@ -21,47 +23,47 @@ pub(super) const REPLACE_NODE: &str = "restore this node from its peers: move it
     away, start it, and run tidemark node replace. If the primary has no quorum without it, promote \
     the other centre or restore a backup first";
 
-/// Why the folder is not for this node.
+/// Why this node cannot use the data folder.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is another node's, or another cluster's.
+    /// The folder belongs to another node or cluster.
     #[error(
         "data folder {folder} belongs to node {found_node} of cluster {found_cluster}, not to node {node} of cluster {cluster}: choose another folder"
     )]
     Another {
-        /// The folder.
+        /// The data folder.
         folder: PathBuf,
-        /// Whose it is.
+        /// The cluster that owns the folder.
         found_cluster: ClusterId,
-        /// Whose it is.
+        /// The node that owns the folder.
         found_node: NodeId,
-        /// Who asked.
+        /// The cluster of the starting node.
         cluster: ClusterId,
-        /// Who asked.
+        /// The id of the starting node.
         node: NodeId,
     },
-    /// The identity is not what was written.
+    /// The file is corrupt.
     #[error("{file} is damaged: {why}; {REPLACE_NODE}")]
     Damaged {
-        /// The file.
+        /// The file's path.
         file: PathBuf,
-        /// What is wrong.
+        /// A description of the damage.
         why: String,
     },
-    /// A later program ran here.
+    /// A newer tidemark version wrote the file.
     #[error("{file}: {source}")]
     Later {
-        /// The file.
+        /// The file's path.
         file: PathBuf,
-        /// What this one does not know.
+        /// The part that this version cannot read.
         source: Later,
     },
-    /// The file system.
+    /// A file system operation failed.
     #[error("{file}: {source}")]
     File {
-        /// The file.
+        /// The file's path.
         file: PathBuf,
-        /// What went wrong.
+        /// The cause.
         source: io::Error,
     },
 }
@@ -69,8 +71,9 @@ pub enum Error {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Identity {
     cluster: ClusterId,
-    /// Releases up to 0.2.0 read this file first and require `node`. The new name makes them refuse
-    /// the folder as a newer version's. They would otherwise start with an empty log.
+    /// Stored as `owner`. Releases up to 0.2.0 read this file first and require `node`, so they
+    /// reject the folder as written by a newer version. They would otherwise start with an empty
+    /// log.
     #[serde(rename = "owner", alias = "node")]
     node: NodeId,
 }
@@ -83,19 +86,19 @@ pub(crate) fn upgrade(data: &Path) -> Result<(), Error> {
     found.map_or(Ok(()), |identity| write_record(&file, CONTEXT, &identity))
 }
 
-/// Whose folder it is; none if nobody took it yet. Blocks.
+/// Returns the node that owns the data folder, or `None` if it is unclaimed. Blocks.
 ///
 /// # Errors
-/// `Damaged`, or the disk's.
+/// `Damaged`, or a file system error.
 pub fn of(data: &Path) -> Result<Option<NodeId>, Error> {
     let found = read_record::<Identity>(&data.join(FILE), CONTEXT)?;
     Ok(found.map(|identity| identity.node))
 }
 
-/// Takes the folder for this node, or checks that it was taken for it.
+/// Claims an unclaimed data folder for this node, or checks that this node already owns it.
 ///
 /// # Errors
-/// `Another` when it was taken for another one; else the disk's.
+/// `WrongOwner` if another node or cluster owns it; otherwise a read or write error.
 pub fn claim(data: &Path, cluster: ClusterId, node: NodeId) -> Result<(), Error> {
     let file = data.join(FILE);
     let mine = Identity { cluster, node };
@@ -112,7 +115,7 @@ pub fn claim(data: &Path, cluster: ClusterId, node: NodeId) -> Result<(), Error>
     }
 }
 
-/// The one record that a small file holds; none if there is no file. Blocks.
+/// Reads a small file that holds one record. Returns `None` if the file does not exist. Blocks.
 pub(crate) fn read_record<T: DeserializeOwned>(
     file: &Path,
     context: &[u8],
@@ -143,7 +146,7 @@ pub(crate) fn read_record<T: DeserializeOwned>(
     }
 }
 
-/// Puts a small file with one record in the place of a former one, durably. Blocks.
+/// Atomically and durably writes or replaces a small file that holds one record. Blocks.
 pub(crate) fn write_record<T: Serialize>(
     file: &Path,
     context: &[u8],
@@ -186,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_identity_is_found() {
+    fn damaged_identity_file_is_detected() {
         let folder = tempfile::tempdir().unwrap();
         claim(folder.path(), ClusterId([7; 16]), NodeId(1)).unwrap();
         let file = folder.path().join("identity");
@@ -202,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_program_wrote_is_no_damage() {
+    fn identity_from_newer_version_is_not_reported_as_damage() {
         let folder = tempfile::tempdir().unwrap();
         let mine = Identity {
             cluster: ClusterId([7; 16]),

@@ -1,8 +1,7 @@
-//! A state as a plain file of framed records: header, rows, footer. Snapshots and genesis files
-//! are such images, what a restored main line begins with, and what a backup seals.
+//! State images: a `State` as a file of framed records (header, rows, footer).
 //!
-//! Reading one checks every frame, the count of rows, and that the digests, computed from scratch,
-//! are those that the writer had.
+//! Snapshots, genesis files, a restored cluster's initial state and the content of backups all use
+//! this format. Reading verifies every frame and the row count, and recomputes the digests.
 
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::panic::resume_unwind;
@@ -20,28 +19,28 @@ use crate::storage::frame::{self, Later, Next, Unreadable};
 use crate::storage::layout;
 use crate::storage::raft::Members;
 
-/// The only version of the format so far.
+/// The version of the image format.
 pub const FORMAT: u32 = 1;
-/// Rows that go to the state together.
+/// The number of rows per batch sent to the thread that builds the state.
 const BATCH_ROWS: usize = 256;
-/// Most batches that wait for it.
+/// The maximum number of batches queued for that thread.
 const BATCHES: usize = 4;
 
-/// What an image is for.
+/// The purpose of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
-    /// What a node restarts from, and a peer catches up with.
+    /// A Raft snapshot, from which a node restarts or a peer catches up.
     Snapshot,
-    /// What a branch starts from.
+    /// The initial state of a branch.
     Genesis,
-    /// What the main line of a restored cluster begins with.
+    /// The initial state of a restored cluster's main line.
     Base,
-    /// What is sealed in a backup.
+    /// The state inside an encrypted backup.
     Backup,
 }
 
 impl Kind {
-    /// What it is, in a sentence.
+    /// A description of the kind, for error messages.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -53,24 +52,24 @@ impl Kind {
     }
 }
 
-/// What an image begins with.
+/// The first record of an image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// The version of the format.
     pub format: u32,
-    /// What it is for.
+    /// The image's purpose.
     pub kind: Kind,
-    /// The line whose state it is.
+    /// The line that the state belongs to.
     pub reference: LineRef,
-    /// The last entry of that line that it includes.
+    /// The last log entry that the state includes.
     pub last: Option<LogId>,
-    /// The members of the line's group then; none in a genesis, since a branch has its own.
+    /// The Raft membership at that entry. Empty in a genesis, because a branch has its own members.
     pub members: Members,
-    /// The entry that made them members.
+    /// The log entry that set this membership.
     pub members_at: Option<LogId>,
 }
 
-/// What an image ends with.
+/// The last record of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Footer {
     rows: u64,
@@ -91,58 +90,58 @@ enum Piece {
     Footer(Footer),
 }
 
-/// An image that was read and found whole.
+/// An image that has been read and verified.
 #[derive(Debug, Clone)]
 pub struct Image {
-    /// What it begins with.
+    /// The image's header.
     pub header: Header,
-    /// The state.
+    /// The decoded state.
     pub state: State,
     /// The state's digests.
     pub digests: Digests,
 }
 
-/// Why a file is no image that can be used.
+/// Why an image file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A record is not what was written.
+    /// A record is corrupt.
     #[error("{file} is damaged at record {record}: {why}")]
     Damaged {
-        /// The file.
+        /// The file's path.
         file: PathBuf,
-        /// The record's place in the file; the header is 0.
+        /// The record's number in the file; the header is 0.
         record: u64,
-        /// What is wrong.
+        /// A description of the damage.
         why: String,
     },
-    /// A later program wrote it: its records are whole, and make no state here.
+    /// The records are intact, but a newer tidemark version wrote them.
     #[error("{file}: {source}")]
     Later {
-        /// The file.
+        /// The file's path.
         file: PathBuf,
-        /// What this one does not know.
+        /// The part that this version cannot read.
         source: Later,
     },
-    /// The image is whole but not the one that was asked for.
+    /// The image is intact, but it is not the expected image.
     #[error("{file} is not what was asked for: {why}")]
     Other {
-        /// The file.
+        /// The file's path.
         file: PathBuf,
-        /// How it differs.
+        /// How the image differs from the expected image.
         why: String,
     },
-    /// The file system.
+    /// A file system operation failed.
     #[error("{file}: {source}")]
     File {
-        /// The file.
+        /// The file's path.
         file: PathBuf,
-        /// What went wrong.
+        /// The cause.
         source: io::Error,
     },
 }
 
 impl Error {
-    /// What it comes to that a record of the file cannot be read.
+    /// Builds the error for an unreadable record of `file`.
     pub(crate) fn unreadable(file: &Path, record: u64, why: Unreadable) -> Self {
         let file = file.to_owned();
         match why {
@@ -171,7 +170,7 @@ pub(crate) fn at<T>(file: &Path, result: io::Result<T>) -> Result<T, Error> {
     })
 }
 
-/// The name of a file while it is being written.
+/// The extension of a file while it is being written.
 pub(crate) const UNFINISHED: &str = "unfinished";
 
 fn context(record: u64) -> [u8; 14] {
@@ -182,10 +181,10 @@ fn context(record: u64) -> [u8; 14] {
     context
 }
 
-/// Writes an image: beside its place first, and into it once it is durable.
+/// Writes an image to a temporary file, fsyncs it, and renames it to `path`.
 ///
 /// # Errors
-/// The file system's; nothing is in the file's place then.
+/// If a file system operation fails. No partial image is left at `path`.
 pub fn write(path: &Path, header: &Header, state: &State) -> Result<Digests, Error> {
     if let Some(folder) = path.parent() {
         at(folder, layout::create_folder(folder))?;
@@ -200,7 +199,7 @@ pub fn write(path: &Path, header: &Header, state: &State) -> Result<Digests, Err
             .sync_all()
     });
     if let Err(source) = written {
-        // A half-written file is of no use; the disk may be full because of it.
+        // Remove the partial file: it may be the reason why the disk is full.
         drop(files::remove_file(&unfinished));
         return at(&unfinished, Err(source));
     }
@@ -208,10 +207,10 @@ pub fn write(path: &Path, header: &Header, state: &State) -> Result<Digests, Err
     Ok(digests)
 }
 
-/// Writes an image to where it is sealed or sent.
+/// Writes an image to any writer, for example to encrypt or send it.
 ///
 /// # Errors
-/// The writer's.
+/// If the writer fails.
 pub fn write_to(
     to: &mut impl Write,
     header: &Header,
@@ -242,25 +241,25 @@ fn write_pieces(
     put(PieceRef::Footer(Footer { rows, digests }))
 }
 
-/// Reads the image in the file.
+/// Reads and verifies an image file.
 ///
 /// # Errors
-/// `Damaged` or `Later`, saying where and how; else the file system's.
+/// `Damaged` or `NewerVersion` with details, or a file system error.
 pub fn read(path: &Path) -> Result<Image, Error> {
     let file = at(path, File::open(path))?;
     read_from(path, BufReader::with_capacity(1 << 18, file))
 }
 
-/// Reads the header of the image in the file, and nothing more.
+/// Reads only the header of an image file.
 ///
 /// # Errors
-/// `Damaged` or `Later` when it cannot be read; else the file system's.
+/// `Damaged` or `NewerVersion` if the header is unreadable, or a file system error.
 pub fn read_header(path: &Path) -> Result<Header, Error> {
     let file = at(path, File::open(path))?;
     Pieces::new(path, BufReader::new(file)).header()
 }
 
-/// Reads an image from where it was opened; the path is for messages.
+/// Reads and verifies an image from a reader. `path` is used only in error messages.
 ///
 /// # Errors
 /// As `read`.
@@ -309,7 +308,7 @@ fn read_image(path: &Path, from: &mut dyn Read) -> Result<Image, Error> {
     })
 }
 
-/// The state of which these are the rows, built while the next ones are read.
+/// Builds the state from `rows` on a second thread, while this thread reads the next rows.
 fn built(rows: impl Iterator<Item = Row>) -> Result<State, Damaged> {
     let (sender, receiver) = mpsc::sync_channel::<Vec<Row>>(BATCHES);
     thread::scope(|scope| {
@@ -326,7 +325,7 @@ fn built(rows: impl Iterator<Item = Row>) -> Result<State, Damaged> {
     })
 }
 
-/// The records of an image. As an iterator it gives the rows and stops at the footer or an error.
+/// Reads an image's records. As an iterator, it yields rows until the footer or an error.
 struct Pieces<'a, R> {
     path: &'a Path,
     from: R,
@@ -437,7 +436,7 @@ mod tests {
         bytes
     }
 
-    /// The image with this record in another frame, or with something else in it.
+    /// Returns a copy of the image in which `rewrite` has replaced record number `changed`.
     fn with(whole: &[u8], changed: u64, other: impl Fn(&[u8], &[u8]) -> Vec<u8>) -> Vec<u8> {
         let (mut from, mut to, mut record) = (whole, Vec::new(), 0);
         while let Next::Payload(payload) = frame::read(&mut from, &context(record)).unwrap() {
@@ -452,11 +451,11 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_program_wrote_is_no_damage() {
+    fn image_from_newer_version_is_not_reported_as_damage() {
         let state = State::unfounded();
         let whole = written(FORMAT, &state);
         read_from(Path::new("whole"), whole.as_slice()).unwrap();
-        // After the image's header comes that of the state, then the policy.
+        // Record 0 is the image's header, record 1 the state's header, and record 2 the policy.
         let unknown_row = with(&whole, 2, |context, row| {
             let mut framed = Vec::new();
             frame::write(&mut framed, context, &sample::with_unknown(row, "Policy")).unwrap();

@@ -15,14 +15,15 @@ pub fn line_name(line: &LineRef) -> String {
     match &line.line {
         LineId::Main => format!("main.e{}", line.epoch),
         LineId::Branch { session, genesis } => {
-            // Enough of the digest to tell two branches apart; the store holds the whole of it.
+            // A prefix of the digest is enough to distinguish branches. The store keeps the full
+            // digest.
             let digest: String = genesis.to_string().chars().take(16).collect();
             format!("branch.{session}.{digest}.e{}", line.epoch)
         }
     }
 }
 
-/// The file whose lock says that a process uses the folder.
+/// The lock file that keeps a second process out of the data folder.
 #[must_use]
 pub fn lock(data: &Path) -> PathBuf {
     data.join("lock")
@@ -46,7 +47,7 @@ pub fn migration(data: &Path) -> PathBuf {
     data.join("migration")
 }
 
-/// The file that says how much the store has acknowledged.
+/// The file that holds the number of write batches that the store has acknowledged.
 #[must_use]
 pub fn witness(data: &Path) -> PathBuf {
     data.join("acknowledged")
@@ -72,7 +73,7 @@ pub fn largest_snapshot_bytes(data: &Path) -> u64 {
         .unwrap_or(0)
 }
 
-/// The snapshots of a session's branches that are here, whatever these began with.
+/// Lists the snapshot folders of a session's branches, for any genesis and epoch.
 #[must_use]
 pub fn branch_snapshots(data: &Path, session: &SessionId) -> Vec<PathBuf> {
     let start = format!("branch.{session}.");
@@ -92,13 +93,13 @@ pub fn branch_snapshots(data: &Path, session: &SessionId) -> Vec<PathBuf> {
         .collect()
 }
 
-/// The genesis file of a session's branch: outside the snapshots, so that nothing sweeps it.
+/// The genesis file of a session's branch. It is outside `snapshots/`, which is cleaned up.
 #[must_use]
 pub fn genesis(data: &Path, session: &SessionId) -> PathBuf {
     data.join("genesis").join(format!("{session}.genesis"))
 }
 
-/// What the main line of an epoch after the first begins with.
+/// The file that holds the main line's initial state in an epoch after a promotion.
 #[must_use]
 pub fn beginning(data: &Path, line: &LineRef) -> PathBuf {
     data.join("genesis").join(line_name(line))
@@ -132,57 +133,57 @@ pub fn branch_session(name: &str) -> Option<SessionId> {
     SessionId::parse(session).ok().filter(|_| is_digest)
 }
 
-/// How the name of a trail of what was dropped begins. No line is called so.
+/// The name prefix of trails that hold rows dropped by a promotion. No line name starts with it.
 const DROPPED: &str = "dropped.";
 
-/// The name of the trail of what was dropped of an old main line.
+/// The name of the trail that holds the dropped rows of an old main line.
 #[must_use]
 pub fn dropped_name(tail: &Tail) -> String {
     let head: String = tail.head.hash.to_string().chars().take(16).collect();
     format!("{DROPPED}e{}.{head}", tail.epoch)
 }
 
-/// Whether a trail of what was dropped may have this name.
+/// Whether `name` is a valid name for a trail of dropped rows.
 #[must_use]
 pub fn is_dropped(name: &str) -> bool {
     let allowed = |one: char| one.is_ascii_alphanumeric() || one == '.';
     name.starts_with(DROPPED) && name.chars().all(allowed)
 }
 
-/// The folder of the trail of this name.
+/// The folder of the named trail of dropped rows.
 #[must_use]
 pub fn dropped(data: &Path, name: &str) -> PathBuf {
     data.join("audit").join(name)
 }
 
-/// The log of what was dropped, beside the trail of this name.
+/// The file of dropped log entries, in the folder of the named trail.
 #[must_use]
 pub fn dropped_log(data: &Path, name: &str) -> PathBuf {
     dropped(data, name).join("entries.log")
 }
 
-/// The name of a node's own trail of what was read there. No line is called so.
+/// The name of a node's local audit trail of read requests. No line has this name.
 pub const READS: &str = "reads";
 
-/// The folder of that trail.
+/// The folder of the node's audit trail of read requests.
 #[must_use]
 pub fn reads(data: &Path) -> PathBuf {
     data.join("audit").join(READS)
 }
 
-/// How the name of a folder with the audit trails of an earlier life begins.
+/// The name prefix of folders that hold the audit trails of a former node id.
 const FORMER: &str = "audit.";
 
-/// The folder of the audit trails of an earlier life of this node.
+/// The folder of the audit trails that this node wrote under a former node id.
 #[must_use]
 pub fn former_audit(data: &Path, former: NodeId) -> PathBuf {
     data.join(format!("{FORMER}{former}"))
 }
 
-/// The nodes that this folder belonged to before it was given up.
+/// Lists the former node ids that have audit trails in this data folder.
 ///
 /// # Errors
-/// The file system's.
+/// If the folder cannot be read.
 pub fn former_lives(data: &Path) -> io::Result<BTreeSet<NodeId>> {
     let entries = match files::read_dir(data) {
         Ok(entries) => entries,
@@ -198,27 +199,27 @@ pub fn former_lives(data: &Path) -> io::Result<BTreeSet<NodeId>> {
     Ok(lives)
 }
 
-/// The file with the checkpoints that were signed of the trail in a folder, beside its rows.
+/// The file of signed checkpoints in a trail's folder.
 #[must_use]
 pub fn checkpoints(trail: &Path) -> PathBuf {
     trail.join("checkpoints")
 }
 
-/// Makes the names in a folder durable: a rename that a power cut takes back was no rename.
+/// Fsyncs a folder, so that new and renamed entries in it survive a power cut.
 ///
 /// # Errors
-/// The file system's.
+/// If a file system operation fails.
 pub fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// Makes the last `bytes` of a file durable that an earlier process wrote.
+/// Rewrites and fsyncs the last `bytes` of a file that an earlier process wrote.
 ///
-/// If that process's fsync failed, Linux has marked the pages clean. They can still be read, but an
-/// fsync would skip them. So they are written again first.
+/// If that process's fsync failed, Linux has marked the pages clean. They can still be read, but
+/// another fsync would skip them unless they are written again.
 ///
 /// # Errors
-/// The file system's.
+/// If a file system operation fails.
 pub fn resync_tail(path: &Path, bytes: u64) -> io::Result<()> {
     let file = File::options().read(true).write(true).open(path)?;
     let length = file.metadata()?.len();
@@ -229,10 +230,10 @@ pub fn resync_tail(path: &Path, bytes: u64) -> io::Result<()> {
     file.sync_data()
 }
 
-/// Creates the folder and what leads to it, durably.
+/// Durably creates the folder and any missing parents.
 ///
 /// # Errors
-/// The file system's.
+/// If a file system operation fails.
 pub fn create_folder(folder: &Path) -> io::Result<()> {
     if files::is_dir(folder) {
         return Ok(());
@@ -248,10 +249,10 @@ pub fn create_folder(folder: &Path) -> io::Result<()> {
     files::create_dir_all(folder)
 }
 
-/// Puts `from` in the place of `to`, durably; both are in the same folder.
+/// Renames `from` to `to`, and fsyncs the folder. Both paths must be in the same folder.
 ///
 /// # Errors
-/// The file system's.
+/// If a file system operation fails.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     files::rename(from, to)?;
     match to.parent() {
@@ -260,10 +261,10 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes the folder with all that is in it; gone already is fine.
+/// Removes the folder and its contents, if it exists.
 ///
 /// # Errors
-/// The file system's.
+/// If a file system operation fails.
 pub fn remove_folder(folder: &Path) -> io::Result<()> {
     match files::remove_dir_all(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -271,10 +272,10 @@ pub fn remove_folder(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes the file; gone already is fine.
+/// Removes the file, if it exists.
 ///
 /// # Errors
-/// The file system's.
+/// If a file system operation fails.
 pub fn remove_file(file: &Path) -> io::Result<()> {
     match files::remove_file(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -17,5 +17,5 @@ pub(crate) mod sample;
 pub mod snapshot;
 pub mod store;
 
-/// The epoch that a cluster is founded with.
+/// The epoch of a newly bootstrapped cluster.
 pub const FIRST_EPOCH: u64 = 1;

@@ -16,7 +16,7 @@ type Runtime = openraft_rt_tokio::TokioRuntime;
 type Runtime = crate::simulated::Runtime;
 
 openraft::declare_raft_types!(
-    /// The types that openraft works with here.
+    /// The openraft type configuration.
     pub TypeConfig:
         D = Proposed,
         R = Answer,
@@ -25,10 +25,10 @@ openraft::declare_raft_types!(
         AsyncRuntime = Runtime,
 );
 
-/// A moment of the clock that openraft notes its messages by.
+/// An instant of openraft's clock.
 pub(crate) type Instant = openraft::alias::InstantOf<TypeConfig>;
 
-/// Now, by that clock.
+/// The current time of openraft's clock.
 pub(crate) fn now() -> Instant {
     <TypeConfig as openraft::type_config::TypeConfigExt>::now()
 }
@@ -45,14 +45,14 @@ impl From<Envelope> for Proposed {
 }
 
 impl fmt::Display for Proposed {
-    /// Deliberately without the content: openraft writes this to its logs.
+    /// Omits the content on purpose: openraft logs this text.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "envelope at {}", self.0.at.0)
     }
 }
 
-/// What applying an entry answers: the outcome of an envelope, and nothing for openraft's own
-/// blank and membership entries.
+/// The result of applying an entry: the envelope's outcome, or `None` for openraft's blank and
+/// membership entries.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Answer(pub Option<Outcome>);
@@ -60,7 +60,7 @@ pub struct Answer(pub Option<Outcome>);
 /// A member of a line's Raft group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
-    /// Where its peer service listens: `host:port`.
+    /// The `host:port` address of its peer service.
     pub address: String,
     /// The centre that it belongs to.
     pub centre: String,
@@ -72,16 +72,16 @@ pub type Entry = openraft::alias::EntryOf<TypeConfig>;
 pub type RaftLogId = openraft::alias::LogIdOf<TypeConfig>;
 /// A vote of openraft.
 pub type Vote = openraft::alias::VoteOf<TypeConfig>;
-/// The members of a group.
+/// The membership of a Raft group.
 pub type Membership = openraft::Membership<u64, Peer>;
-/// The members of a group and the entry that made them so.
+/// A membership with the id of the log entry that set it.
 pub type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
-/// What openraft knows about a snapshot.
+/// openraft's snapshot metadata.
 pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
-/// A snapshot as openraft passes it on: what it knows about it, and our file.
+/// openraft's snapshot metadata, together with the snapshot file.
 pub type Snapshot = openraft::alias::SnapshotOf<TypeConfig, crate::storage::snapshot::File>;
 
-/// Our log id for openraft's.
+/// Converts an openraft log id to a tidemark log id.
 #[must_use]
 pub fn log_id(id: &RaftLogId) -> LogId {
     LogId {
@@ -91,7 +91,7 @@ pub fn log_id(id: &RaftLogId) -> LogId {
     }
 }
 
-/// openraft's log id for ours.
+/// Converts a tidemark log id to an openraft log id.
 #[must_use]
 pub fn raft_log_id(id: LogId) -> RaftLogId {
     RaftLogId {
@@ -103,8 +103,7 @@ pub fn raft_log_id(id: LogId) -> RaftLogId {
     }
 }
 
-/// A membership as it is stored: in our own words, so that the format on disk does not move with
-/// the engine's.
+/// The stored form of a membership. A separate type keeps the disk format independent of openraft.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Members {
     /// The voters; two sets while a change is under way.
@@ -129,7 +128,7 @@ impl TryFrom<Members> for Membership {
     type Error = String;
 
     fn try_from(members: Members) -> Result<Self, String> {
-        // openraft's own "nobody yet" has no set at all, and is refused by its constructor.
+        // openraft's initial, empty membership has no voter set, and its constructor rejects that.
         if members.configs.is_empty() && members.nodes.is_empty() {
             return Ok(Self::default());
         }

@@ -86,7 +86,7 @@ fn envelope(index: u64, actor: Actor, command: Command) -> Envelope {
     }
 }
 
-/// The entry that founds a cluster.
+/// The entry that bootstraps a cluster.
 pub(crate) fn found(index: u64) -> Entry {
     let founding = Founding {
         cluster: cluster(),
@@ -119,7 +119,7 @@ pub(crate) fn found(index: u64) -> Entry {
     normal(index, envelope(index, Actor::Node(NodeId(1)), command))
 }
 
-/// An entry that enters a firm of its own, with a title of so many bytes.
+/// An entry that adds a new participant, with a title of `title_bytes` bytes.
 pub(crate) fn enter(index: u64, title_bytes: usize) -> Entry {
     let id = ParticipantId::parse(&format!("C{index}")).unwrap();
     let command = Command::Account(account::Command::SetParticipant {
@@ -131,14 +131,14 @@ pub(crate) fn enter(index: u64, title_bytes: usize) -> Entry {
     normal(index, envelope(index, operator, command))
 }
 
-/// An entry that raises the rules beyond those that this program knows.
+/// An entry that raises the rules version above the highest that this binary supports.
 pub(crate) fn raise_rules(index: u64) -> Entry {
     let to = RULES_VERSION + 1;
     let command = Command::Cluster(cluster::Command::RaiseRules { to });
     normal(index, envelope(index, Actor::Node(NodeId(1)), command))
 }
 
-/// A blank entry, the founding, and a firm for each further index below `end`.
+/// A blank entry, the bootstrap entry, and a new participant for each further index below `end`.
 pub(crate) fn history(end: u64) -> Vec<Entry> {
     (0..end)
         .map(|index| match index {
@@ -149,7 +149,7 @@ pub(crate) fn history(end: u64) -> Vec<Entry> {
         .collect()
 }
 
-/// The state that the entries of a main line lead to.
+/// Applies main-line entries to an empty state, and returns the result.
 pub(crate) fn state_after(entries: Vec<Entry>) -> State {
     let mut state = State::unfounded();
     for entry in entries {
@@ -161,14 +161,14 @@ pub(crate) fn state_after(entries: Vec<Entry>) -> State {
     state
 }
 
-/// A record of a file, in a frame of the version after this program's.
+/// A length-prefixed record in the next, unsupported frame version.
 pub(crate) fn later_frame(context: &[u8], payload: &[u8]) -> Vec<u8> {
     let framed = frame::seal_as(frame::VERSION + 1, context, payload);
     let length = u32::try_from(framed.len()).unwrap().to_le_bytes();
     [length.as_slice(), framed.as_slice()].concat()
 }
 
-/// What was encoded, with another name in the place of this one: none that this program knows.
+/// Replaces the first byte of `name` in `encoded`, so that this binary does not know the name.
 pub(crate) fn with_unknown(encoded: &[u8], name: &str) -> Vec<u8> {
     let mut parts = encoded.windows(name.len());
     let at = parts.position(|part| part == name.as_bytes()).unwrap();
@@ -177,7 +177,7 @@ pub(crate) fn with_unknown(encoded: &[u8], name: &str) -> Vec<u8> {
     other
 }
 
-/// Whether an operator is told to restart with that version, and of no damage.
+/// Whether an error message advises restarting with the newer version, and reports no damage.
 pub(crate) fn names_the_later_program(told: &str) -> bool {
     let says = |words: &str| told.contains(words);
     says("restart with that version") && !says("damaged") && !says("restore")

@@ -1,6 +1,6 @@
-//! Snapshots: images of a line's state, one current and those that a pin keeps.
+//! Snapshot files of a line: the current snapshot, and older snapshots that a pin needs.
 //!
-//! They are streamed from and into files, never through memory.
+//! Snapshots are streamed to and from files, and never buffered whole in memory.
 
 use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use crate::storage::image::{self, Error, Header, Image, Kind, at};
 use crate::storage::layout;
 use crate::storage::raft::{self, Members, Membership, SnapshotMeta, StoredMembership};
 
-/// A snapshot's file, open: it can be read to its end even when a newer one takes its place.
+/// An open snapshot file. It stays readable even after a newer snapshot replaces it.
 #[derive(Debug, Clone)]
 pub struct File(Arc<Held>);
 
@@ -24,14 +24,14 @@ struct Held {
     file: files::File,
     path: PathBuf,
     bytes: u64,
-    /// Whether nobody wants the file once nobody holds it: it was received but not installed.
+    /// Whether to delete the file on drop, because it was received but not installed.
     temporary: AtomicBool,
 }
 
 impl Drop for Held {
     fn drop(&mut self) {
         if self.temporary.load(Ordering::SeqCst) {
-            // What stays behind is swept when the folder is opened.
+            // If this fails, `Folder::open` removes the file later.
             drop(files::remove_file(&self.path));
         }
     }
@@ -63,15 +63,15 @@ impl File {
         &self.0.path
     }
 
-    /// Reads from `offset` on, as much as there is and fits; 0 at the end.
+    /// Reads into `buffer` from `offset`. Returns the number of bytes read, or 0 at the end.
     ///
     /// # Errors
-    /// The file system's.
+    /// If the read fails.
     pub fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.file.read_at(buffer, offset)
     }
 
-    /// Reads the file from its beginning, whoever else reads it.
+    /// Returns a reader that starts at offset 0, independently of other readers.
     #[must_use]
     pub fn reader(&self) -> Reader<'_> {
         Reader {
@@ -80,10 +80,10 @@ impl File {
         }
     }
 
-    /// Reads the image and checks all of it. Blocks.
+    /// Reads and fully verifies the image. Blocks.
     ///
     /// # Errors
-    /// `Damaged`, saying where.
+    /// `Damaged`, with the position.
     pub fn load(&self) -> Result<Image, Error> {
         image::read_from(
             &self.0.path,
@@ -92,7 +92,7 @@ impl File {
     }
 }
 
-/// Reads a snapshot's file at a place of its own.
+/// A snapshot file reader with its own offset.
 #[derive(Debug)]
 pub struct Reader<'a> {
     file: &'a File,
@@ -109,10 +109,10 @@ impl Read for Reader<'_> {
     }
 }
 
-/// What openraft knows about a snapshot with this header.
+/// Builds openraft's snapshot metadata from an image header.
 ///
 /// # Errors
-/// `Damaged` when its members make no group.
+/// `Damaged` if the header's membership is invalid.
 fn meta(path: &Path, header: &Header) -> Result<SnapshotMeta, Error> {
     let membership =
         Membership::try_from(header.members.clone()).map_err(|why| Error::Damaged {
@@ -129,7 +129,7 @@ fn meta(path: &Path, header: &Header) -> Result<SnapshotMeta, Error> {
     })
 }
 
-/// The folder of a line's snapshots. Clones are the same folder.
+/// The folder of a line's snapshots. Clones share the same state.
 #[derive(Debug, Clone)]
 pub struct Folder(Arc<Inner>);
 
@@ -137,7 +137,7 @@ pub struct Folder(Arc<Inner>);
 struct Inner {
     path: PathBuf,
     reference: LineRef,
-    /// The snapshots there are, the current one last.
+    /// The stored snapshots, oldest first. The last is the current snapshot.
     snapshots: Mutex<Vec<(Option<LogId>, PathBuf)>>,
     received: AtomicU64,
 }
@@ -145,10 +145,11 @@ struct Inner {
 const EXTENSION: &str = "snapshot";
 
 impl Folder {
-    /// Opens the folder, which is created when it is not there, and sweeps what was not finished.
+    /// Opens or creates the folder, and removes unfinished files.
     ///
     /// # Errors
-    /// `Damaged` or `Other` when a snapshot's header is not this line's; else the file system's.
+    /// `Damaged` or `Mismatch` if a header is unreadable or not this line's; or a file system
+    /// error.
     pub fn open(data: &Path, reference: &LineRef) -> Result<Self, Error> {
         let path = layout::snapshots(data, reference);
         at(&path, layout::create_folder(&path))?;
@@ -187,16 +188,16 @@ impl Folder {
         self.0.path.join(format!("{name}.{EXTENSION}"))
     }
 
-    /// The current snapshot.
+    /// Opens the current snapshot, if any.
     ///
     /// # Errors
-    /// `Damaged` when its header is.
+    /// `Damaged` if its header is corrupt.
     pub fn current(&self) -> Result<Option<(SnapshotMeta, File)>, Error> {
         let snapshots = self.snapshots();
         let Some((_, path)) = snapshots.last() else {
             return Ok(None);
         };
-        // Under the lock: a newer one may remove it.
+        // Open the file under the lock: once a newer snapshot exists, `sweep` may remove it.
         let file = at(path, File::open(path))?;
         let meta = meta(path, &image::read_header(path)?)?;
         Ok(Some((meta, file)))
@@ -217,15 +218,15 @@ impl Folder {
     /// Reads the snapshot that ends with this entry. Blocks.
     ///
     /// # Errors
-    /// `Damaged`, saying where; the file system's when there is none.
+    /// `Damaged` with the position, or a file system error if there is no such snapshot.
     pub fn load(&self, last: LogId) -> Result<Image, Error> {
         image::read(&self.file_name(Some(last)))
     }
 
-    /// Writes a snapshot of the state. It is durable when this returns. Blocks.
+    /// Durably writes a snapshot of the state. Blocks.
     ///
     /// # Errors
-    /// The file system's.
+    /// If a file system operation fails.
     pub fn write(
         &self,
         state: &State,
@@ -254,10 +255,10 @@ impl Folder {
         snapshots.sort();
     }
 
-    /// Begins to receive a snapshot.
+    /// Creates a temporary file for receiving a snapshot.
     ///
     /// # Errors
-    /// The file system's.
+    /// If the file cannot be created.
     pub fn incoming(&self) -> io::Result<Incoming> {
         let number = self.0.received.fetch_add(1, Ordering::Relaxed);
         let path = self.0.path.join(format!("{number}.received"));
@@ -273,11 +274,10 @@ impl Folder {
         })
     }
 
-    /// Takes a snapshot in: checks all of it, and puts it durably among the others. One that is
-    /// among them already is only checked. Blocks.
+    /// Fully verifies a snapshot, and stores it durably unless it is already in place. Blocks.
     ///
     /// # Errors
-    /// `Damaged`, saying where; `Other` when it is of another line or entry than announced.
+    /// `Damaged` with the position, or `Mismatch` if its line or metadata is not as announced.
     pub fn install(&self, announced: &SnapshotMeta, file: &File) -> Result<Image, Error> {
         let image = file.load()?;
         check(file.path(), &image.header, &self.0.reference)?;
@@ -307,10 +307,10 @@ impl Folder {
         Ok(image)
     }
 
-    /// Removes the snapshots before the current one, but those that a pin needs.
+    /// Removes all snapshots except the current and the pinned snapshots.
     ///
     /// # Errors
-    /// The file system's.
+    /// Never: a failed removal is logged, and retried by the next call.
     pub fn sweep(&self, pinned: &[Option<LogId>]) -> Result<(), Error> {
         let mut snapshots = self.snapshots();
         let Some(current) = snapshots.last().map(|(last, _)| *last) else {
@@ -321,7 +321,7 @@ impl Folder {
             if last == current || pinned.contains(&last) {
                 left.push((last, path));
             } else if let Err(error) = layout::remove_file(&path) {
-                // It costs room, no more; the next sweep tries again.
+                // The file only wastes space. The next sweep retries.
                 tracing::warn!(path = %path.display(), %error, "cannot remove an old snapshot");
                 left.push((last, path));
             }
@@ -345,7 +345,7 @@ fn check(file: &Path, header: &Header, reference: &LineRef) -> Result<(), Error>
     })
 }
 
-/// A snapshot that is being received. Dropped, it is gone.
+/// A snapshot that is being received. Dropping it deletes the file.
 #[derive(Debug)]
 pub struct Incoming {
     file: File,
@@ -353,19 +353,20 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    /// Takes the next bytes.
+    /// Appends the next chunk.
     ///
     /// # Errors
-    /// The file system's.
+    /// If the write fails.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         (&self.file.0.file).write_all(bytes)
     }
 
-    /// Ends: what openraft needs to know stands in the file. It is checked as a whole when it is
-    /// installed, and is gone when it is dropped before. Blocks.
+    /// Completes the transfer, and reads the metadata from the file's header. Blocks.
+    ///
+    /// `Folder::install` verifies the rest. The file is deleted if it is dropped before that.
     ///
     /// # Errors
-    /// `Damaged` or `Other` when its header is not this line's.
+    /// `Damaged` or `Mismatch` if the header is unreadable or not this line's.
     pub fn finish(self) -> Result<(SnapshotMeta, File), Error> {
         let path = self.file.path().to_owned();
         let header = image::read_header(&path)?;
@@ -377,7 +378,7 @@ impl Incoming {
             bytes: at(&path, held.file.metadata())?.len(),
             temporary: AtomicBool::new(true),
         };
-        // From here on the new handle cleans up.
+        // The new handle takes over deleting the file.
         held.temporary.store(false, Ordering::SeqCst);
         Ok((meta(&path, &header)?, File(Arc::new(whole))))
     }

@@ -1,8 +1,9 @@
-//! The main line's audit across epochs.
+//! The main line's audit history across epochs.
 //!
-//! Each epoch has its own trail, whose first row follows the previous epoch's row at the promotion
-//! boundary. The history is found by following those hashes backwards. An old trail may go on past
-//! the boundary with rows that the promotion dropped; they are not part of the history.
+//! Each epoch has its own trail, whose first row chains to the previous epoch's row at the
+//! promotion boundary. Following those hashes backwards gives the history. An old trail may
+//! continue past the boundary with rows that the promotion dropped; they are not part of the
+//! history.
 
 use std::ops::Range;
 
@@ -17,9 +18,9 @@ use crate::storage::FIRST_EPOCH;
 pub struct EpochSpan {
     /// The main line of that epoch.
     pub line: LineRef,
-    /// The head before its first row that is stored here.
+    /// The chain head before the epoch's first locally stored row.
     pub start: Head,
-    /// The head at the promotion boundary.
+    /// The chain head at the promotion boundary.
     pub end: Head,
     trail: Trail,
 }
@@ -27,13 +28,13 @@ pub struct EpochSpan {
 /// The part of the main line's history that this node stores.
 #[derive(Debug, Clone)]
 pub struct MainHistory {
-    /// The head before the cluster's first row. Only a restored cluster has rows before that.
+    /// The chain head before the cluster's first row. Only a restored cluster has earlier rows.
     pub origin: Head,
     /// Earlier epochs, oldest first. They form one chain that ends at `current_start`.
     pub earlier: Vec<EpochSpan>,
     /// The main line of the current epoch.
     pub current: LineRef,
-    /// The head before the current epoch's first row.
+    /// The chain head before the current epoch's first row.
     pub current_start: Head,
     /// Why an earlier epoch's trail cannot be read, if that cuts the history short.
     pub damage: Option<String>,
@@ -100,7 +101,7 @@ impl MainHistory {
         self.lines_before(oldest.map_or(self.current.epoch, |span| span.line.epoch + 1))
     }
 
-    /// The head before the oldest row that the chain reaches.
+    /// The chain head before the oldest row of the stored history.
     #[must_use]
     pub fn start(&self) -> Head {
         let oldest = self.earlier.first();
@@ -119,7 +120,7 @@ impl MainHistory {
         self.trail.missing()
     }
 
-    /// How many rows are stored here.
+    /// The number of rows that this node stores.
     #[must_use]
     pub fn stored_count(&self) -> u64 {
         let earlier = self.earlier.iter().map(|span| (span.start, span.end));
@@ -127,15 +128,16 @@ impl MainHistory {
         runs.map(|(start, end)| end.sequence - start.sequence).sum()
     }
 
-    /// The sequence number at which the history leaves an earlier epoch. If that epoch is not
-    /// stored here, this is the start of the oldest one that is.
+    /// The sequence number at which `epoch` ends in the history. If this node does not store that
+    /// epoch, returns the start of the oldest stored epoch.
     #[must_use]
     pub fn end_of_epoch(&self, epoch: u64) -> u64 {
         let next = self.earlier.iter().find(|span| span.line.epoch > epoch);
         next.map_or(self.current_start, |span| span.start).sequence
     }
 
-    /// At most `rows_max` stored rows from a sequence number on, in order. Blocks.
+    /// Returns at most `rows_max` stored rows, in order, starting at sequence number `from`.
+    /// Blocks.
     pub(crate) fn rows(&self, from: u64, rows_max: usize) -> Result<Vec<Row>, Error> {
         Ok(self.search(from, &Selector::default(), rows_max)?.rows)
     }
@@ -163,11 +165,10 @@ impl MainHistory {
     }
 }
 
-/// Stores rows of an earlier epoch, which the caller has checked to lead to a head of the history.
-/// Blocks.
+/// Stores rows of an earlier epoch. The caller has verified that they chain to the history. Blocks.
 ///
-/// A node that was left out of a promotion can hold other rows under the same numbers. Its trail is
-/// then set aside, and the rows go into a new one.
+/// A node that missed a promotion can hold different rows with the same sequence numbers. Its trail
+/// is then moved aside, and the rows go into a new trail.
 pub(crate) fn store_earlier(trails: &Trails, line: &LineRef, rows: &[Row]) -> Result<(), Error> {
     let Some(last) = rows.last() else {
         return Ok(());
@@ -219,7 +220,7 @@ mod tests {
         trail.append(rows).unwrap();
     }
 
-    /// The rows, with another chain from `at` on.
+    /// Returns a copy of `rows` whose hash chain diverges from index `at`.
     fn diverged(rows: &[Row], at: usize) -> Vec<Row> {
         let mut rows = rows.to_vec();
         for index in at..rows.len() {

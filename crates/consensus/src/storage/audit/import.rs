@@ -1,5 +1,6 @@
-//! Rows that come from another node: those that this one missed, and another line's. None is taken
-//! on trust: each step is checked against a hash that is known already.
+//! Imports audit rows from another node: rows that this node missed, or another line's trail.
+//!
+//! Every import is verified against a hash that this node already knows.
 
 use std::io::{self, Write};
 
@@ -11,12 +12,13 @@ use crate::storage::files::File;
 use crate::storage::layout;
 
 impl Trail {
-    /// Fills the end of a gap: the last of the rows must be the one before a row that is here, or
-    /// before the state's head. So a gap is filled from its end to its beginning, and each step is
-    /// checked against what is known already. Blocks; the rows are durable when it returns.
+    /// Fills the end of a gap in the trail. Blocks until the rows are durable.
+    ///
+    /// The last row must directly precede a stored row or the state's head. A gap is therefore
+    /// filled backwards, and each batch is verified against a known hash.
     ///
     /// # Errors
-    /// `Foreign` when they do not fit; nothing is stored then.
+    /// `ChainMismatch` if the rows do not fit the gap. Nothing is stored then.
     pub fn fill(&self, rows: &[Row]) -> Result<(), Error> {
         let mut inner = self.inner();
         let (Some(first), Some(last)) = (rows.first(), rows.last()) else {
@@ -54,7 +56,8 @@ impl Trail {
         }
         let path = self.path(first.sequence);
         let bytes = (|| {
-            // What comes before in the chain is durable before this file says that it ended there.
+            // Fsync the previous segment first: the new file must not chain to rows that can be
+            // lost.
             if let Some((_, before)) = before {
                 super::resync(&before.path)?;
             }
@@ -84,11 +87,11 @@ impl Trail {
         Ok(())
     }
 
-    /// Stores rows of another line's trail, whose chain ends in `head`, as they come in order. They
-    /// are durable when it returns; those stored before are not stored again. Blocks.
+    /// Appends the next rows of another line's trail, whose chain must end at `head`. Skips rows
+    /// that are already stored. Blocks until the rows are durable.
     ///
     /// # Errors
-    /// `Foreign` when they do not follow on those before, or do not lead to `head`.
+    /// `ChainMismatch` if the rows do not continue the trail, or do not lead to `head`.
     pub fn append_copied(&self, rows: &[Row], head: &Head) -> Result<(), Error> {
         if let Some(last) = rows.last() {
             let end = last.head();
@@ -103,11 +106,11 @@ impl Trail {
         self.sync()
     }
 
-    /// Reads the whole trail again and checks that it is one chain, without a gap, up to `head`;
-    /// gives the number of rows. Blocks.
+    /// Reads the whole trail and verifies that it is one chain without gaps up to `head`. Returns
+    /// the number of rows. Blocks.
     ///
     /// # Errors
-    /// `Damaged` or `Foreign`, naming the first row that is not as it should be.
+    /// `Damaged` or `ChainMismatch`, naming the first invalid row.
     pub fn verify(&self, head: &Head) -> Result<u64, Error> {
         let origin = self.inner().origin;
         let mut at = origin;

@@ -1,11 +1,11 @@
-//! The audit trail of a line: append-only files of framed rows, a hash chain. Never wiped.
+//! A line's audit trail: a hash chain of rows in append-only segment files. It is never deleted.
 //!
-//! Rows come from `apply`, again at each replay: what is there already is not written twice. What
-//! the trail misses (a snapshot was installed past it) is known by the state's head, and is filled
-//! from peers, checked against that head. The same files hold another line's rows, copied.
+//! `apply` produces the rows, also during a log replay; stored rows are not written twice.
+//! Installing a snapshot can leave a gap before the state's head. The gap is filled from peers and
+//! verified against that head. Copies of another line's trail use the same file format.
 //!
 //! A node opens a trail from the summaries of its closed segments (`summary`). A background task
-//! (`upkeep`) then verifies those segments, and keeps the index that searches use (`index`).
+//! (`upkeep`) then verifies those segments, and maintains the search index (`index`).
 
 mod backlog;
 pub(crate) mod history;
@@ -43,50 +43,50 @@ use crate::storage::files::File;
 use crate::storage::frame::Later;
 use crate::storage::layout;
 
-/// A segment of this size is closed.
+/// A segment is closed when it reaches this size.
 const SEGMENT_BYTES_MAX: u64 = 4 << 20;
 const EXTENSION: &str = "audit";
 
-/// What is wrong with a trail, or with rows for it.
+/// An error from reading or writing an audit trail.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
-    /// A row on the disk is not what was written.
+    /// A stored row is corrupt.
     #[error(
         "audit row {sequence} in {file} is damaged: {why}; to copy the trail from another node, \
          stop this node, move the trail's folder out of data/audit, and start it"
     )]
     Damaged {
-        /// The file.
+        /// The segment file.
         file: PathBuf,
-        /// The row.
+        /// The row's sequence number.
         sequence: u64,
-        /// What is wrong.
+        /// A description of the damage.
         why: String,
     },
-    /// A later program ran here.
+    /// A newer tidemark version wrote the row.
     #[error("audit row {sequence} in {file}: {source}")]
     Later {
-        /// The file.
+        /// The segment file.
         file: PathBuf,
-        /// The row.
+        /// The row's sequence number.
         sequence: u64,
-        /// What this one does not know.
+        /// The part that this version cannot read.
         source: Later,
     },
-    /// Rows do not belong where they were to go: another history, or a gap.
+    /// The rows do not fit the trail's hash chain: they diverge from it, or leave a gap.
     #[error("audit row {sequence} does not belong to this trail: {why}")]
     Foreign {
-        /// The row.
+        /// The row's sequence number.
         sequence: u64,
-        /// What is wrong.
+        /// A description of the mismatch.
         why: &'static str,
     },
-    /// The file system.
+    /// A file system operation failed.
     #[error("{file}: {source}")]
     File {
-        /// The file.
+        /// The file or folder.
         file: PathBuf,
-        /// What went wrong.
+        /// The cause.
         source: Arc<io::Error>,
     },
 }
@@ -112,16 +112,16 @@ impl From<Error> for io::Error {
     }
 }
 
-/// What a trail knows of backups.
+/// The times in a trail that show how old the last backup is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Backups {
-    /// When its first row was made; none without rows.
+    /// The time of the trail's first row. `None` if the trail is empty.
     pub began: Option<UnixMs>,
-    /// When the last backup was taken, if one was.
+    /// The time of the last backup, if any.
     pub last: Option<UnixMs>,
 }
 
-/// A line's trail. Clones are the same trail.
+/// A line's audit trail. Clones share the same trail.
 #[derive(Debug, Clone)]
 pub struct Trail(Arc<Held>);
 
@@ -134,38 +134,40 @@ struct Held {
     index: Option<Arc<Index>>,
     /// Closed segments that are known only from their summaries.
     unverified: Backlog,
-    /// Closed segments that searches must scan, until the upkeep has found or written their entries.
+    /// Closed segments that searches must scan, until the upkeep task has indexed them.
     unindexed: Backlog,
     damage: OnceLock<Error>,
 }
 
 #[derive(Debug)]
 struct Inner {
-    /// By the sequence number of the first row.
+    /// The segments, keyed by their first sequence number.
     segments: BTreeMap<u64, Segment>,
-    /// What the first row follows: the parent's chain, on a branch.
+    /// The chain head before the first row. On a branch, this is the main line's head at the
+    /// boundary.
     origin: Head,
-    /// The end of the chain as the state has it: what the next row follows.
+    /// The chain head in the line's state. The next row must chain to it.
     next: Head,
-    /// The segment that is appended to.
+    /// The file of the segment that receives appends.
     open: Option<Arc<File>>,
-    /// Rows before this one are durable, where there are rows.
+    /// All stored rows before this sequence number are durable.
     synced: u64,
     /// The size at which the newest segment is closed. Tests lower it.
     full_at: u64,
 }
 
 impl Trail {
-    /// Opens the trail in a node's data folder, and checks all of it. An unfinished row at its very
-    /// end is cut off, so that nobody else may have the trail open: see `Trails`.
+    /// Opens and fully verifies a line's trail in a node's data folder.
+    ///
+    /// Truncates a partly written last row, so the trail must not be open elsewhere: see `Trails`.
     ///
     /// # Errors
-    /// `Damaged` or `Later`, naming file and row.
+    /// `Damaged` or `NewerVersion`, naming the file and row.
     pub fn open(data: &Path, line: &LineRef) -> Result<Self, Error> {
         Self::open_in(layout::audit(data, line), layout::line_name(line))
     }
 
-    /// As `open`, a trail that is no line's, such as a node's own of what was read there.
+    /// Like `open`, for a trail that belongs to no line, such as a node's trail of reads.
     ///
     /// # Errors
     /// As `open`.
@@ -202,7 +204,7 @@ impl Trail {
             damage: OnceLock::new(),
             inner: Mutex::new(Inner {
                 full_at: SEGMENT_BYTES_MAX,
-                // Written by an earlier process: perhaps not on the disk yet.
+                // An earlier process wrote the newest segment, and may not have fsynced it.
                 synced: segments.last_key_value().map_or(0, |(first, _)| *first),
                 segments,
                 origin: Head::default(),
@@ -227,8 +229,8 @@ impl Trail {
         }
     }
 
-    /// Adds a segment. That closes the newest one, or the added one if it fills a gap. The segment
-    /// that is closed must be durable.
+    /// Adds a segment, which closes the previously newest segment. A segment that fills a gap is
+    /// closed itself instead. The closed segment must already be durable.
     fn add_segment(&self, inner: &mut Inner, segment: Segment) {
         if let Some((_, newest)) = inner.segments.last_key_value() {
             let closed = std::cmp::min_by_key(newest, &segment, |segment| segment.first);
@@ -254,19 +256,19 @@ impl Trail {
         self.0.damage.get().cloned()
     }
 
-    /// Records damage. Without the summaries, the next start finds it before the node serves.
+    /// Records damage and deletes the summaries, so that the next start detects it before serving.
     fn mark_damaged(&self, error: Error) {
         self.summaries().discard();
         self.0.damage.get_or_init(|| error);
     }
 
-    /// The end of the chain: of the rows here, or of the state if that is further.
+    /// The chain head after the last stored row, or the state's head if that is further ahead.
     #[must_use]
     pub fn head(&self) -> Head {
         self.inner().next
     }
 
-    /// What is known here of backups.
+    /// Returns the times of the first stored row and of the last recorded backup.
     #[must_use]
     pub fn backups(&self) -> Backups {
         let inner = self.inner();
@@ -277,11 +279,11 @@ impl Trail {
         Backups { began, last }
     }
 
-    /// Notes what the first row of this trail follows: on a branch, the chain at its boundary.
-    /// Without this, a trail begins with row 0.
+    /// Sets the chain head that precedes the first row: for a branch, the head at its boundary. By
+    /// default, a trail starts at row 0.
     ///
     /// # Errors
-    /// `Foreign` when the rows here do not.
+    /// `ChainMismatch` if the stored rows do not chain to `origin`.
     pub fn begin_at(&self, origin: Head) -> Result<(), Error> {
         let mut inner = self.inner();
         if let Some((first, segment)) = inner.segments.first_key_value() {
@@ -302,7 +304,7 @@ impl Trail {
         Ok(())
     }
 
-    /// Notes that the state's chain ends here now: a snapshot was installed.
+    /// Advances the chain head after a snapshot was installed. The skipped rows become a gap.
     pub fn skip_to(&self, head: Head) {
         let mut inner = self.inner();
         if head.sequence > inner.next.sequence {
@@ -311,11 +313,11 @@ impl Trail {
         }
     }
 
-    /// Appends rows; those that are here already, since a log is replayed, are not written again.
-    /// They are durable after the next `sync`.
+    /// Appends rows, skipping those that a log replay repeats. They are durable after the next
+    /// `sync`.
     ///
     /// # Errors
-    /// `Foreign` when they do not follow on the trail; else the file system's.
+    /// `ChainMismatch` if the rows do not continue the trail; otherwise a file system error.
     pub fn append(&self, rows: &[Row]) -> Result<(), Error> {
         let mut inner = self.inner();
         let new = self.new_rows(&inner, rows)?;
@@ -328,7 +330,7 @@ impl Trail {
             .map_err(|source| Error::file(&self.0.folder, source))?;
         let path = self.path(first.sequence);
         if let Err(source) = (&*file).write_all(&bytes) {
-            // Part of a row may be there: it is cut off when the file is opened again.
+            // The file may end in a partial row. Reopening it truncates that row.
             inner.open = None;
             return Err(Error::file(&path, source));
         }
@@ -343,7 +345,7 @@ impl Trail {
         Ok(())
     }
 
-    /// The rows of these that are not here yet; the last of the others must be the one here.
+    /// Returns the rows after the current head. Rejects a repeated row that contradicts the head.
     fn new_rows<'a>(&self, inner: &Inner, rows: &'a [Row]) -> Result<&'a [Row], Error> {
         let known = rows.partition_point(|row| row.sequence < inner.next.sequence);
         let (old, new) = rows.split_at(known);
@@ -359,13 +361,13 @@ impl Trail {
         Ok(new)
     }
 
-    /// Lets the next row begin a new segment, as if this one were full.
+    /// Makes the next row start a new segment, as if the current segment were full.
     #[cfg(test)]
     fn close_segment(&self) {
         self.inner().full_at = 0;
     }
 
-    /// The file that takes the row: the newest segment, or a new one.
+    /// Returns the file to append `row` to: the newest segment, or a new segment.
     fn open_segment(&self, inner: &mut Inner, row: &Row) -> Result<Arc<File>, Error> {
         let last = inner.segments.last_key_value().map(|(_, last)| last);
         let fits =
@@ -385,7 +387,7 @@ impl Trail {
         }
         let path = self.path(row.sequence);
         let created = (|| {
-            // A closed segment is durable before another one follows it.
+            // Fsync the closed segment before creating the next segment.
             match (&inner.open, last) {
                 (Some(file), _) => file.sync_data()?,
                 (None, Some(last)) => resync(&last.path)?,
@@ -422,10 +424,10 @@ impl Trail {
         Ok(file)
     }
 
-    /// Makes all rows appended so far durable. Blocks.
+    /// Fsyncs all rows appended so far. Blocks.
     ///
     /// # Errors
-    /// The file system's.
+    /// If the fsync fails.
     pub fn sync(&self) -> Result<(), Error> {
         let inner = self.inner();
         let Some((_, last)) = inner.segments.last_key_value() else {
@@ -438,7 +440,7 @@ impl Trail {
         }
         let file = inner.open.clone();
         drop(inner);
-        // Not under the lock: entries are applied meanwhile.
+        // Fsync without the lock, so that applying entries can continue.
         let synced = match file {
             Some(file) => file.sync_data(),
             None => resync(&path),
@@ -449,7 +451,7 @@ impl Trail {
         Ok(())
     }
 
-    /// All rows before this one are here and durable: none is missing and none can be lost.
+    /// Returns the sequence number before which every row is stored and durable.
     #[must_use]
     pub fn durable_up_to(&self) -> u64 {
         let inner = self.inner();
@@ -457,7 +459,7 @@ impl Trail {
         inner.synced.min(first_gap)
     }
 
-    /// Whether the rows from `from` up to `head` are all here, durably, and lead there.
+    /// Whether all rows from `from` are stored and durable, and the trail ends at `head`.
     #[must_use]
     pub fn holds(&self, from: u64, head: &Head) -> bool {
         let inner = self.inner();
@@ -465,14 +467,14 @@ impl Trail {
         whole && inner.next == *head && inner.synced >= head.sequence
     }
 
-    /// What is missing, by the state's head: first and one past the last row of each gap.
+    /// Returns the ranges of sequence numbers that are missing before the state's head.
     #[must_use]
     pub fn missing(&self) -> Vec<Range<u64>> {
         self.inner().gaps()
     }
 
-    /// The unbroken runs of rows that are stored here, in order: the head before each run, and the
-    /// head after it.
+    /// Returns each contiguous run of stored rows, in order, as the chain heads before and after
+    /// it.
     #[must_use]
     pub fn runs(&self) -> Vec<(Head, Head)> {
         let mut runs: Vec<(Head, Head)> = Vec::new();
@@ -489,8 +491,9 @@ impl Trail {
         runs
     }
 
-    /// The head before the unbroken run of rows that leads to `head`. None if the row that ends in
-    /// `head` is not here, or another row has its number. Blocks.
+    /// Returns the chain head before the contiguous run of rows that leads to `head`. Blocks.
+    ///
+    /// Returns `None` if the row that ends at `head` is missing or has a different hash.
     ///
     /// # Errors
     /// As `rows`.
@@ -538,7 +541,7 @@ impl Inner {
     }
 }
 
-/// The end of the chain after the rows, each of which must follow on the one before.
+/// Verifies that the rows continue the chain from `head`, and returns the new head.
 fn chained(rows: &[Row], mut head: Head) -> Result<Head, Error> {
     for row in rows {
         if !row.follows(&head) {

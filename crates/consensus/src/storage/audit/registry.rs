@@ -13,14 +13,14 @@ use super::summary::Verification;
 use super::{Error, Trail};
 use crate::storage::{files, layout};
 
-/// The trails of a node. Clones are the same ones. They stay open: there is one a session.
+/// A node's audit trails, shared between clones. Trails stay open: each session adds only one.
 #[derive(Debug, Clone)]
 pub struct Trails(Arc<OpenTrails>);
 
 #[derive(Debug)]
 struct OpenTrails {
     data: PathBuf,
-    /// By folder. Each has its own lock, because opening a long trail must not delay the others.
+    /// One slot per folder, each with its own lock: opening a long trail must not delay the others.
     opened: Mutex<BTreeMap<PathBuf, Arc<Mutex<Option<Trail>>>>>,
     /// The trails that have finished opening, by folder.
     ready: Mutex<BTreeMap<PathBuf, Trail>>,
@@ -30,7 +30,7 @@ struct OpenTrails {
 }
 
 impl Trails {
-    /// Those in this data folder, none of them open yet.
+    /// Creates the registry for a data folder, without opening any trail.
     #[must_use]
     pub fn new(data: &Path) -> Self {
         Self(Arc::new(OpenTrails {
@@ -42,16 +42,16 @@ impl Trails {
         }))
     }
 
-    /// The trail of a line, begun if it is not there. Blocks when it is opened: the newest segment
-    /// is read, and any other that has no summary.
+    /// Returns a line's trail, and creates it if necessary. The first call blocks while it reads
+    /// the newest segment and any segment without a summary.
     ///
     /// # Errors
-    /// As `Trail::open`, also for damage that was found in the background.
+    /// As `Trail::open`, including damage that the background verification found.
     pub fn of(&self, line: &LineRef) -> Result<Trail, Error> {
         self.at(layout::audit(&self.0.data, line), layout::line_name(line))
     }
 
-    /// A trail that is no line's, in a folder of its own. Blocks when it is opened.
+    /// Returns the trail in `folder`, which need not belong to a line. The first call blocks.
     ///
     /// # Errors
     /// As `Trail::open_in`.
@@ -61,7 +61,7 @@ impl Trails {
         if let Some(trail) = &*slot {
             return trail.damage().map_or_else(|| Ok(trail.clone()), Err);
         }
-        // The trails of a former node id are only copied from, and have the same names.
+        // Do not index the trails of a former node id: they are only copied, and their names clash.
         let is_own = folder.parent() == Some(&layout::audit_root(&self.0.data));
         let (index, wake) = (is_own.then(|| self.index()), self.wake());
         let trail = Trail::open_with(folder.clone(), name, Verification::Deferred, index, wake)?;
@@ -89,15 +89,15 @@ impl Trails {
         &self.0.wake
     }
 
-    /// The trail of this name under `root`; none if it has no folder. Blocks when it is opened.
+    /// Returns the trail `name` under `root`, or `None` if it has no folder. The first call blocks.
     pub(crate) fn existing(&self, root: &Path, name: &str) -> Result<Option<Trail>, Error> {
         let folder = root.join(name);
         let exists = files::is_dir(&folder);
         exists.then(|| self.at(folder, name.to_owned())).transpose()
     }
 
-    /// Renames the folder of a line that no longer runs, so that the line's trail can be copied
-    /// afresh. Returns the new path. Blocks.
+    /// Renames the trail folder of a stopped line, so that the trail can be copied again from a
+    /// peer. Returns the new path. Blocks.
     pub(crate) fn set_aside(&self, line: &LineRef) -> Result<PathBuf, Error> {
         let head = self.of(line)?.head().hash;
         let folder = layout::audit(&self.0.data, line);
@@ -115,7 +115,7 @@ impl Trails {
         Arc::clone(opened.entry(folder.to_owned()).or_default())
     }
 
-    /// Whether a line has a trail here.
+    /// Whether this node has a trail for the line.
     #[must_use]
     pub fn has(&self, line: &LineRef) -> bool {
         files::is_dir(&layout::audit(&self.0.data, line))

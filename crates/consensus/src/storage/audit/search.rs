@@ -32,10 +32,10 @@ pub struct Candidates {
 }
 
 impl Trail {
-    /// The rows of the range that are here, at most `rows_max`, in order. Blocks.
+    /// Returns at most `rows_max` stored rows of the range, in order. Blocks.
     ///
     /// # Errors
-    /// `Damaged`, naming file and row.
+    /// `Damaged`, naming the file and row.
     pub fn rows(&self, range: Range<u64>, rows_max: usize) -> Result<Vec<Row>, Error> {
         Ok(self.search(range, &Selector::default(), rows_max)?.rows)
     }
@@ -101,7 +101,7 @@ impl Trail {
         vec![Block { rows, offset: 0 }]
     }
 
-    /// The segment that holds this row, or else the next one.
+    /// Returns the segment that holds this row, or else the next segment.
     pub(super) fn segment_from(&self, sequence: u64) -> Option<Segment> {
         let inner = self.inner();
         let before = inner.segments.range(..=sequence).next_back();

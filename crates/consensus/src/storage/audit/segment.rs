@@ -1,4 +1,4 @@
-//! A file of consecutive audit rows, framed. Only the newest one of a trail is ever appended to.
+//! An audit segment: a file of consecutive, framed rows. Only a trail's newest segment grows.
 
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -19,14 +19,14 @@ pub(super) struct Segment {
     pub(super) path: PathBuf,
     /// The sequence number of its first row.
     pub(super) first: u64,
-    /// What the first row follows.
+    /// The hash that its first row chains to.
     pub(super) previous: Digest,
-    /// The end of the chain after its last row.
+    /// The chain head after its last row.
     pub(super) head: Head,
     pub(super) bytes: u64,
-    /// When its first row was made.
+    /// The time of its first row.
     pub(super) began: UnixMs,
-    /// When the last backup of which it has a row was taken.
+    /// The time of the last backup that it records, if any.
     pub(super) backup: Option<UnixMs>,
 }
 
@@ -53,7 +53,7 @@ pub(super) fn list(folder: &Path) -> Result<Vec<(u64, PathBuf)>, Error> {
     Ok(found)
 }
 
-/// When the last backup of which there is a row among these was taken.
+/// Returns the time of the last successful backup that these rows record.
 pub(super) fn backed_up(rows: &[Row]) -> Option<UnixMs> {
     let taken = |row: &&Row| row.kind == Kind::BackupTaken && row.verdict == Verdict::Done;
     rows.iter().rfind(taken).map(|row| row.at)
@@ -62,9 +62,9 @@ pub(super) fn backed_up(rows: &[Row]) -> Option<UnixMs> {
 /// Whether a segment may end in the middle of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tail {
-    /// It was being written when the power went: the rest comes again by replay.
+    /// A power cut may have interrupted the last write. Log replay writes the lost rows again.
     MayBeTorn,
-    /// It was complete.
+    /// The segment is closed, so a partial row is damage.
     Whole,
 }
 
@@ -76,7 +76,7 @@ pub(super) fn context(line: &str, sequence: u64) -> Vec<u8> {
     context
 }
 
-/// The framed rows, to be appended.
+/// Encodes and frames rows for appending.
 pub(super) fn encode(line: &str, rows: &[Row]) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     for row in rows {
@@ -89,7 +89,7 @@ pub(super) fn encode(line: &str, rows: &[Row]) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// What a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: u64 = 512;
 
 /// Reads the rows of a file one by one.
@@ -98,9 +98,9 @@ pub(super) struct Rows<'a> {
     path: &'a Path,
     from: BufReader<File>,
     sequence: u64,
-    /// Bytes of the whole rows read so far.
+    /// The file offset after the last complete row that was read.
     good: u64,
-    /// The last of them, as it stands in the file.
+    /// The encoded payload of that row, as stored.
     written: Vec<u8>,
 }
 
@@ -181,7 +181,7 @@ impl<'a> Rows<'a> {
         Ok(())
     }
 
-    /// Passes over the rows before this one, unread.
+    /// Skips to the row with this sequence number, without decoding the rows before it.
     pub(super) fn pass_to(&mut self, sequence: u64) -> Result<(), Error> {
         while self.sequence < sequence {
             let passed = frame::pass(&mut self.from);
@@ -197,14 +197,14 @@ impl<'a> Rows<'a> {
         Ok(())
     }
 
-    /// That the file ends before the next row.
+    /// The error for a file that ends before the next expected row.
     pub(super) fn cut_short(&self) -> Error {
         self.damaged("the file is cut short".to_owned())
     }
 
-    /// Whether the row that was just read, or its end from some sector on, is zeros, and so is all
-    /// that follows: a file can grow before its bytes arrive, and a power cut or a full disk leaves
-    /// that.
+    /// Whether the file holds only zeros from the start of the unreadable row, or from a sector
+    /// boundary inside it. A file can grow before its data is written, so a power cut or a full
+    /// disk can leave such a tail.
     fn never_arrived(&mut self) -> io::Result<bool> {
         let row_end = self.from.stream_position()?;
         let mut at = self.from.seek(SeekFrom::Start(self.good))?;
@@ -281,7 +281,8 @@ pub(super) fn visit(
     }
 }
 
-/// Reads a whole segment, checks its chain, and cuts a torn tail off. Nothing when it has no row.
+/// Reads a whole segment, verifies its chain, and truncates a torn tail if `tail` allows one.
+/// Returns `None` if the segment has no rows.
 pub(super) fn check(
     line: &str,
     path: &Path,
@@ -294,7 +295,8 @@ pub(super) fn check(
         match rows.next()? {
             NextRow::Row(row) => {
                 if encoding::encode(&row) != rows.written {
-                    // Its hash covers what is left out here, so that no row would follow on it.
+                    // The row's hash covers fields that this version drops, so the chain would
+                    // break.
                     return Err(Error::Later {
                         file: path.to_owned(),
                         sequence: row.sequence,

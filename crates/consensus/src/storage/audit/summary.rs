@@ -27,7 +27,7 @@ pub(super) enum Verification {
 /// The segments in a trail's folder.
 #[derive(Default)]
 pub(super) struct Inventory {
-    /// By the sequence number of the first row.
+    /// The segments, keyed by their first sequence number.
     pub(super) segments: BTreeMap<u64, Segment>,
     /// The segments that are known only from their summaries.
     pub(super) unverified: BTreeSet<u64>,
@@ -62,7 +62,8 @@ impl Summaries<'_> {
             let summary = summaries.remove(&first);
             let summary = summary.filter(|summary| length(&path) == Some(summary.bytes));
             let segment = match (found.segments.is_empty(), summary) {
-                // A newer file without a whole row did not close this one.
+                // This is the newest segment with rows: a later file without a complete row is
+                // ignored.
                 (true, _) => segment::check(self.line, &path, first, Tail::MayBeTorn)?,
                 (false, None) => segment::check(self.line, &path, first, Tail::Whole)?,
                 (false, Some(summary)) => {
@@ -92,7 +93,7 @@ impl Summaries<'_> {
         Ok(found)
     }
 
-    /// The summaries before the first unreadable one. A later summary replaces an earlier one.
+    /// Loads summaries up to the first unreadable record. The latest summary of a segment wins.
     fn load(self) -> BTreeMap<u64, Segment> {
         let mut summaries = BTreeMap::new();
         let Ok(file) = File::open(self.path()) else {

@@ -20,7 +20,7 @@ use crate::storage::layout;
 use crate::storage::raft::Proposed;
 use crate::storage::sample;
 
-/// The first rows of a line.
+/// Returns the first `count` audit rows of the sample main line.
 pub(crate) fn rows(count: usize) -> Vec<Row> {
     let mut state = State::unfounded();
     let mut rows = Vec::new();
@@ -45,7 +45,7 @@ fn head(rows: &[Row]) -> Head {
 }
 
 #[test]
-fn rows_are_there_after_a_restart_and_replay_adds_none() {
+fn rows_survive_restart_and_replay_adds_no_duplicates() {
     let folder = tempfile::tempdir().unwrap();
     let rows = rows(20);
     {
@@ -65,7 +65,7 @@ fn rows_are_there_after_a_restart_and_replay_adds_none() {
 }
 
 #[test]
-fn a_torn_tail_is_cut_and_comes_again_by_replay() {
+fn torn_tail_is_truncated_and_rewritten_by_replay() {
     let folder = tempfile::tempdir().unwrap();
     let rows = rows(6);
     let line = sample::main_line();
@@ -75,8 +75,8 @@ fn a_torn_tail_is_cut_and_comes_again_by_replay() {
         .append(&rows)
         .unwrap();
     let whole = std::fs::read(&path).unwrap();
-    // Cut short; cut to nothing; and grown before the bytes arrived, of a row or of all but its
-    // first sectors.
+    // Four torn tails: one byte short, almost empty, the last row zeroed, and everything after the
+    // first sector zeroed.
     let mut ends = vec![whole[..whole.len() - 1].to_vec(), whole[..2].to_vec()];
     let last_row = crate::storage::audit::segment::encode("main.e1", &rows[5..]).unwrap();
     let mut zeros = whole[..whole.len() - last_row.len()].to_vec();
@@ -96,7 +96,7 @@ fn a_torn_tail_is_cut_and_comes_again_by_replay() {
 }
 
 #[test]
-fn a_file_of_which_no_row_arrived_does_not_close_the_one_before() {
+fn segment_without_a_complete_row_leaves_previous_segment_open() {
     let folder = tempfile::tempdir().unwrap();
     let rows = rows(6);
     let line = sample::main_line();
@@ -109,7 +109,7 @@ fn a_file_of_which_no_row_arrived_does_not_close_the_one_before() {
     let row = crate::storage::audit::segment::encode("main.e1", &rows[4..5]).unwrap();
     let file = files.join("00000000000000000004.audit");
     std::fs::write(file, &row[..row.len() / 2]).unwrap();
-    // The rows go to the first file now, and the power goes once more in the middle of one.
+    // New rows go to the first file again, and a second power cut tears the last of them.
     let trail = Trail::open(folder.path(), &line).unwrap();
     trail.append(&rows).unwrap();
     drop(trail);
@@ -123,7 +123,7 @@ fn a_file_of_which_no_row_arrived_does_not_close_the_one_before() {
 }
 
 #[test]
-fn a_row_that_is_being_written_is_not_cut_off_by_who_reads() {
+fn reader_does_not_truncate_a_row_that_is_being_written() {
     let folder = tempfile::tempdir().unwrap();
     let rows = rows(6);
     let line = sample::main_line();
@@ -142,7 +142,7 @@ fn a_row_that_is_being_written_is_not_cut_off_by_who_reads() {
 }
 
 #[test]
-fn what_a_failed_write_left_is_cut_off_before_the_next_row() {
+fn partial_row_from_failed_write_is_truncated_before_next_append() {
     let folder = tempfile::tempdir().unwrap();
     let rows = rows(6);
     let line = sample::main_line();
@@ -177,7 +177,7 @@ fn a_damaged_row_in_the_middle_is_reported() {
     assert!((1..5).contains(sequence), "{error}");
 }
 
-/// A row that says more than this program knows.
+/// A row with a field that this version does not know.
 #[derive(Serialize)]
 struct Longer<'a> {
     #[serde(flatten)]
@@ -186,7 +186,7 @@ struct Longer<'a> {
 }
 
 #[test]
-fn a_later_programs_row_is_neither_damaged_nor_cut_off() {
+fn row_from_newer_version_is_not_truncated_or_reported_as_damage() {
     let folder = tempfile::tempdir().unwrap();
     let rows = rows(6);
     let line = sample::main_line();
@@ -224,14 +224,14 @@ fn a_later_programs_row_is_neither_damaged_nor_cut_off() {
 }
 
 #[test]
-fn a_gap_is_known_and_filled_from_its_end_with_the_right_rows_only() {
+fn gap_is_reported_and_filled_backwards_only_with_matching_rows() {
     let folder = tempfile::tempdir().unwrap();
     let line = sample::main_line();
     let rows = rows(20);
     {
         let trail = Trail::open(folder.path(), &line).unwrap();
         trail.append(&rows[..4]).unwrap();
-        // A snapshot was installed.
+        // Simulates installing a snapshot.
         trail.skip_to(head(&rows[..12]));
         assert_eq!(trail.missing(), vec![gap(4, 12)]);
         trail.append(&rows[12..]).unwrap();
@@ -259,7 +259,7 @@ fn a_gap_is_known_and_filled_from_its_end_with_the_right_rows_only() {
 }
 
 #[test]
-fn the_last_backup_is_known_by_its_row_after_a_restart_and_a_filled_gap_too() {
+fn last_backup_time_is_correct_after_gap_fill_and_restart() {
     let folder = tempfile::tempdir().unwrap();
     let line = sample::main_line();
     let mut rows = rows(12);
@@ -279,7 +279,7 @@ fn the_last_backup_is_known_by_its_row_after_a_restart_and_a_filled_gap_too() {
     trail.append(&rows[..2]).unwrap();
     assert_eq!(trail.backups().last, None);
     trail.append(&rows[2..4]).unwrap();
-    // A snapshot was installed.
+    // Simulates installing a snapshot.
     trail.skip_to(head(&rows[..8]));
     trail.append(&rows[8..]).unwrap();
     assert_eq!(trail.backups(), known(2));
@@ -291,7 +291,7 @@ fn the_last_backup_is_known_by_its_row_after_a_restart_and_a_filled_gap_too() {
 }
 
 #[test]
-fn a_branchs_trail_is_copied_from_its_boundary_on_and_must_lead_to_the_head() {
+fn copied_branch_trail_starts_at_boundary_and_rejects_rows_past_final_head() {
     let folder = tempfile::tempdir().unwrap();
     let line = sample::main_line();
     let rows = rows(20);
@@ -311,7 +311,7 @@ fn a_branchs_trail_is_copied_from_its_boundary_on_and_must_lead_to_the_head() {
 }
 
 #[test]
-fn segments_are_closed_by_size_and_read_as_one() {
+fn rows_are_read_across_many_closed_segments() {
     let folder = tempfile::tempdir().unwrap();
     let line = sample::main_line();
     let rows = rows(60);

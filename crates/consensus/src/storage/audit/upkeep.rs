@@ -60,7 +60,7 @@ pub(super) struct PassReport {
     pub(super) complete: bool,
 }
 
-/// Works off the backlogs of a node's trails.
+/// Processes the verification and indexing backlogs of a node's trails.
 pub(super) struct Upkeep {
     trails: Trails,
     report: PassReport,

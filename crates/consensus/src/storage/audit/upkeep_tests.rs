@@ -18,7 +18,7 @@ use super::upkeep::{self, PassReport, Upkeep};
 use super::{Error, MainHistory, Selector, Trail, Trails, segment};
 use crate::storage::{layout, sample};
 
-/// Three rows to a block, and a shorter last block.
+/// Gives blocks of three rows, and a shorter last block.
 const SEGMENT_ROWS: usize = 302;
 const CLOSED: usize = 3;
 const TAIL_ROWS: usize = 10;
@@ -122,7 +122,7 @@ impl Fixture {
         fixture
     }
 
-    /// Closes all files. The next use opens them as a start does.
+    /// Closes all files. The next use reopens them, as after a restart.
     fn stop(&mut self) {
         self.trails = Trails::new(self.data.path());
         // sled's own threads release its lock a moment later.
@@ -211,7 +211,7 @@ async fn indexed_search_reads_only_the_matching_blocks_and_the_newest_segment() 
 }
 
 #[tokio::test]
-async fn restart_keeps_the_index_and_scans_what_it_lacks() {
+async fn restart_keeps_the_index_and_scans_unindexed_segments() {
     let mut fixture = Fixture::indexed().await;
     let report = fixture.assert_recovers().await;
     assert_eq!((report.verified, report.indexed), (CLOSED, 0));
@@ -347,7 +347,7 @@ async fn search_spans_epochs_and_filled_gaps() {
 }
 
 #[tokio::test]
-async fn damage_in_a_closed_segment_is_found_after_the_start_and_refuses_the_next() {
+async fn damaged_closed_segment_is_detected_in_background_and_fails_next_start() {
     let mut fixture = Fixture::indexed().await;
     flip_middle_bit(&fixture.segment(1));
     let trail = fixture.open().unwrap();
@@ -388,7 +388,7 @@ async fn rewritten_segment_with_valid_checksums_is_found_and_never_indexed() {
 }
 
 #[test]
-fn truncated_closed_segment_refuses_the_start() {
+fn truncated_closed_segment_fails_the_start() {
     let mut fixture = Fixture::new();
     fixture.stop();
     let bytes = fs::read(fixture.segment(1)).unwrap();

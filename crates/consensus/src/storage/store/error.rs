@@ -11,7 +11,7 @@ use crate::storage::identity::{self, REPLACE_NODE};
 /// Why the store cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Another process, or another node of this one, has the folder.
+    /// Another process, or another node in this process, holds the folder's lock.
     #[error("data folder {folder} is in use by another node: stop it, or choose another folder")]
     InUse {
         /// The folder.

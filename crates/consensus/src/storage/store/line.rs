@@ -1,4 +1,4 @@
-//! A line's log as Raft sees it: the durable entries, and those that still wait for the writer.
+//! A line's log as Raft sees it: the durable entries, and those still queued for the writer.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,7 +14,7 @@ use crate::storage::raft::{self, Entry, Vote};
 
 /// How many bytes of entries a start verifies at a time.
 const VERIFY_BYTES: usize = 1 << 20;
-/// Most bytes of entries held in memory once they are written.
+/// The maximum size of the cache of entries that are already written.
 const TAIL_BYTES_MAX: usize = 16 << 20;
 
 /// A line's files and index.
@@ -23,25 +23,25 @@ pub(super) struct LineStore {
     index: Mutex<Index>,
 }
 
-/// What is known of the log in memory: where it begins and ends, and its latest entries.
+/// The in-memory view of a log: its bounds, vote, pins and latest entries.
 #[derive(Default)]
 pub(super) struct Index {
     pub(super) purged: Option<LogId>,
     pub(super) last: Option<LogId>,
-    /// Where the log begins, when nothing of it was purged.
+    /// The index of the first entry, if nothing has been purged.
     first: u64,
-    /// The vote as it is on the disk.
+    /// The vote that is durable on disk.
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
-    /// Whether `committed` is still to go to the disk, with the next batch.
+    /// Whether the next batch still has to write `committed`.
     committed_waits: bool,
     pub(super) pins: BTreeMap<LogId, Pin>,
-    /// The latest entries: all that are not written yet, and some that are.
+    /// The latest entries: all unwritten entries, and some written entries as a cache.
     tail: BTreeMap<u64, CachedEntry>,
     tail_bytes: usize,
     ticket: u64,
     written: u64,
-    /// Moves whenever entries go away, so that a reader sees that its range did.
+    /// Increases at each truncation or purge, so that a concurrent reader can detect it.
     pub(super) generation: u64,
 }
 
@@ -59,7 +59,8 @@ impl LineStore {
             purged: stored.purged,
             last: stored.purged,
             vote: stored.vote.map(Vote::from),
-            // If the marked entry is not in the log, less is safe: the leader sends the mark again.
+            // Raised below if the committed entry is in the log. A lower mark is safe: the leader
+            // resends it.
             committed: stored.purged,
             pins: stored.pins,
             ..Index::default()
@@ -91,8 +92,8 @@ impl LineStore {
         self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The entries from `from` up to but not including `to`, as far as the log has them; when
-    /// `bytes_max` is given, the first of them only.
+    /// Returns the log's entries in `from..to`. Stops after the entry that reaches `bytes_max`, if
+    /// given.
     pub(super) fn read(
         &self,
         from: u64,
@@ -118,7 +119,7 @@ impl LineStore {
             drop(index);
             let cold_end = hot.first().map_or(end, |(entry, _)| entry.log_id.index);
             let cold = self.wal.read(start, cold_end, bytes_max);
-            // Entries that went away in the meantime make holes and errors that are none.
+            // A concurrent truncation or purge can cause false gaps and errors, so retry.
             if self.index().generation != generation {
                 continue;
             }
@@ -126,8 +127,8 @@ impl LineStore {
         }
     }
 
-    /// What was saved as committed since the last batch, unless that entry itself still waits for
-    /// a batch after the one with this ticket.
+    /// Takes the commit mark that has yet to be written. Returns `None` if the committed entry is
+    /// itself queued for a batch after `ticket`.
     pub(super) fn take_committed(&self, ticket: u64) -> Option<LogId> {
         let mut index = self.index();
         let written = index.written.max(ticket);
@@ -140,7 +141,7 @@ impl LineStore {
         Some(committed)
     }
 
-    /// Notes that the batches up to this ticket are durable, and lets go of old entries.
+    /// Records that batches up to `ticket` are durable, and evicts old entries from the cache.
     pub(super) fn written(&self, ticket: u64) {
         let mut index = self.index();
         index.written = index.written.max(ticket);
@@ -158,7 +159,7 @@ impl LineStore {
     }
 }
 
-/// Joins what came from the disk with what came from memory, and checks that nothing is missing.
+/// Joins the entries from disk and from memory, and checks that none is missing.
 fn bounded(
     cold: Vec<(Entry, usize)>,
     hot: Vec<(Entry, usize)>,
@@ -194,7 +195,7 @@ pub(super) fn hole(index: u64) -> io::Error {
 }
 
 impl Index {
-    /// Takes entries in, with the bytes of each; gives the ticket under which they are written.
+    /// Caches new entries with their sizes. Returns the ticket that identifies their write.
     pub(super) fn append(&mut self, entries: impl IntoIterator<Item = (Entry, usize)>) -> u64 {
         self.ticket += 1;
         for (entry, bytes) in entries {
@@ -217,7 +218,7 @@ impl Index {
         self.ticket
     }
 
-    /// Lets go of the entries after this one; gives the first index that is gone, if one is.
+    /// Drops the entries after `after`. Returns the first dropped index, if any.
     pub(super) fn truncate(&mut self, after: Option<LogId>) -> Option<u64> {
         let from = after.map_or(0, |id| id.index + 1);
         if self.last.is_none_or(|last| last.index < from) {
@@ -231,7 +232,7 @@ impl Index {
         Some(from)
     }
 
-    /// Lets go of the entries up to this one, which it notes as purged.
+    /// Drops the entries up to and including `upto`, and marks them as purged.
     pub(super) fn purge(&mut self, upto: LogId) {
         self.generation += 1;
         self.purged = self.purged.max(Some(upto));
@@ -244,8 +245,8 @@ impl Index {
         self.tail_bytes = self.tail_bytes.saturating_sub(bytes);
     }
 
-    /// Notes what is committed, to go to the disk with the next batch. Whether none was noted since
-    /// the last one.
+    /// Sets the commit mark for the next batch to write. Returns true if no earlier mark was
+    /// pending, so that the caller must schedule a write.
     pub(super) fn commit(&mut self, committed: Option<LogId>) -> bool {
         if self.committed == committed {
             return false;
@@ -255,7 +256,7 @@ impl Index {
         self.committed_waits && !waited
     }
 
-    /// What a purge leaves.
+    /// The index ranges that pins protect from a purge.
     pub(super) fn kept(&self) -> Kept {
         Kept::by(self.pins.values())
     }

@@ -1,4 +1,4 @@
-//! A line's log as openraft sees it.
+//! Implements openraft's log storage traits for one line.
 
 use std::fmt;
 use std::fmt::Debug;
@@ -21,12 +21,12 @@ use super::record::{self, StoredVote};
 use super::wal::{Change, Item};
 use crate::storage::raft::{self, Entry, RaftLogId, TypeConfig, Vote};
 
-/// Most bytes of entries that one message to a follower is filled with.
+/// The size at which a replication message to a follower takes no more entries.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
-/// What an entry counts at least, so that the queue is bounded in entries too.
+/// The minimum size charged per entry, so that the queue's byte limit also limits its length.
 const ENTRY_BYTES_MIN: usize = 256;
 
-/// The log, vote and pins of a line. Clones are the same log.
+/// The log, vote and pins of a line. Clones share the same log.
 #[derive(Clone)]
 pub struct Log {
     disk: Disk,
@@ -44,7 +44,7 @@ impl Log {
         Self { disk, line }
     }
 
-    /// The line.
+    /// The line that this log belongs to.
     #[must_use]
     pub fn reference(&self) -> &LineRef {
         &self.line.wal.reference
@@ -56,8 +56,8 @@ impl Log {
         &self.disk
     }
 
-    /// Whether the vote is for another node than this one. It is durable before any entry of that
-    /// node is taken.
+    /// Whether the stored vote is for another node. That vote is durable before this node accepts
+    /// any entry from that node.
     pub(crate) fn follows_another(&self, me: NodeId) -> bool {
         let vote = self.line.index().vote;
         vote.is_some_and(|vote| vote.leader_id.node_id != me.0)
@@ -75,32 +75,32 @@ impl Log {
         self.line.index().committed
     }
 
-    /// The last entry that is purged, and the last there is.
+    /// The ids of the last purged entry and of the last entry.
     #[must_use]
     pub fn bounds(&self) -> (Option<LogId>, Option<LogId>) {
         let index = self.line.index();
         (index.purged, index.last)
     }
 
-    /// Whether nothing was ever stored: the line's group can be initialised.
+    /// Whether the log has no entries and no vote, so that its Raft group can be initialised.
     #[must_use]
     pub fn is_pristine(&self) -> bool {
         let index = self.line.index();
         index.last.is_none() && index.vote.is_none()
     }
 
-    /// The pins.
+    /// The log's current pins.
     #[must_use]
     pub fn pins(&self) -> Vec<Pin> {
         self.line.index().pins.values().copied().collect()
     }
 
-    /// Keeps the entries from the snapshot (or the first) up to the boundary, from now on; it holds
-    /// over a restart once the answer has resolved, and before anything asked later does.
+    /// Protects the pin's entries from purges, with immediate effect. The pin is durable when the
+    /// returned future resolves, and before any later write.
     pub fn pin(&self, pin: Pin) -> Durable {
         let mut index = self.line.index();
         index.pins.insert(pin.boundary, pin);
-        // Pushed under the lock, so that a purge decided before is carried out before.
+        // Queue under the lock, so that the writer sees purges and pins in the same order.
         self.disk.ask(self.change(Change::Pinned(pin)))
     }
 
@@ -108,23 +108,22 @@ impl Log {
         Task::change(&self.line, Some(change))
     }
 
-    /// Lets go of a pin, and of the entries that only it kept.
+    /// Removes a pin, and the purged entries that only this pin kept.
     pub fn release(&self, boundary: LogId) -> Durable {
         let mut index = self.line.index();
         index.pins.remove(&boundary);
         self.disk.ask(self.change(Change::Unpinned(boundary)))
     }
 
-    /// Resolves when all that was asked before is durable.
+    /// Resolves when all earlier writes are durable.
     pub fn barrier(&self) -> Durable {
         self.disk.ask(Task::Barrier)
     }
 
-    /// The entries from `from` to `to`, both included, as far as they are on the disk: those purged
-    /// but pinned are among them.
+    /// Returns the stored entries in `from..=to`, including purged entries that a pin keeps.
     ///
     /// # Errors
-    /// The disk's, or a damaged entry.
+    /// If a read fails, or an entry is damaged.
     pub fn entries(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
         let (purged, kept) = {
             let index = self.line.index();
@@ -133,7 +132,7 @@ impl Log {
         let end = to.saturating_add(1);
         let old = self.line.wal.read(from, end.min(purged), usize::MAX)?;
         let old = old.into_iter().map(|(entry, _)| entry);
-        // The writer may not have dropped the others yet.
+        // The writer may not have dropped the purged, unpinned entries yet.
         let pinned = old.filter(|entry| kept.contains(entry.log_id.index));
         let mut entries: Vec<Entry> = pinned.collect();
         entries.extend(self.line.read(from.max(purged), end, None)?);
@@ -173,7 +172,8 @@ impl RaftLogReader<TypeConfig> for Log {
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
         let entries = self.line.read(start, end, Some(MESSAGE_BYTES_MAX))?;
-        // What is after a purge is not what was asked for, and openraft would send it as if it was.
+        // If `start` was purged, return nothing: openraft would send later entries as if they began
+        // there.
         let begins = entries.first().map(|entry| entry.log_id.index);
         Ok(if begins == Some(start) {
             entries
@@ -269,7 +269,7 @@ impl RaftLogStorage<TypeConfig> for Log {
         let mut index = self.line.index();
         if let Some(from) = index.truncate(last.map(|id| raft::log_id(&id))) {
             let task = self.change(Change::Truncated { from });
-            // Whatever replaces these entries is behind this in the queue.
+            // Any replacement entries are queued after this truncation.
             self.disk.push(task, Done::Nobody);
         }
         drop(index);

@@ -40,10 +40,10 @@ use self::writer::{Writer, WriterHandle};
 use crate::storage::files::{File, TryLockError};
 use crate::storage::layout;
 
-/// Most bytes of entries that wait for the disk; who appends more waits too.
+/// The maximum size of the entries queued for the disk. Further appends wait for space.
 const QUEUE_BYTES_MAX: u32 = 64 << 20;
 
-/// A node's store. Clones are the same store; it is closed when the last one goes.
+/// A node's log store. Clones share the store, which closes when the last clone is dropped.
 #[derive(Clone)]
 pub struct Disk(Arc<Inner>);
 
@@ -69,7 +69,8 @@ impl Drop for Inner {
     fn drop(&mut self) {
         let lines = self.lines.get_mut().unwrap_or_else(PoisonError::into_inner);
         for line in std::mem::take(lines).into_values() {
-            // Saves the next start a wait for the leader; no promise hangs on it.
+            // Write the commit mark, so that the next start need not wait for the leader. Best
+            // effort.
             let task = Task::change(&line, None);
             let done = Done::Nobody;
             self.queue.push(Work { task, done });
@@ -124,13 +125,13 @@ impl Disk {
         &self.0.data
     }
 
-    /// How many times the log was synced since it was opened: the measure of group commit.
+    /// The number of fsyncs since the store was opened. Shows how well group commit works.
     #[must_use]
     pub fn syncs(&self) -> u64 {
         self.0.syncs.load(Ordering::Relaxed)
     }
 
-    /// How many write batches the store has taken since it was created. Each sync adds one.
+    /// The number of write batches since the store was created. Each fsync adds one.
     pub(crate) fn batches(&self) -> u64 {
         self.0.batches_at_open.saturating_add(self.syncs())
     }
@@ -144,7 +145,7 @@ impl Disk {
         self.0.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The lines that have a log here.
+    /// The lines that have a log in this store.
     #[must_use]
     pub fn lines(&self) -> Vec<LineRef> {
         let lines = self.open_lines();
@@ -152,10 +153,11 @@ impl Disk {
         references.collect()
     }
 
-    /// The log of a line. A new one is durable before any later write is.
+    /// Returns a line's log, and creates it if necessary. A new log is durable before any later
+    /// write.
     ///
     /// # Errors
-    /// `OtherLine` if the folder is another cluster's.
+    /// `OtherLine` if the folder belongs to another cluster.
     pub fn log(&self, reference: &LineRef) -> Result<Log, Error> {
         let mut lines = self.open_lines();
         let name = layout::line_name(reference);
@@ -178,11 +180,11 @@ impl Disk {
         Ok(Log::new(self.clone(), line))
     }
 
-    /// Removes a branch's log and snapshots; what is gone already is fine. Its audit trail stays,
-    /// always. The branch's group must be shut down.
+    /// Removes a branch's log and snapshots, if they exist. Its audit trail is always kept. The
+    /// branch's Raft group must be shut down first.
     ///
     /// # Errors
-    /// The disk's.
+    /// If a file system operation fails.
     #[crate::boxed]
     pub async fn forget(&self, reference: &LineRef) -> io::Result<()> {
         let name = layout::line_name(reference);
@@ -190,7 +192,8 @@ impl Disk {
             // Queued under the lock, so that a new line of this name is created afterwards.
             let mut lines = self.open_lines();
             lines.remove(&name);
-            // A restart must replay the entry that ended the branch, or it would start it again.
+            // Write the commit marks first. A restart must replay the entry that ended the branch,
+            // or the node would start the branch again.
             for line in lines.values() {
                 self.push(Task::change(line, None), Done::Nobody);
             }

@@ -1,18 +1,18 @@
-//! Pins: what must stay on the disk until a genesis is durable, whatever openraft purges.
+//! Pins keep log entries on disk until a genesis is durable, even if openraft purges them.
 //!
-//! Opening a session makes the state at the boundary the genesis of a branch (replication.md, "Opening,
-//! planned"). Until its file is durable, a snapshot at or before the boundary and the log from
-//! there to the boundary stay, or a power cut after a purge leaves no node with the genesis.
+//! A branch's genesis is the state at the boundary (replication.md, "Opening, planned"). Until its
+//! file is durable, a pin keeps a snapshot at or before the boundary, and the log from there to the
+//! boundary. Otherwise, a power cut after a purge could leave no node with the genesis.
 
 use domain::LogId;
 use serde::{Deserialize, Serialize};
 
-/// A pinned stretch of a line's log.
+/// A range of a line's log that is protected from purges.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pin {
-    /// The entry whose state can be rebuilt.
+    /// The last pinned entry. The pin allows rebuilding the state at this entry.
     pub boundary: LogId,
-    /// The snapshot to start from; without one, the line's base.
+    /// The snapshot to rebuild from. `None` means the line's initial state.
     pub from: Option<LogId>,
 }
 
@@ -24,7 +24,7 @@ impl Pin {
     }
 }
 
-/// The stretches of a log that a purge leaves, first and last index.
+/// The inclusive index ranges that pins protect from a purge.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Kept(Vec<(u64, u64)>);
 

@@ -1,5 +1,5 @@
-//! The queue in front of the disk's writer thread. It is drained in batches, each of which costs
-//! one sync, however many wait for it (group commit).
+//! The queue of the store's writer thread. The writer drains it in batches, with one fsync for each
+//! batch (group commit).
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,11 +15,11 @@ use super::line::LineStore;
 use super::wal::{Change, Item};
 use crate::storage::raft::{TypeConfig, Vote};
 
-/// Most bytes of entries that one sync covers.
+/// The size of entries at which a batch takes no more tasks.
 const BATCH_BYTES_MAX: usize = 8 << 20;
-/// Most pieces of work that one sync covers.
+/// The maximum number of tasks in a batch.
 const BATCH_WORKS_MAX: usize = 4096;
-/// How long the disk is left alone before what is only noted as committed goes there by itself.
+/// How long the writer must be idle before it writes pending commit marks on their own.
 const IDLE: Duration = Duration::from_millis(100);
 
 /// A request to the writer.
@@ -33,14 +33,14 @@ pub(super) enum Task {
     },
     /// Adds an empty line.
     Create { line: Arc<LineStore> },
-    /// Removes everything of a line.
+    /// Removes a line and all its files.
     Forget { name: String },
     /// Only waits for the earlier tasks.
     Barrier,
 }
 
 impl Task {
-    /// Writes a change, or with none only the commit mark.
+    /// A task that writes `change`, or only the commit mark if `change` is `None`.
     pub(super) fn change(line: &Arc<LineStore>, change: Option<Change>) -> Self {
         Self::Write {
             line: Arc::clone(line),
@@ -58,25 +58,25 @@ impl Task {
     }
 }
 
-/// Who is told when it is durable.
+/// The notification to send when a task is durable or has failed.
 pub(super) enum Done {
-    /// openraft, about entries.
+    /// Notifies openraft that entries are flushed, and releases their queue space.
     Flushed(IOFlushed<TypeConfig>, OwnedSemaphorePermit),
-    /// Someone who waits.
+    /// Resolves a `Durable` future.
     Durable(oneshot::Sender<io::Result<()>>),
-    /// Someone who waits for a vote, which counts as saved from then on.
+    /// Updates the in-memory vote on success, then notifies the caller.
     Voted(Arc<LineStore>, Vote, oneshot::Sender<io::Result<()>>),
-    /// Nobody.
+    /// Sends no notification.
     Nobody,
 }
 
-/// A task and who waits for it.
+/// A task and its completion notification.
 pub(super) struct Work {
     pub(super) task: Task,
     pub(super) done: Done,
 }
 
-/// Resolves when what was asked is durable. Dropping it does not take the request back.
+/// Resolves when a queued write is durable. Dropping the future does not cancel the write.
 #[derive(Debug)]
 #[must_use = "what was asked is durable only once this has resolved"]
 pub struct Durable(oneshot::Receiver<io::Result<()>>);
@@ -110,13 +110,13 @@ type Arrived = tokio::sync::Notify;
 #[derive(Default)]
 struct Waiting {
     works: VecDeque<Work>,
-    /// Lines of which what is committed goes to the disk once nothing else has for a while.
+    /// Lines whose commit mark is written once the writer has been idle for `IDLE`.
     later: Vec<Arc<LineStore>>,
     closed: bool,
 }
 
-/// The queue. Its length is bounded by those who put work in: entries by a semaphore, all else by
-/// being waited for or rare.
+/// The writer's queue. Producers bound its length: entries need semaphore permits, and other tasks
+/// are awaited or rare.
 #[derive(Default)]
 pub(super) struct Queue {
     waiting: Mutex<Waiting>,
@@ -136,8 +136,7 @@ impl Queue {
         self.arrived.notify_one();
     }
 
-    /// Leaves it until the disk has nothing else to do to store what is committed of a line. It may
-    /// never come to it.
+    /// Schedules writing the line's commit mark when the writer is idle, which may never happen.
     pub(super) fn commit_later(&self, line: &Arc<LineStore>) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         if waiting.later.iter().any(|other| Arc::ptr_eq(other, line)) {
@@ -155,13 +154,14 @@ impl Queue {
         self.arrived.notify_one();
     }
 
-    /// Whether there is something to take, or the queue was closed.
+    /// Whether a task is queued, or the queue is closed.
     pub(super) fn is_ready(&self) -> bool {
         let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.is_ready()
     }
 
-    /// Waits for work and takes a batch; nothing once the queue is closed and empty. One waits.
+    /// Waits for the next batch, which is empty once the queue is closed and drained. Single
+    /// consumer.
     #[cfg(not(feature = "simulation"))]
     pub(super) fn take(&self) -> Vec<Work> {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -184,7 +184,8 @@ impl Queue {
         }
     }
 
-    /// Waits for work and takes a batch; nothing once the queue is closed and empty. One waits.
+    /// Waits for the next batch, which is empty once the queue is closed and drained. Single
+    /// consumer.
     #[cfg(feature = "simulation")]
     pub(super) async fn take(&self) -> Vec<Work> {
         loop {
@@ -245,7 +246,7 @@ impl Done {
                 callback.io_completed(result);
                 drop(permit);
             }
-            // Who waited may have given up; what was asked is done all the same.
+            // The caller may have dropped the receiver. The write has happened regardless.
             Self::Durable(sender) => drop(sender.send(result)),
             Self::Voted(line, vote, sender) => {
                 if result.is_ok() {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::storage::frame::{self, Unreadable};
 use crate::storage::raft::{self, Entry, Members, Membership, Proposed, Vote};
 
-/// The largest entry that a log takes; proposers check against it before they propose.
+/// The maximum size of an encoded log entry. Proposers check it before they propose.
 pub const ENTRY_BYTES_MAX: usize = 8 << 20;
 
 /// A log entry as it is stored and exported.
@@ -42,7 +42,6 @@ enum Body {
     Members(Members),
 }
 
-/// Encodes an entry.
 pub(crate) fn encode_entry(entry: &Entry) -> io::Result<Vec<u8>> {
     let body = match &entry.payload {
         EntryPayload::Blank => BodyRef::Blank,
@@ -63,7 +62,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Decodes an entry whose frames were found whole; the error says why not.
+/// Decodes an entry whose checksum has been verified.
 pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, Unreadable> {
     let stored: Stored = frame::decode(bytes)?;
     let payload = match stored.body {

@@ -78,7 +78,7 @@ async fn the_store_passes_openrafts_conformance_suite() {
 }
 
 #[test]
-fn a_log_entry_has_golden_bytes() {
+fn log_entry_encoding_matches_golden_bytes() {
     let encoded = record::encode_entry(&sample::blank(7)).unwrap();
     assert_eq!(
         encoded,
@@ -98,7 +98,7 @@ fn a_log_entry_has_golden_bytes() {
 }
 
 #[tokio::test]
-async fn purged_and_truncated_parts_of_a_record_do_not_return() {
+async fn purged_and_truncated_entries_stay_removed_after_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let history = sample::history(20);
     {
@@ -125,7 +125,7 @@ async fn purged_and_truncated_parts_of_a_record_do_not_return() {
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_is_there_after_a_restart() {
+async fn acknowledged_writes_survive_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let vote = Vote::new_committed(3, 2);
     {
@@ -135,7 +135,7 @@ async fn what_was_acknowledged_is_there_after_a_restart() {
             .await
             .unwrap();
         log.save_vote(&vote).await.unwrap();
-        // Lazily saved, but not forgotten when the store is closed.
+        // The commit mark is saved lazily, but closing the store must write it.
         log.save_committed(Some(raft_log_id(sample::at(16))))
             .await
             .unwrap();
@@ -156,7 +156,7 @@ async fn what_was_acknowledged_is_there_after_a_restart() {
 }
 
 #[tokio::test]
-async fn what_is_committed_is_on_the_disk_soon_after_the_last_entry() {
+async fn commit_mark_is_written_soon_after_the_last_entry() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = open(folder.path());
     append(&mut log, sample::history(3)).await.unwrap();
@@ -170,7 +170,7 @@ async fn what_is_committed_is_on_the_disk_soon_after_the_last_entry() {
     };
     let in_time = tokio::time::timeout(Duration::from_secs(10), synced).await;
     in_time.expect("nothing was synced after the last entry");
-    // The files as SIGKILL leaves them: what waits in memory is not in them.
+    // Copy the files as SIGKILL would leave them, without data that is still in memory.
     let copy = tempfile::tempdir().unwrap();
     copy_folder(folder.path(), copy.path());
     assert_eq!(open(copy.path()).committed(), Some(sample::at(2)));
@@ -188,7 +188,7 @@ pub(super) fn copy_folder(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn a_commit_whose_entry_is_gone_is_not_believed() {
+async fn commit_mark_is_ignored_if_its_entry_is_not_in_the_log() {
     let folder = tempfile::tempdir().unwrap();
     {
         let mut log = open(folder.path());
@@ -217,7 +217,7 @@ async fn entries_are_read_from_disk_and_memory_together() {
         for batch in entries.chunks(7) {
             append(&mut log, batch.to_vec()).await.unwrap();
         }
-        // From memory and from the disk at once.
+        // This read spans entries in memory and on disk.
         assert_eq!(log.try_get_log_entries(..).await.unwrap(), entries);
         let some = log.limited_get_log_entries(3, 300).await.unwrap();
         assert!(!some.is_empty() && some.len() < 20, "{}", some.len());
@@ -233,7 +233,7 @@ async fn entries_are_read_from_disk_and_memory_together() {
 }
 
 #[tokio::test]
-async fn a_range_whose_beginning_was_purged_reads_as_nothing() {
+async fn limited_read_is_empty_if_its_first_entry_was_purged() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = open(folder.path());
     append(&mut log, sample::history(10)).await.unwrap();
@@ -244,9 +244,9 @@ async fn a_range_whose_beginning_was_purged_reads_as_nothing() {
     assert_eq!(some, [5, 6, 7]);
 }
 
-/// The witness is never synced: a power cut before its bytes arrived leaves it short, or zeros.
+/// The `acknowledged` file is never fsynced, so a power cut can leave it short or zeroed.
 #[tokio::test]
-async fn a_witness_that_never_reached_the_disk_stops_no_open() {
+async fn store_opens_with_short_or_zeroed_acknowledged_file() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = open(folder.path());
     append(&mut log, sample::history(3)).await.unwrap();
@@ -342,7 +342,7 @@ async fn pinned_entries_outlive_a_purge_and_a_restart() {
     }
     let mut log = open(folder.path());
     assert_eq!(log.pins(), [pin]);
-    // openraft sees them as purged.
+    // openraft sees the pinned entries as purged.
     let visible = log.try_get_log_entries(..).await.unwrap();
     assert_eq!(visible, sample::history(20)[16..]);
     assert_eq!(log.entries(0, 15).unwrap(), sample::history(20)[4..=8]);
@@ -356,7 +356,7 @@ async fn pinned_entries_outlive_a_purge_and_a_restart() {
 }
 
 #[tokio::test]
-async fn a_forgotten_line_leaves_nothing_but_can_be_forgotten_again() {
+async fn removing_a_line_deletes_its_log_and_is_idempotent() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::open(folder.path()).unwrap();
     let line = sample::main_line();

@@ -25,7 +25,7 @@ const BLOCK_BITS: u32 = 7;
 const BLOCKS_MAX: u64 = 1 << BLOCK_BITS;
 const BLOCK_MASK: u32 = (1 << BLOCK_BITS) - 1;
 
-/// Names one value of an entry.
+/// Identifies one value of an index entry.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Slot(pub(super) u8);
 
@@ -157,7 +157,7 @@ fn numbers(value: &[u8]) -> Vec<u64> {
     chunks.iter().copied().map(u64::from_le_bytes).collect()
 }
 
-/// The blocks that may hold selected rows, in order. None if `value` lacks a slot that is needed.
+/// Returns the blocks that may hold selected rows, in order. `None` if a required slot is missing.
 pub(super) fn select(
     segment: &Segment,
     selector: &Selector,

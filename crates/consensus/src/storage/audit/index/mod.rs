@@ -136,7 +136,8 @@ impl Index {
         Ok(true)
     }
 
-    /// The blocks of the segment that may hold selected rows. None if the index cannot tell. Blocks.
+    /// Returns the blocks that may hold selected rows. `None` if the segment is not indexed.
+    /// Blocks.
     pub(super) fn blocks(
         &self,
         line: &str,

@@ -66,7 +66,7 @@ pub(super) fn read(store: &Path, stored: u64) -> Result<(u64, Vec<Appends>), Err
     }
 }
 
-/// Searches for a batch after `missing`. It was written only once that one had been synced.
+/// Searches for a batch after `missing`. Such a batch proves that `missing` had been fsynced.
 fn later_batch(bytes: &[u8], from: usize, missing: u64) -> Option<u64> {
     let records = (from..bytes.len()).filter_map(|offset| {
         let framed = frame::at(bytes, offset)?;

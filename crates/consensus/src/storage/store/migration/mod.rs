@@ -26,7 +26,7 @@ use super::wal::{Change, Item, LineWal, RECORD_BYTES, RecoveredWal, Wal};
 use super::witness::Witness;
 use crate::storage::{identity, layout};
 
-/// Migrates the data folder if it needs that. The caller holds its lock. Blocks.
+/// Migrates the data folder if necessary. The caller holds the folder's lock. Blocks.
 pub(super) fn run(data: &Path) -> Result<(), Error> {
     let (old, new) = (layout::old_store(data), layout::wal(data));
     let work = layout::migration(data);
@@ -38,7 +38,8 @@ pub(super) fn run(data: &Path) -> Result<(), Error> {
         tracing::info!(folder = %old.display(), "migrating the log of an earlier release");
         at(&work, layout::remove_folder(&work))?;
         if let Err(error) = prepare(data, &work) {
-            // The disk may be full, and the earlier release can still use the folder.
+            // Free the space: the disk may be full, and the earlier release can still use the
+            // folder.
             drop(layout::remove_folder(&work));
             return Err(error);
         }
@@ -72,7 +73,7 @@ fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Step 1. It changes nothing outside `work`.
+/// Copies, converts and verifies the old store (step 1). Changes nothing outside `work`.
 fn prepare(data: &Path, work: &Path) -> Result<(), Error> {
     let (old, copy) = (layout::old_store(data), work.join("sled"));
     let converted = layout::wal(work);
@@ -86,7 +87,7 @@ fn prepare(data: &Path, work: &Path) -> Result<(), Error> {
         })
     })?;
     for line in RecoveredWal::read(&converted, acknowledged)?.lines() {
-        // An entry that is missing or unreadable now was so in the old store.
+        // A missing or unreadable entry comes from the old store, so the error names that file.
         let mut verified = LineStore::open(Arc::clone(line));
         if let Err(Error::Damaged { file, .. } | Error::Later { file, .. }) = &mut verified {
             *file = old.join(rows::DATABASE);
@@ -106,7 +107,7 @@ fn convert(old: &Path, copy: &Path, converted: &Path, acknowledged: u64) -> Resu
             there: batches,
         });
     }
-    // Peers remember the count, and stop a node whose count falls. So every record carries it.
+    // Peers stop a node whose batch count decreases, so every record carries the old count.
     let mut wal = Wal::create(converted, batches)?;
     for line in store.lines()? {
         let log = Arc::new(LineWal::new(converted, &line.reference));

@@ -45,7 +45,7 @@ pub(super) fn context(kind: &str, line: &str, key: &[u8]) -> Vec<u8> {
 fn sled_error(folder: &Path, error: sled::Error) -> Error {
     let why = error.to_string();
     let source = std::io::Error::from(error);
-    // An error of the operating system, such as a full disk, is no damage.
+    // An operating system error, such as a full disk, does not mean that the store is damaged.
     if source.raw_os_error().is_some() {
         return Error::file(folder, source);
     }
@@ -181,7 +181,7 @@ fn position(key: &[u8]) -> Option<(u64, u16)> {
     Some((u64::from_be_bytes(*index), part))
 }
 
-/// Each entry has its length before it.
+/// Splits a shared row into its length-prefixed entries.
 fn split_shared_row(count: u16, mut rest: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut entries = Vec::new();
     for _ in 0..count {

@@ -20,7 +20,7 @@ use crate::storage::store::{Disk, Error, Pin};
 use crate::storage::{frame, identity, layout, sample};
 
 const LINE: &str = "main.e1";
-/// The batches in sled, and with the journal's.
+/// `STORED` counts the batches in sled. `BATCHES` adds those in the journal.
 const STORED: u64 = 700;
 const BATCHES: u64 = STORED + 25;
 
@@ -98,7 +98,7 @@ fn old_folder(alter: impl FnOnce(&sled::Tree)) -> TempDir {
     let store = layout::old_store(data.path());
     copy_folder(scratch.path(), &store).unwrap();
     let mut bytes = Vec::new();
-    // The last record is left from an earlier round.
+    // The last record is stale: it predates the journal's last checkpoint.
     for (batch, entry) in (STORED + 1..=BATCHES).chain([7]).zip(entries(15..41)) {
         let index = entry.log_id.index;
         let appends = vec![Appends {

@@ -37,7 +37,7 @@ pub(crate) enum Change {
     Follows {
         end: u64,
     },
-    /// Another line had synced this batch. If that line lacks it, it is damaged and not torn.
+    /// Records that another line had fsynced this batch. If that line lacks it, its log is damaged.
     Synced {
         line: String,
         batch: u64,

@@ -30,7 +30,7 @@ use self::segment::{ActiveSegment, SEGMENT_BYTES};
 use super::error::{Error, at};
 use crate::storage::{files, identity, layout};
 
-/// The size of entries from which a record takes no more. With the largest entry, it fits a frame.
+/// The size at which a record takes no more entries. It fits a frame even with the largest entry.
 pub(super) const RECORD_BYTES: usize = 4 << 20;
 
 const MANIFEST: &str = "manifest";
@@ -49,7 +49,8 @@ impl Manifest {
         if let Some(manifest) = identity::read_record(&file, MANIFEST.as_bytes())? {
             return Ok(manifest);
         }
-        // It is written before the first line.
+        // The manifest is written before the first line's folder, so such a folder means it was
+        // lost.
         let mut entries = files::read_dir(folder).into_iter().flatten().flatten();
         if entries.any(|entry| files::is_dir(&entry.path())) {
             let why = "it is missing".to_owned();
@@ -150,7 +151,7 @@ impl Wal {
         at(&self.folder, layout::sync_folder(&self.folder))
     }
 
-    /// The other lines' last batches, where they are not before `since`.
+    /// Returns a `Synced` change for each other line whose last batch is at least `since`.
     fn synced_by_others(&self, name: &str, since: u64) -> Vec<Item> {
         let others = self.lines.values();
         let others = others.filter(|other| other.log.name != name && other.batch >= since);
@@ -226,8 +227,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Removes one segment that a purge has emptied, and returns whether there was one. One at a
-    /// time, because writes wait meanwhile.
+    /// Removes one segment that a purge has emptied, and returns whether it found any. It removes
+    /// only one, because writes wait meanwhile.
     pub(super) fn remove_unneeded_segment(&mut self) -> Result<bool, Error> {
         for line in self.lines.values_mut() {
             if line.remove_unneeded_segment()? {
@@ -239,7 +240,8 @@ impl Wal {
 }
 
 impl LineWriter {
-    /// Only the oldest segment may go: a later one can hold the truncation of an earlier entry.
+    /// Removes only the oldest segment: a later segment can hold the truncation of an earlier
+    /// entry.
     fn remove_unneeded_segment(&mut self) -> Result<bool, Error> {
         if self.oldest >= self.log.oldest_needed().unwrap_or(self.active.number) {
             return Ok(false);

@@ -31,7 +31,7 @@ struct RecoveredLine {
     newest: u64,
     /// The valid records of the newest segment.
     records: Vec<u8>,
-    /// Why the record after them is unreadable, if there are any bytes of one.
+    /// Why the record after the valid records is unreadable, if part of it is present.
     torn: Option<String>,
     batch: u64,
 }

@@ -12,7 +12,8 @@ use crate::storage::files::{self, File, FileExt as _};
 use crate::storage::frame::{self, Unreadable};
 use crate::storage::layout;
 
-/// The size from which the next record starts a new segment. A simulation must reach it too.
+/// The size at which the next record starts a new segment. Smaller in simulations, so they reach
+/// it.
 pub(crate) const SEGMENT_BYTES: u64 = if cfg!(feature = "simulation") {
     16 << 10
 } else {
@@ -36,13 +37,13 @@ pub(super) struct SegmentFolder {
     encoded_line: Vec<u8>,
 }
 
-/// The segment that takes a line's records.
+/// The segment that a line's records are appended to.
 pub(super) struct ActiveSegment {
     file: File,
     pub(super) number: u64,
     /// The end of the records.
     pub(super) end: u64,
-    /// The end of the zeros after them.
+    /// The end of the preallocated zeros after the records.
     allocated: u64,
 }
 

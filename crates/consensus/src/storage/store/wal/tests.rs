@@ -48,7 +48,7 @@ async fn store_with(entries: &[Entry]) -> TempDir {
     data
 }
 
-/// Three entries fill a segment.
+/// Returns entries so large that three fill a segment.
 fn large(count: u64) -> Vec<Entry> {
     let entry = |index| sample::enter(index, 1_500_000);
     (0..count).map(entry).collect()
@@ -85,7 +85,7 @@ fn branch() -> LineRef {
 }
 
 #[test]
-fn record_has_golden_bytes() {
+fn record_encoding_matches_golden_bytes() {
     let items = [
         Item::Entry((7, b"entry".to_vec())),
         Item::Change(Change::Truncated { from: 3 }),
@@ -105,7 +105,7 @@ async fn any_damaged_byte_before_the_last_record_stops_the_start() {
     let path = segment(&data, 1);
     let offsets = offsets(&path);
     let last = offsets[offsets.len() - 2];
-    // Without most of the zeros, which only slow the test down.
+    // Drop most of the preallocated zeros, which only slow the test down.
     let bytes = fs::read(&path).unwrap();
     fs::write(&path, &bytes[..1024]).unwrap();
     for offset in 0..last {
@@ -285,7 +285,7 @@ async fn discarded_line_leaves_no_file_and_does_not_lower_the_batch_count() {
     assert!(!folder.exists());
     drop((log, disk));
 
-    // A power cut before the folder's removal was synced.
+    // Simulates a power cut before the folder's removal was fsynced.
     copy_folder(remains.path(), &folder);
     let disk = Disk::open(data.path()).unwrap();
     assert_eq!(
