@@ -1,4 +1,4 @@
-//! Nodes have DNS names, and move to other addresses with their data (docs/runbooks/move.md).
+//! Tests nodes with DNS names, and moving nodes to new addresses (docs/runbooks/move.md).
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -24,7 +24,7 @@ fn listen(cluster: &Cluster, node: u64) -> server::config::Listen {
     server::Config::read(&path).unwrap().listen
 }
 
-/// Gives a stopped node other ports of the cluster's range, and returns its new peer address.
+/// Assigns new ports to a stopped node, and returns its new peer address.
 fn renumber(cluster: &Cluster, node: u64) -> String {
     let first = listen(cluster, node).front.port();
     for file in ["profile.toml", &format!("nodes/{node}/node.toml")] {
@@ -44,7 +44,7 @@ fn move_to<'a>(node: &'a str, address: &'a str) -> Vec<&'a str> {
     )
 }
 
-/// Waits until every node reports all three as healthy, and has the imported accounts.
+/// Waits until every node reports three healthy nodes and has the imported accounts.
 fn is_whole(cluster: &Cluster) {
     for node in NODES {
         until_said("the cluster is whole", || {
@@ -59,7 +59,7 @@ fn is_whole(cluster: &Cluster) {
 }
 
 #[test]
-fn init_and_node_prepare_write_names_where_they_wrote_ip_addresses() {
+fn init_and_node_prepare_accept_dns_names_as_hosts() {
     let cluster = three_nodes("a.localhost,B.localhost,::1");
     let peer = listen(&cluster, 2).peer;
     assert_eq!(peer.to_string(), format!("b.localhost:{}", peer.port()));
@@ -92,7 +92,7 @@ fn one_node_moves_while_the_others_keep_running() {
         cluster.log(3).matches("serving:").count() == 2
     });
 
-    // Its own listener of another kind, and a listener of another node.
+    // Wrong addresses: this node's front listener, and another node's operator listener.
     for wrong in [listen(&cluster, 3).front, listen(&cluster, 2).operator] {
         let refused = ["peer listener of node 3 does not respond"];
         cluster.expect(&move_to("3", &wrong.to_string()), PRE_CHECK, &refused);
@@ -130,7 +130,7 @@ fn all_nodes_move_at_once_and_later_restart_without_the_overrides() {
     is_whole(&cluster);
 }
 
-/// Every process sees a hosts file of the test's, in a mount namespace of its own, and no DNS.
+/// Each process runs in its own mount namespace, with the test's hosts file and no DNS.
 #[test]
 fn running_peers_follow_a_name_to_its_new_ip_address() {
     let mut cluster = three_nodes("n1.localhost,n2.localhost,n3.localhost");

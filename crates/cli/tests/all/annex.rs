@@ -1,5 +1,5 @@
-//! The annex of the circular, played by the drill's own code against six nodes in this process,
-//! and what a drill says that must not pass.
+//! Runs the drill from the circular's annex against six in-process nodes. Also checks how a failing
+//! drill is reported.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,18 +20,18 @@ use tidemark::render::{Format, Output};
 
 mod proofs;
 
-/// The drills and the data beside them.
+/// The `deploy` folder, which holds the drill files and their data.
 fn deploy() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy")
 }
 
-/// Plays a drill file against a new cluster whose timetable the drill sets itself.
+/// Runs a drill file against a new cluster. The drill sets the timetable.
 async fn played(drill: &Path) -> Report {
     let folder = tempfile::tempdir().unwrap();
     played_in(folder.path(), drill, async |_| ()).await
 }
 
-/// The same in a folder that stays, with what is to be done while the nodes still run.
+/// Runs a drill with the cluster in `folder`, and calls `then` before the nodes stop.
 async fn played_in(folder: &Path, drill: &Path, then: impl AsyncFnOnce(&Report)) -> Report {
     let profile = cluster::found(folder, "");
     let nodes = Box::pin(cluster::start_all(folder, cluster::cheap())).await;
@@ -49,7 +49,7 @@ async fn played_in(folder: &Path, drill: &Path, then: impl AsyncFnOnce(&Report))
     report
 }
 
-/// What the command line writes into files after a drill.
+/// Writes the session report, the audit exports and the log export to `out`.
 async fn files_of_verbs(folder: &Path, out: &Path) {
     let output = || Output::new(Format::Json);
     let connection = || Connection {
@@ -85,8 +85,7 @@ async fn files_of_verbs(folder: &Path, out: &Path) {
     commands::access::log::run(&export, output()).await.unwrap();
 }
 
-/// What the people and nodes of a drill kept secret, as far as it is in files: passwords, codes
-/// that were mailed, keys.
+/// Collects the drill's secrets that exist in files: passwords, mailed codes and keys.
 fn secrets(folder: &Path, drill: &Path) -> Secrets {
     let mut secrets = Secrets::default();
     for person in Drill::read(drill).unwrap().person {
@@ -117,8 +116,8 @@ fn secrets(folder: &Path, drill: &Path) -> Secrets {
     secrets
 }
 
-/// Whether a word is written as tokens and the keys of apps are, which nobody but the drill's
-/// people had: 32 bytes in base64, or 20 in base32.
+/// Whether a word has the format of a token (32 bytes in base64) or an authenticator seed (20 bytes
+/// in base32). The test does not know their actual values.
 fn looks_secret(word: &str) -> bool {
     let seed = |letter: u8| letter.is_ascii_uppercase() || (b'2'..=b'7').contains(&letter);
     Token::parse(word).is_ok() || (word.len() == 32 && word.bytes().all(seed))
@@ -139,7 +138,7 @@ fn annex() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_annex_passes_with_every_proof_and_its_report_says_what_was_carried_and_forgotten() {
+async fn annex_drill_passes_every_proof_and_reports_kept_and_discarded_changes() {
     let report = played(&deploy().join("drills/annex-1.toml")).await;
     let failed = report
         .steps
@@ -165,7 +164,7 @@ async fn the_annex_passes_with_every_proof_and_its_report_says_what_was_carried_
     assert!(failure(&report).is_none());
     assert_eq!(report.source, "CD/OEC/SEOCH/093/2023", "R57");
 
-    // Read back from its file, as an auditor would.
+    // Read the report back from its file, as an auditor would.
     let folder = tempfile::tempdir().unwrap();
     report.write(folder.path()).unwrap();
     let text = std::fs::read_to_string(folder.path().join("report.json")).unwrap();
@@ -187,7 +186,7 @@ async fn the_annex_passes_with_every_proof_and_its_report_says_what_was_carried_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r52_no_secret_of_a_drill_is_in_a_file_that_the_command_line_writes() {
+async fn r52_files_written_by_the_cli_contain_no_drill_secrets() {
     let drill = deploy().join("drills/annex-1.toml");
     let (folder, out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let played = played_in(folder.path(), &drill, async |report| {
@@ -223,7 +222,7 @@ async fn r52_no_secret_of_a_drill_is_in_a_file_that_the_command_line_writes() {
         }
     }
     assert!(controls > 6, "nothing is found that is known to be there");
-    // What is looked for by its form would be found.
+    // Positive control: the format check detects a token and a seed.
     let token = Token::random(&SystemEntropy::new());
     let text = format!("a token: {}, it says", *token.text());
     assert!(words(&text).any(looks_secret));
@@ -231,7 +230,7 @@ async fn r52_no_secret_of_a_drill_is_in_a_file_that_the_command_line_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drill_with_one_wrong_expectation_ends_with_1() {
+async fn drill_with_one_wrong_expectation_exits_with_1() {
     let folder = tempfile::tempdir().unwrap();
     let right = "do.unready = { person = \"ho\" }";
     let text = annex().replace(right, "do.unready = { person = \"chan\" }");
@@ -247,8 +246,8 @@ async fn a_drill_with_one_wrong_expectation_ends_with_1() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drill_whose_proof_fails_ends_with_7() {
-    // The part before session 1 alone: nobody initiates, so nothing shows that I3 holds.
+async fn drill_with_a_failed_proof_exits_with_7() {
+    // Run only the part before session 1. No user initiates, so I3 cannot be proved.
     let annex = annex();
     let end = annex.find("\ntitle = \"18:00, session 1").unwrap();
     let head = annex[..end].trim_end().trim_end_matches("[[part]]");

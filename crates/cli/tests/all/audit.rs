@@ -1,4 +1,4 @@
-//! The audit stays complete across a rollover, a promotion and a reinstatement.
+//! Checks that the audit trail stays complete across rollover, promotion and reinstatement.
 
 mod failures;
 mod feed;
@@ -13,7 +13,8 @@ use crate::exit::LOSS;
 const SESSION: &str = "S2-2023-06-10";
 const NODES: [u64; 2] = [1, 2];
 
-/// A cluster at the time of the secondary's session, with this many nodes in each centre.
+/// Initialises a cluster with `nodes` nodes per centre. Its clock is within the secondary's
+/// session.
 pub(crate) fn at_drill_time(nodes: &str) -> Cluster {
     let cluster = Cluster::empty(Path::new(TIDEMARK));
     let (dir, port) = (cluster.path(""), crate::cluster::free_ports().to_string());
@@ -36,7 +37,7 @@ fn eventually(cluster: &Cluster, command: &[&str], word: &str) -> String {
     last
 }
 
-/// Opens and closes the session, and rolls it over at once.
+/// Opens and closes the session, then rolls it over immediately.
 pub(crate) fn drill(cluster: &Cluster) {
     cluster.relies_on_the_other();
     let approve = ["session", "approve", SESSION];
@@ -90,7 +91,7 @@ fn audit_spans_a_promotion_and_reaches_a_reinstated_node() {
     let (code, text) = verify();
     assert!(code == 0 && text.contains("rows from 0"), "{text}");
 
-    // The only running node loses the first epoch. Every command reports the gap.
+    // Delete the first epoch's trail on the only running node. Every command must report the gap.
     cluster.kill(&[2]);
     std::fs::remove_dir_all(cluster.path("nodes/2/data/audit/main.e1")).unwrap();
     cluster.spawn(&[2]);
@@ -105,7 +106,7 @@ fn audit_spans_a_promotion_and_reaches_a_reinstated_node() {
     let doctor = || cluster.operator(&["doctor"]).1;
     assert!(doctor().contains("main at node 2"), "{}", doctor());
 
-    // The old primary has those records, and none of the new epoch.
+    // The old primary has the missing records, but none from the new epoch.
     cluster.spawn(&[1]);
     eventually(&cluster, &west(&list), "ParticipantSet");
     let east = |command: &[&'static str]| with(command, &["--node", "1"]);

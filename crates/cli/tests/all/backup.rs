@@ -1,5 +1,5 @@
-//! Backups by the verbs of the built binary: taken of six processes, checked, and restored into six
-//! others, as docs/runbooks/backup.md and restore.md say.
+//! Takes, verifies and restores backups with the CLI, on clusters of six processes. Follows
+//! docs/runbooks/backup.md and restore.md.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,19 +11,19 @@ use std::time::Duration;
 use crate::cluster::{ALL, Cluster, TIDEMARK, repository, said, tidemark, until};
 use crate::exit::{LOSS, MISMATCH, PRE_CHECK, USAGE};
 
-/// How often the processes of a restored cluster are killed as they start, each time a step later.
+/// The number of times a restored cluster is killed during start-up, each time one step later.
 const FIRST_STARTS: u32 = 14;
 const FIRST_START_STEP: Duration = Duration::from_millis(200);
-/// By how much later a command is killed each time.
+/// The increase in the delay before each kill of a command.
 const COMMAND_STEP: Duration = Duration::from_millis(25);
-/// Firms that make a backup of some hundred kilobytes.
+/// Enough participants for a backup of several hundred kilobytes.
 const FIRMS: usize = 4_000;
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-/// Runs a command that must end with this code and say each word.
+/// Runs a command, and asserts its exit code and that its output contains all `words`.
 fn expect(act: &[&str], code: i32, words: &[&str]) -> String {
     let (ended, told) = said(&tidemark(act));
     assert_eq!(ended, code, "{act:?}\n{told}");
@@ -33,13 +33,13 @@ fn expect(act: &[&str], code: i32, words: &[&str]) -> String {
     told
 }
 
-/// Runs an operator's command that must end with this code and say each word.
+/// Like `expect`, with the cluster's operator profile.
 fn told(cluster: &Cluster, act: &[&str], code: i32, words: &[&str]) -> String {
     let profile = cluster.profile();
     expect(&[act, &["--profile", &profile]].concat(), code, words)
 }
 
-/// Runs an act that is done; on a busy machine the secondary may be late to confirm it.
+/// Runs a command that must succeed. Allows `LOSS`, because the secondary may lag under load.
 fn done(cluster: &Cluster, act: &[&str], words: &[&str]) {
     let (ended, told) = cluster.operator(act);
     assert!([0, LOSS].contains(&ended), "{act:?}\n{told}");
@@ -48,12 +48,12 @@ fn done(cluster: &Cluster, act: &[&str], words: &[&str]) {
     }
 }
 
-/// Imports the demonstration's accounts.
+/// Imports the demo accounts.
 fn import(cluster: &Cluster) {
     import_with(cluster, &repository("deploy/demo/participants.csv"));
 }
 
-/// Imports the demonstration's accounts, with the firms of this file.
+/// Imports the demo accounts, with the participants in the file `firms`.
 fn import_with(cluster: &Cluster, firms: &Path) {
     let accounts = repository("deploy/demo/accounts.csv");
     let act = [
@@ -86,7 +86,7 @@ fn taken(cluster: &Cluster, name: &str) -> PathBuf {
     file
 }
 
-/// The flags of a restore.
+/// The arguments of `backup restore`.
 fn restore<'a>(file: &'a Path, keys: &'a Path, dir: &'a Path, port: &'a str) -> Vec<&'a str> {
     let mut flags = vec!["backup", "restore", text(file), "--keys", text(keys)];
     flags.extend(["--init", text(dir), "--port", port]);
@@ -94,19 +94,19 @@ fn restore<'a>(file: &'a Path, keys: &'a Path, dir: &'a Path, port: &'a str) -> 
     flags
 }
 
-/// A folder and ports that a restored cluster may take.
+/// Returns a cluster handle, an unused folder and a free base port for a restore.
 fn room() -> (Cluster, PathBuf, String) {
     let cluster = Cluster::found();
     let profile = fs::read_to_string(cluster.profile()).unwrap();
     let port = profile.split("front = \"127.0.0.1:").nth(1).unwrap();
     let port = port.split('"').next().unwrap().to_owned();
-    // With a slash at its end, as shells complete it.
+    // The path has a trailing slash, as after shell completion.
     let dir = cluster.path("");
     fs::remove_dir_all(&dir).unwrap();
     (cluster, dir, port)
 }
 
-/// Everything that is in a folder, by its path.
+/// The relative paths of all files under `folder`.
 fn files(folder: &Path) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     let mut folders = vec![folder.to_owned()];
@@ -124,7 +124,7 @@ fn files(folder: &Path) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_backup_is_taken_checked_and_restored_by_its_verbs() {
+fn cli_takes_verifies_and_restores_a_backup() {
     let cluster = Cluster::start();
     import(&cluster);
     let keys = cluster.path("nodes/1/keys.toml");
@@ -145,7 +145,7 @@ fn a_backup_is_taken_checked_and_restored_by_its_verbs() {
     told(&cluster, &again, PRE_CHECK, &["already exists"]);
     told(&cluster, &["audit", "list"], 0, &["nightly"]);
 
-    // A full disk leaves nothing, and says so.
+    // A full disk is reported, and leaves no file behind.
     let full = cluster.path("full.backup");
     let part = cluster.path("full.backup.part");
     symlink("/dev/full", &part).unwrap();
@@ -170,7 +170,7 @@ fn a_backup_is_taken_checked_and_restored_by_its_verbs() {
     let json = expect(&["--output", "json", "backup", "show", text(&file)], 0, &[]);
     assert!(json.contains("\"account_digest\""), "{json}");
 
-    // Another cluster's key file, and a file that is not as it was written.
+    // Reject another cluster's key file, and a corrupted or truncated backup.
     let other = Cluster::found();
     let foreign = other.path("nodes/1/keys.toml");
     let wrong = [&verify[..], &["--keys", text(&foreign)]].concat();
@@ -191,7 +191,7 @@ fn a_backup_is_taken_checked_and_restored_by_its_verbs() {
     expect(&cut, MISMATCH, &["truncated"]);
     assert!(!dir.exists());
 
-    // The new cluster: its own name, the same people.
+    // The restored cluster has a new identity and the same accounts.
     let flags = restore(&file, &keys, &dir, &port);
     let dry = [&flags[..], &["--dry-run"]].concat();
     expect(&dry, 0, &["nothing was written"]);
@@ -217,7 +217,7 @@ fn a_backup_is_taken_checked_and_restored_by_its_verbs() {
     let accounts = |of: &Cluster| told(of, &["account", "list"], 0, &[]);
     assert_eq!(accounts(&new), accounts(&cluster));
 
-    // Neither is asked in the other's name.
+    // The restored cluster rejects the old cluster's operator certificates.
     let (ours, theirs) = (new.profile(), cluster.path("operators"));
     let mixed = fs::read_to_string(&ours).unwrap();
     let mixed = mixed.replace("operators/", &format!("{}/", text(&theirs)));
@@ -226,7 +226,7 @@ fn a_backup_is_taken_checked_and_restored_by_its_verbs() {
     let status = ["status", "--profile", text(&profile), "--timeout", "2s"];
     expect(&status, PRE_CHECK, &["no node answers"]);
 
-    // A backup of what was restored is a backup like any other.
+    // A backup of the restored cluster also verifies.
     let second = taken(&new, "second.backup");
     let keys = new.path("nodes/3/keys.toml");
     let verify = ["backup", "verify", text(&second), "--keys", text(&keys)];
@@ -234,7 +234,7 @@ fn a_backup_is_taken_checked_and_restored_by_its_verbs() {
 }
 
 #[test]
-fn a_restore_that_is_killed_leaves_a_whole_cluster_or_none() {
+fn killed_restore_leaves_a_complete_cluster_or_none() {
     let mut cluster = Cluster::found();
     cluster.spawn(&ALL);
     assert!(cluster.ready());
@@ -251,7 +251,7 @@ fn a_restore_that_is_killed_leaves_a_whole_cluster_or_none() {
 
     let (mut before, mut after, mut between) = (0, 0, 0);
     let mut wait = Duration::ZERO;
-    // Later each time, until it ends by itself.
+    // Kill the restore later each time, until it completes first.
     while after == 0 {
         let mut child = Command::new(TIDEMARK)
             .args(restore(&file, &keys, &dir, port))
@@ -275,31 +275,31 @@ fn a_restore_that_is_killed_leaves_a_whole_cluster_or_none() {
         if config.exists() {
             between += 1;
             let serve = ["serve", "--config", text(&config)];
-            // Whatever is missing, no node starts from there.
+            // No node starts from a partial restore.
             let (code, told) = said(&tidemark(&serve));
             assert_ne!(code, 0, "{told}");
         }
     }
     assert!(before > 0 && between > 0, "{before} {between}");
 
-    // What is whole in every file is refused there too, until it has its name.
+    // Even with all files present, no node starts until the folder has its final name.
     fs::rename(&dir, &unfinished).unwrap();
     let config = unfinished.join("nodes/1/node.toml");
     let serve = ["serve", "--config", text(&config)];
     expect(&serve, PRE_CHECK, &["has not ended"]);
-    // And the next restore begins anew.
+    // The next restore starts from scratch.
     expect(&restore(&file, &keys, &dir, port), 0, &[]);
     until("it is there", || files(&dir) == complete);
 }
 
-/// What is in a document that a command writes.
+/// Returns a top-level field of a command's JSON output.
 fn value(of: &Output, name: &str) -> serde_json::Value {
     let document: serde_json::Value = serde_json::from_slice(&of.stdout).unwrap();
     document[name].clone()
 }
 
 #[test]
-fn a_restored_cluster_that_is_killed_as_it_first_starts_begins_once_i9() {
+fn restored_cluster_killed_during_first_start_bootstraps_only_once_i9() {
     let mut old = Cluster::start();
     import(&old);
     let keys = old.path("nodes/1/keys.toml");
@@ -307,7 +307,7 @@ fn a_restored_cluster_that_is_killed_as_it_first_starts_begins_once_i9() {
     old.kill(&ALL);
     let (mut new, dir, port) = room();
     expect(&restore(&file, &keys, &dir, &port), 0, &[]);
-    // Later each time: before anybody leads, as it is founded, and after.
+    // Kill later each time: before the first election, during bootstrap, and after it.
     for tried in 0..FIRST_STARTS {
         new.spawn(&ALL);
         std::thread::sleep(FIRST_START_STEP * tried);
@@ -330,7 +330,7 @@ fn a_restored_cluster_that_is_killed_as_it_first_starts_begins_once_i9() {
     });
 }
 
-/// Starts to take a backup at a node.
+/// Starts `backup take` against `node`, without waiting for it.
 fn taking(cluster: &Cluster, file: &Path, node: &str) -> Child {
     let take = ["backup", "take", "--out", text(file), "--reason", "why"];
     Command::new(TIDEMARK)
@@ -345,9 +345,9 @@ fn taking(cluster: &Cluster, file: &Path, node: &str) -> Child {
 }
 
 #[test]
-fn a_backup_whose_command_or_node_is_killed_in_the_middle_is_whole_or_not_there() {
+fn backup_is_complete_or_absent_after_its_command_or_node_is_killed() {
     let mut cluster = Cluster::start();
-    // So many that it comes in several pieces.
+    // Import enough participants for the backup to stream in several chunks.
     let firms = cluster.path("firms.csv");
     let demo = fs::read_to_string(repository("deploy/demo/participants.csv")).unwrap();
     let name = "x".repeat(120);
@@ -360,7 +360,7 @@ fn a_backup_whose_command_or_node_is_killed_in_the_middle_is_whole_or_not_there(
         file.exists() && !expect(&verify, 0, &["verified"]).is_empty()
     };
 
-    // The command, later each time, until it was faster.
+    // Kill the command later each time, until it completes first.
     let file = cluster.path("nightly.backup");
     let mut killed = 0;
     while !is_whole(&file) {
@@ -372,7 +372,7 @@ fn a_backup_whose_command_or_node_is_killed_in_the_middle_is_whole_or_not_there(
     }
     assert!(killed > 1, "it was never in the middle");
 
-    // The node, once so much of it has come.
+    // Kill the node once this many bytes have arrived.
     let mut cut = 0;
     for bytes in [1, 200_000, 400_000] {
         let file = cluster.path(&format!("{bytes}.backup"));
@@ -403,12 +403,12 @@ fn signal(name: &str, process: u32) {
 }
 
 #[test]
-fn a_backup_that_is_stopped_leaves_nothing_and_one_that_is_killed_is_in_nobody_s_way() {
+fn interrupted_backup_cleans_up_and_killed_backup_does_not_block_the_next() {
     let cluster = Cluster::start();
     import(&cluster);
     let file = cluster.path("nightly.backup");
     let part = cluster.path("nightly.backup.part");
-    // A node that answers nothing holds it where it is.
+    // Pause the node, so that the command blocks until it receives the signal.
     let node = cluster.process(1);
     signal("STOP", node);
     for (name, left) in [("INT", false), ("TERM", false), ("KILL", true)] {

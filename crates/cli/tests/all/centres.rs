@@ -1,5 +1,5 @@
-//! The primary's role moves by the verbs of `centre`, with six processes of the built binary
-//! (replication.md, "Switchover", "Promotion").
+//! Tests the `centre` commands that move the primary, on six processes (replication.md,
+//! "Switchover", "Promotion").
 
 use crate::cluster::{Cluster, said, tidemark, until};
 use crate::evidence::centre_report;
@@ -16,15 +16,15 @@ fn promote<'a>(more: &[&'a str]) -> Vec<&'a str> {
 }
 
 #[test]
-fn the_primary_moves_planned_and_goes_on_without_the_other_centre() {
+fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
     let mut cluster = Cluster::start();
     let create = |firm: &'static str| ["participant", "create", firm, "A firm"];
     cluster.relies_on_the_other();
     cluster.expect(&create("C00081"), 0, &[]);
 
-    // Everything is looked at, and nothing done without the centre's name said twice.
+    // A dry run performs all checks. A real switchover requires `--confirm`.
     let dry = switchover("west", &["--dry-run"]);
-    // Each node's word is a second old at most, and this one has just started.
+    // Peer status can be one second old, and this cluster has just started.
     until("all checks hold", || cluster.operator(&dry).0 == 0);
     cluster.expect(&dry, 0, &["PLAN", "LAG", "DIGESTS", "nothing was changed"]);
     cluster.expect(&switchover("west", &[]), USAGE, &["--confirm west"]);
@@ -45,7 +45,7 @@ fn the_primary_moves_planned_and_goes_on_without_the_other_centre() {
     centre_report(&cluster, &["--rto", "0s"], LOSS);
 
     cluster.kill(&[1, 2, 3]);
-    // A node counts as answering for some seconds after its last word.
+    // A node counts as reachable for a few seconds after its last contact.
     until("the east is not heard", || {
         let told = cluster.operator(&promote(&["--dry-run"])).1;
         told.contains("east is unreachable")
@@ -54,15 +54,15 @@ fn the_primary_moves_planned_and_goes_on_without_the_other_centre() {
     assert!(refused.contains("promotion point: entry"), "{refused}");
     let zero = promote(&["--accept-loss", "0"]);
     cluster.expect(&zero, PRE_CHECK, &["zero data loss cannot be guaranteed"]);
-    // What ended before a signature left no seal. One that was signed for is taken back, and set
-    // again under another name.
+    // Attempts that failed before an approval froze no node. An approved attempt freezes the nodes:
+    // release them, then freeze them again with a new attempt.
     let release = ["centre", "release", "--centre", "west"];
     let dry = [&release[..], &["--dry-run"]].concat();
     cluster.expect(&dry, 0, &["no node is frozen", "nothing was changed"]);
     cluster.expect(&release, 0, &["no node was frozen"]);
     let unknown = promote(&["--accept-loss", "unknown"]);
     cluster.expect(&unknown, 0, &["1 of 2"]);
-    // Twice, since nothing is changed.
+    // Run it twice, to show that a dry run changes nothing.
     for _ in 0..2 {
         cluster.expect(&dry, 0, &["would unfreeze node 4, 5, 6"]);
     }
@@ -83,7 +83,7 @@ fn the_primary_moves_planned_and_goes_on_without_the_other_centre() {
         cluster.expect(&["participant", "show", firm], 0, &["A firm"]);
     }
     cluster.expect(&create("C00083"), LOSS, &["C00083"]);
-    // Back, the old primary says that it has stopped.
+    // After a restart, the old primary reports that it has stopped.
     cluster.spawn(&[1, 2]);
     until("the old primary has stopped", || {
         let told = cluster.operator(&["status", "--node", "1"]).1;
@@ -91,7 +91,7 @@ fn the_primary_moves_planned_and_goes_on_without_the_other_centre() {
     });
     let there = ["participant", "show", "C00083", "--node", "5"];
     cluster.expect(&there, 0, &["A firm"]);
-    // A restart of all goes on where it was.
+    // The new main line resumes after all its nodes restart.
     cluster.kill_and_start(&[4, 5, 6]);
     until("the new main line goes on", || {
         cluster.operator(&there).0 == 0
@@ -105,7 +105,8 @@ fn settled(cluster: &Cluster) {
     });
 }
 
-/// The profile's first nodes are those of the old primary. Whoever names one is told who serves.
+/// The profile lists the old primary's nodes first, and commands must skip them. A command that
+/// names such a node fails, and reports which centre is serving.
 fn verbs_go_past_an_old_primary_that_has_stopped(cluster: &Cluster) {
     let status = cluster.operator(&["status"]).1;
     assert!(!status.contains("west was promoted"), "{status}");
@@ -120,12 +121,12 @@ fn verbs_go_past_an_old_primary_that_has_stopped(cluster: &Cluster) {
 }
 
 #[test]
-fn an_old_primary_comes_back_by_one_command_and_a_lost_disk_is_replaced() {
+fn old_primary_is_reinstated_and_a_node_with_a_lost_disk_is_replaced() {
     let mut cluster = Cluster::start();
     cluster.relies_on_the_other();
     let create = ["participant", "create", "C00081", "A firm"];
     cluster.expect(&create, 0, &[]);
-    // The west is signed for by one, and listens no more: the east answers alone.
+    // The first approval freezes west, so east acknowledges the next write alone.
     let both = promote(&["--accept-loss", "unknown", "--accept-split-brain"]);
     let both = [&both[..], &["--node", "4"]].concat();
     cluster.expect(&both, 0, &["1 of 2"]);
@@ -141,7 +142,7 @@ fn an_old_primary_comes_back_by_one_command_and_a_lost_disk_is_replaced() {
         "not-listed"
     );
 
-    // Nothing is given up that was not read: more than half of its nodes must be there.
+    // Reinstatement must read the entries that it drops, so it needs a majority of east's nodes.
     let reinstate = [
         "centre",
         "reinstate",
@@ -177,7 +178,7 @@ fn an_old_primary_comes_back_by_one_command_and_a_lost_disk_is_replaced() {
         centre_report(&cluster, &[], LOSS)["loss_list"],
         "provisional"
     );
-    // Nobody protects yet.
+    // The exit code is `LOSS` because no secondary protects the writes yet.
     cluster.both(&reinstate, LOSS, "3 of 3 nodes are back");
     let report = centre_report(&cluster, &[], LOSS);
     assert_eq!(report["loss_list"], "final", "{report}");
@@ -185,10 +186,10 @@ fn an_old_primary_comes_back_by_one_command_and_a_lost_disk_is_replaced() {
         report["lost"][0]["account"], "participants/C00082",
         "{report}"
     );
-    // What was shown of people was read, and by whom is noted.
+    // The assessment showed account data, so it is recorded in the read log.
     let reads = ["audit", "list", "--line", "reads", "--node", "4"];
     cluster.expect(&reads, 0, &["AssessReinstatement", "reinstatement of east"]);
-    // And it can be read for good.
+    // The dropped records are kept and remain readable.
     let kept = ["audit", "list", "--line", &line, "--node", "6"];
     cluster.expect(&kept, 0, &["ParticipantSet", "ProtectionDegraded"]);
     let log = cluster.path(&format!("nodes/6/data/audit/{line}/entries.log"));
@@ -202,13 +203,13 @@ fn an_old_primary_comes_back_by_one_command_and_a_lost_disk_is_replaced() {
     cluster.expect(&reinstate, PRE_CHECK, &["east has no retired nodes"]);
     settled(&cluster);
 
-    // The new line's trail begins with the end of the old one's, at each node.
+    // On each node, the new epoch's trail continues from the end of the old one.
     let verify = ["audit", "verify", "--all-nodes"];
     until("each node has the whole trail", || {
         cluster.operator(&verify).0 == 0
     });
 
-    // A disk is lost: the node says so, and does not come back under its old id.
+    // A node that lost its disk reports this, and does not rejoin under its old id.
     cluster.kill(&[5]);
     std::fs::remove_dir_all(cluster.path("nodes/5/data")).unwrap();
     cluster.spawn(&[5]);
@@ -226,7 +227,7 @@ fn an_old_primary_comes_back_by_one_command_and_a_lost_disk_is_replaced() {
     });
     cluster.expect(&list, 0, &["1005"]);
 
-    // And the role goes back.
+    // Switch back to east.
     settled(&cluster);
     let east = ["--node", "4", "--confirm", "east"];
     until("the switchover is done", || {

@@ -1,4 +1,4 @@
-//! Machines that are lost without a word, and what an operator waits for then (replication.md,
+//! Measures promotion time when machines hang without closing their connections (replication.md,
 //! "Promotion").
 
 #![allow(clippy::print_stdout, reason = "it says what it measured")]
@@ -13,11 +13,11 @@ use crate::cluster::{Cluster, until_said};
 use crate::exit::LOSS;
 use crate::outside::Outside;
 
-/// From the first operator's command to the first login.
+/// The time limit from the first operator's command to the first login.
 const FIRST_LOGIN_MAX: Duration = Duration::from_secs(10);
 
 #[test]
-fn with_the_primary_and_a_machine_of_the_secondary_dark_people_log_in_within_10_s() {
+fn logins_resume_within_10_s_when_primary_and_one_secondary_node_hang() {
     let cluster = Cluster::start();
     let outside = Outside::of(&cluster);
     until_said("both centres are well", || {
@@ -26,7 +26,7 @@ fn with_the_primary_and_a_machine_of_the_secondary_dark_people_log_in_within_10_
     });
     let clients = outside.runtime.block_on(async {
         let mut clients = Recorder::start(&outside.cluster).await;
-        // Once somebody was served, both centres have it that the session is open.
+        // After one acknowledged login, both centres know that the session is open.
         clients.logs_in(&LAU, outside.cluster.front_at(EAST));
         clients
             .acknowledged("people log in", 1, tests::record::Answer::is_login)

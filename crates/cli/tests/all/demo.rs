@@ -1,4 +1,4 @@
-//! `demo` by the built binary, away from the repository: it passes, and logs nothing.
+//! Checks that `tidemark demo` passes outside the repository and logs no warning or error.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,4 @@
-//! The verbs about one account, its methods and the policy, as an operator at the desk types them,
-//! with the built binary against six processes.
+//! Tests the operators' `account`, `method` and `policy` commands against six processes.
 
 use std::fs;
 
@@ -11,7 +10,7 @@ use crate::exit::{ALREADY, PRE_CHECK, REFUSED, USAGE};
 const DA: &str = "C00001A1";
 const NEW_DA: &str = "participants/C00001/delegatedAdmins/C00001A9";
 
-/// What a command prints for scripts.
+/// Runs a command that must succeed, and returns its JSON output.
 fn json(cluster: &Cluster, act: &[&str]) -> serde_json::Value {
     let profile = cluster.profile();
     let output = tidemark(&with(act, &["--output", "json", "--profile", &profile]));
@@ -20,7 +19,8 @@ fn json(cluster: &Cluster, act: &[&str]) -> serde_json::Value {
         .unwrap_or_else(|error| panic!("{act:?}: {error}\n{}", said(&output).1))
 }
 
-/// Asks for what gives access: a dry run makes no request, alice makes one, bob approves it.
+/// Runs a command that grants access: alice requests the change and bob approves it. First checks
+/// that a dry run creates no request.
 fn given(cluster: &Cluster, act: &[&str]) {
     let act = with(act, &["--reason", "asked for by telephone"]);
     let tried = json(cluster, &with(&act, &["--dry-run"]));
@@ -37,7 +37,7 @@ fn show(cluster: &Cluster, account: &str) -> serde_json::Value {
     json(cluster, &["account", "show", account])["account"].clone()
 }
 
-/// The user ids that a list shows.
+/// The user ids that `account list` returns with this filter.
 fn listed(cluster: &Cluster, filter: &[&str]) -> Vec<String> {
     let all = json(cluster, &with(&["account", "list"], filter));
     let accounts = all["accounts"].as_array().unwrap().iter();
@@ -46,7 +46,7 @@ fn listed(cluster: &Cluster, filter: &[&str]) -> Vec<String> {
         .collect()
 }
 
-/// Who is ready for 2FA and who is not, as scripts read it (R8, R10).
+/// Checks the JSON report of which accounts are ready for 2FA (R8, R10).
 fn readiness_is_told_to_scripts(cluster: &Cluster) {
     let told = json(cluster, &["account", "readiness"]);
     assert_eq!(told["participants"].as_array().unwrap().len(), 3);
@@ -75,7 +75,7 @@ fn readiness_is_told_to_scripts(cluster: &Cluster) {
     assert_eq!(told["accounts"][0], person);
 }
 
-/// Both acts of alice wait for another person, who looks at each, once.
+/// Checks that alice's two removals of access each need exactly one review by another operator.
 fn reviewed(cluster: &Cluster) {
     let waiting = |more: &[&str]| {
         let list = json(cluster, &with(&["account", "reviews"], more));
@@ -118,8 +118,8 @@ fn reviewed(cluster: &Cluster) {
     );
 }
 
-/// An exported log tells whom its entries are about, those too that name a login or a request
-/// alone; what they carry it does not.
+/// Checks that `log list` shows each entry's account, even if the entry names only a login or a
+/// request, and that it shows no secrets.
 fn the_log_is_told_without_secrets(cluster: &Cluster) {
     let file = cluster.path("main.log");
     let file = file.to_str().unwrap();
@@ -149,21 +149,21 @@ fn the_log_is_told_without_secrets(cluster: &Cluster) {
     assert!(told.contains("more entries follow: use --from 5"), "{told}");
 }
 
-/// The verifier of a card's first password, as its issuer hands it over.
+/// The hash of a card's initial password, as supplied by the card issuer.
 pub(crate) fn verifier() -> String {
     let rows = fs::read_to_string(repository("deploy/demo/accounts.csv")).unwrap();
     let verifier = rows.split('"').find(|text| text.starts_with("$argon2id$"));
     verifier.unwrap().to_owned()
 }
 
-/// Alice asks for a card; bob approves it only with the verifier that the issuer gave him too.
+/// Alice requests a card registration. Bob's approval must supply the same password hash.
 fn brings_the_issuer_s_card(cluster: &Cluster, register: &[&str]) {
     let made = json(cluster, &with(register, &["--reason", "worn out"]));
     let request = made["request"].as_str().unwrap();
     let approve = ["request", "approve", request, "--as", "bob"];
     let approve = with(&approve, &["--card-verifier-file"]);
     let (other, issuer_s) = (cluster.path("other.phc"), cluster.path("card.phc"));
-    // Another salt is another verifier, whatever the password is.
+    // Any difference in the hash is rejected, even if the password is the same.
     fs::write(&other, verifier().replace("$argon2id$", "$argon2id$ ")).unwrap();
     let wrong = with(&approve, &[other.to_str().unwrap()]);
     cluster.expect(&wrong, PRE_CHECK, &["card password hash differs"]);
@@ -175,7 +175,7 @@ fn brings_the_issuer_s_card(cluster: &Cluster, register: &[&str]) {
 }
 
 #[test]
-fn an_account_goes_through_its_life_at_the_desk_s26_s34_r10() {
+fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     let three = ["--operators", "alice,bob,carol"];
     let timetable = repository("deploy/demo/timetable.toml");
     let cluster = Cluster::start_of(&ALL, || Cluster::found_as(&timetable, &three));
@@ -188,7 +188,7 @@ fn an_account_goes_through_its_life_at_the_desk_s26_s34_r10() {
     let begins = format!("at = \"2023-06-10 18:01\"\n{sets_up}");
     cluster.carry_out(&["do.import = {}", &begins, card, wrong]);
 
-    // Lists by stage and status (R10).
+    // Filter lists by stage and status (R10).
     assert_eq!(listed(&cluster, &["--stage", "initiated"]), [DA]);
     let no_email = listed(&cluster, &["--stage", "smartcard-only"]);
     assert_eq!(no_email, ["C00001U4", "C00003A1"]);
@@ -196,7 +196,7 @@ fn an_account_goes_through_its_life_at_the_desk_s26_s34_r10() {
     assert!(listed(&cluster, &["--status", "deleted"]).is_empty());
     readiness_is_told_to_scripts(&cluster);
 
-    // What takes access away is done at once, and once.
+    // Removing access takes effect immediately. A repeated revocation reports `ALREADY`.
     let end = ["account", "end-tokens", DA, "--reason", "a forgotten desk"];
     let dry = json(&cluster, &with(&end, &["--dry-run"]));
     assert_eq!(dry["dry_run"], true, "{dry}");
@@ -214,7 +214,7 @@ fn an_account_goes_through_its_life_at_the_desk_s26_s34_r10() {
     assert_eq!(listed(&cluster, &["--stage", "two-factor-only"]), [DA]);
     reviewed(&cluster);
 
-    // What gives it is asked for by one and approved by another (S34).
+    // Granting access needs a maker and a checker (S34).
     given(&cluster, &["account", "unlock", DA, "--method", "otp"]);
     let unlock = ["account", "unlock", DA, "--method", "otp", "--reason", "x"];
     cluster.expect(&unlock, ALREADY, &[]);
@@ -231,7 +231,7 @@ fn an_account_goes_through_its_life_at_the_desk_s26_s34_r10() {
     brings_the_issuer_s_card(&cluster, &with(&card, &file));
     assert_eq!(show(&cluster, DA)["stage"], "initiated");
 
-    // The three resets (S26), the first one of the account as it is seen now.
+    // The three kinds of reset (S26). The first also checks the account's etag.
     let etag = show(&cluster, DA)["etag"].clone();
     let reset = ["account", "reset-password", DA, "--etag"];
     for more in [&["--reason", "x"][..], &["--reason", "x", "--dry-run"]] {
@@ -250,7 +250,7 @@ fn an_account_goes_through_its_life_at_the_desk_s26_s34_r10() {
         cluster.expect(&with(&channel, more), REFUSED, &["INITIATION_REQUIRED"]);
     }
 
-    // An account of its own, from the request to the tombstone.
+    // Create a new account, then delete it. Its id cannot be reused.
     let create = ["account", "create", NEW_DA, "--title", "Sit Wing Yan"];
     let create = with(&create, &["--email", "sit.wy@harbour.example"]);
     let bare = with(&create, &["--card", "K100000077", "--reason", "x"]);
@@ -259,7 +259,8 @@ fn an_account_goes_through_its_life_at_the_desk_s26_s34_r10() {
     let issue = ["account", "issue-code", NEW_DA];
     let dry = json(&cluster, &with(&issue, &["--dry-run", "--as", "carol"]));
     assert_eq!(dry["second_half"], serde_json::Value::Null, "{dry}");
-    // Alice and bob chose the address that the other half is mailed to (S24).
+    // Alice and bob chose the address that receives the code's other half, so neither may issue the
+    // code (S24).
     for who in ["alice", "bob"] {
         let chose = with(&issue, &["--as", who]);
         cluster.expect(&chose, REFUSED, &["ISSUER_CHOSE_EMAIL", "--as OPERATOR"]);
@@ -275,7 +276,7 @@ fn an_account_goes_through_its_life_at_the_desk_s26_s34_r10() {
 }
 
 #[test]
-fn one_account_s_method_goes_off_by_one_and_on_by_two_s34() {
+fn disabling_an_account_method_takes_one_operator_and_enabling_takes_two_s34() {
     let cluster = Cluster::start();
     cluster.import();
     let name = "participants/C00001/delegatedAdmins/C00001A1";
@@ -293,7 +294,7 @@ fn one_account_s_method_goes_off_by_one_and_on_by_two_s34() {
     given(&cluster, &of("on"));
     cluster.expect(&off, 0, &["switched off"]);
 
-    // A policy that somebody else changed meanwhile is not overwritten.
+    // A stale etag prevents overwriting a concurrent policy change.
     let before = json(&cluster, &["policy", "show"]);
     let (text, etag) = (&before["policy"], before["etag"].as_str().unwrap());
     let text = text.as_str().unwrap();
@@ -312,7 +313,7 @@ fn one_account_s_method_goes_off_by_one_and_on_by_two_s34() {
 }
 
 #[test]
-fn the_help_says_what_the_commands_ask_for() {
+fn account_create_help_describes_the_card_verifier_file() {
     let (code, told) = said(&tidemark(&["account", "create", "--help"]));
     assert_eq!(code, 0, "{told}");
     assert!(told.contains("--card-verifier-file"), "{told}");

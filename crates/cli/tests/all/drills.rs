@@ -1,6 +1,6 @@
-//! The drill scripts of `scripts/dr` as an operator schedules them: under a script's profile, with a
-//! grant, against six processes of the built binary. Each is run again once it is done, and stops
-//! at the first doubt.
+//! Runs the drill scripts in `scripts/dr` against six processes, with a script's profile and grant.
+//!
+//! Each script must be idempotent, and must stop at the first failed check.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -10,7 +10,7 @@ use crate::exit::{ALREADY, PRE_CHECK, REFUSED};
 
 pub(crate) const S2: &str = "S2-2023-06-10";
 
-/// A script of the folder, as a timer would start it.
+/// Builds the command for a script in `scripts/dr`, as a scheduler would start it.
 fn script(cluster: &Cluster, name: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(repository("scripts/dr").join(name));
     command
@@ -26,7 +26,7 @@ fn script(cluster: &Cluster, name: &str, arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs one to its end, which must be so, and say each of these words.
+/// Runs a script, and asserts its exit code and that its output contains all `words`.
 fn expect(cluster: &Cluster, name: &str, arguments: &[&str], code: i32, words: &[&str]) {
     let (ended, told) = Running::start(script(cluster, name, arguments)).end();
     assert_eq!(ended, code, "{name}\n{told}");
@@ -55,7 +55,7 @@ pub(crate) fn registered(cluster: &Cluster) {
     }
 }
 
-/// Grants it acts, as often as they are, until a time.
+/// Grants the script these operations until `until`, with as many runs as there are operations.
 pub(crate) fn granted(cluster: &Cluster, acts: &[&str], until: &str) {
     let mut grant = vec!["script", "grant", "saturday", S2, "--reason", "the drill"];
     for act in acts {
@@ -71,7 +71,7 @@ pub(crate) fn grants(cluster: &Cluster) -> String {
     cluster.expect(&["script", "list"], 0, &[])
 }
 
-/// Moves the clock, with a step that comes to pass whatever a script has done meanwhile.
+/// Sets the simulated clock, using a drill step that passes at any stage of the session.
 fn clock(cluster: &Cluster, time: &str) {
     let step = format!("at = \"2023-06-10 {time}\"\ndo.nodes-agree = {{}}");
     cluster.carry_out(&[&step]);
@@ -93,7 +93,7 @@ fn relied_on(cluster: &Cluster) {
     });
 }
 
-/// A cluster with its people, and the script.
+/// Starts a cluster with the demo accounts and a registered script.
 fn evening() -> Cluster {
     let cluster = Cluster::start();
     cluster.import();
@@ -103,10 +103,10 @@ fn evening() -> Cluster {
 }
 
 #[test]
-fn a_planned_drill_is_run_by_a_script_goes_on_where_it_was_stopped_and_is_done_once() {
+fn planned_drill_script_resumes_after_a_kill_and_is_idempotent() {
     let cluster = evening();
     clock(&cluster, "20:01");
-    // Nobody granted it: the first doubt, and nothing is changed.
+    // Without a grant, the script stops and changes nothing.
     let refused = ["NOT_GRANTED"];
     expect(&cluster, "planned-drill", &[S2], REFUSED, &refused);
     expect(
@@ -121,7 +121,7 @@ fn a_planned_drill_is_run_by_a_script_goes_on_where_it_was_stopped_and_is_done_o
 
     let mut first = Running::start(script(&cluster, "planned-drill", &[S2]));
     first.until(&format!("{S2} is open"));
-    // Two at once are in each other's way.
+    // A second concurrent run is rejected.
     let busy = ["another run", "nothing was changed"];
     expect(&cluster, "planned-drill", &[S2], PRE_CHECK, &busy);
     drop(first);
@@ -147,7 +147,7 @@ fn a_planned_drill_is_run_by_a_script_goes_on_where_it_was_stopped_and_is_done_o
 }
 
 #[test]
-fn r41_a_drill_with_the_primary_off_is_run_by_a_script_to_its_rollover() {
+fn r41_script_runs_a_drill_with_the_primary_off_through_to_rollover() {
     let mut cluster = evening();
     clock(&cluster, "21:59");
     granted(
@@ -155,16 +155,16 @@ fn r41_a_drill_with_the_primary_off_is_run_by_a_script_to_its_rollover() {
         &["open-unplanned", "rollover"],
         "2023-06-11 02:00",
     );
-    // The primary is on: the first doubt, and nothing is changed.
+    // While the primary is reachable, the script stops and changes nothing.
     let answers = ["PRIMARY_ANSWERS"];
     expect(&cluster, "drill-primary-off", &[S2], PRE_CHECK, &answers);
     stage(&cluster, "planned");
     assert!(grants(&cluster).contains("0 of 2"));
-    // What the grant does not name is not done by another script either.
+    // Another script cannot run an operation that the grant omits.
     expect(&cluster, "planned-drill", &[S2], REFUSED, &["NOT_GRANTED"]);
 
     cluster.kill(&PRIMARY);
-    // A node that was heard a few seconds ago counts as one that answers.
+    // A node counts as reachable for a few seconds after its last contact.
     let mut run = None;
     until("the primary is heard no more", || {
         let mut started = Running::start(script(&cluster, "drill-primary-off", &[S2]));
@@ -199,7 +199,7 @@ fn there(cluster: &Cluster, code: i32, words: &[&str]) {
 
 fn primary(cluster: &Cluster, centre: &str) {
     let words = format!("{centre}    primary");
-    // In one answer: another node may come to it a moment later.
+    // Check both conditions in one response, because another node may lag briefly.
     until(&format!("{words}, and all is well"), || {
         let (code, told) = cluster.operator(&["status"]);
         code == 0 && told.contains(&words)
@@ -207,7 +207,7 @@ fn primary(cluster: &Cluster, centre: &str) {
 }
 
 #[test]
-fn the_primary_moves_there_and_back_by_a_script_that_stops_at_a_failed_check() {
+fn failover_script_switches_over_and_back_and_stops_at_a_failed_check() {
     let mut cluster = evening();
     granted(&cluster, &["switchover"], "2023-06-11 02:00");
     let dry = ["centre", "switchover", "--to", "west", "--dry-run"];
@@ -220,7 +220,7 @@ fn the_primary_moves_there_and_back_by_a_script_that_stops_at_a_failed_check() {
     cluster.spawn(&[4, 5]);
     until("all checks hold", || cluster.operator(&dry).0 == 0);
 
-    // The grant is for one way: it stops there, and goes on from there once there is another.
+    // The grant covers one switchover. The script stops after it, and resumes with a new grant.
     let one_way = [
         "west is the primary",
         "RUNS_USED",
@@ -240,7 +240,7 @@ fn the_primary_moves_there_and_back_by_a_script_that_stops_at_a_failed_check() {
 }
 
 #[test]
-fn a_script_killed_with_a_switchover_under_way_uses_one_run_of_its_grant() {
+fn script_killed_during_a_switchover_uses_one_run_of_its_grant() {
     let cluster = evening();
     granted(&cluster, &["switchover"], "2023-06-11 02:00");
     let dry = ["centre", "switchover", "--to", "west", "--dry-run"];
@@ -250,7 +250,7 @@ fn a_script_killed_with_a_switchover_under_way_uses_one_run_of_its_grant() {
     let first = Running::start(script(&cluster, "failover-and-return", &["west", "moved"]));
     until("the request id is saved", || journal().is_ok());
     drop(first);
-    // Only the way back is refused, whether or not the first request arrived.
+    // Only the switchover back is rejected, whether or not the first request arrived.
     there(&cluster, REFUSED, &["switchover to east failed"]);
     primary(&cluster, "west");
     let audit = cluster.expect(&["audit", "list"], 0, &[]);

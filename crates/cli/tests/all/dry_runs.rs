@@ -1,12 +1,12 @@
-//! `--dry-run` is judged by a node, with the line's own rules: what would be refused is refused,
-//! what would pass changes nothing, and scripts get a document.
+//! Checks that a node validates `--dry-run` with the real rules. An invalid command is rejected; a
+//! valid one changes nothing and prints a JSON document.
 
 use crate::cluster::{Cluster, said, tidemark, with};
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED};
 
 const S2: &str = "S2-2023-06-10";
 
-/// Tries an act that would be done: a document says so, and nothing of the cluster is another.
+/// Dry-runs a valid command, and asserts that it prints JSON and adds no audit record.
 fn would(cluster: &Cluster, act: &[&str]) {
     let profile = cluster.profile();
     let before = acts(cluster);
@@ -19,13 +19,13 @@ fn would(cluster: &Cluster, act: &[&str]) {
     assert_eq!(acts(cluster), before, "{act:?}");
 }
 
-/// How many acts of people the main line has a record of.
+/// The number of main-line audit records that were not made by a node.
 fn acts(cluster: &Cluster) -> usize {
     let told = cluster.expect(&["audit", "list"], 0, &[]);
     told.lines().filter(|line| !line.contains("node/")).count()
 }
 
-/// Both operators say it.
+/// Dry-runs a command, then runs it as both operators.
 fn by_two(cluster: &Cluster, act: &[&str]) {
     would(cluster, act);
     cluster.expect(&with(act, &["--as", "alice"]), 0, &["1 of 2"]);
@@ -37,7 +37,7 @@ fn go_live<'a>(act: &[&'a str]) -> Vec<&'a str> {
 }
 
 #[test]
-fn go_live_is_planned_approved_postponed_and_withdrawn_and_each_dry_run_is_judged_r1_r3() {
+fn dry_runs_validate_scheduling_approving_postponing_and_withdrawing_go_live_r1_r3() {
     let cluster = Cluster::start();
     cluster.import();
     let dry = |act: &[&'static str]| with(&go_live(act), &["--dry-run"]);
@@ -82,7 +82,7 @@ fn go_live_is_planned_approved_postponed_and_withdrawn_and_each_dry_run_is_judge
         &["approved go-live"],
     );
 
-    // A session's plan is judged too.
+    // Dry runs of session commands and script grants are validated too.
     let approve = ["session", "approve", S2];
     would(&cluster, &approve);
     let open = ["session", "open", S2, "--dry-run"];

@@ -1,5 +1,5 @@
-//! Emergencies at the desk of the clearing house: a token turns up, and access is taken away while
-//! a session is on a branch, by a command of its own on each line (accounts.md, "Administration").
+//! Tests emergency commands: inspecting a leaked token, and removing access during a session on a
+//! branch. Each line needs its own command (accounts.md, "Administration").
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -13,7 +13,7 @@ use crate::outside::Outside;
 
 const WHY: [&str; 2] = ["--reason", "the telephone was stolen"];
 
-/// Somebody sends a live token in: it is piped into the command, which shows all but the token.
+/// Pipes a live token to `token introspect`, which must print its details but not the token.
 fn a_token_is_sent_in(cluster: &Cluster, token: &str) {
     let mut asked = Command::new(TIDEMARK)
         .args(["token", "introspect", "--profile", &cluster.profile()])
@@ -34,7 +34,7 @@ fn a_token_is_sent_in(cluster: &Cluster, token: &str) {
     assert!(!told.contains(token), "the token is shown");
 }
 
-/// Access is taken away on the main line, by a node of any centre, while people log in on a branch.
+/// Removes access on the main line while a branch serves logins.
 fn is_taken_away_on_the_main_line(cluster: &Cluster, name: &str) {
     let revoke = with(&["account", "revoke-otp", name], &WHY);
     let suspend = with(&["account", "suspend", name, "--main-line"], &WHY);
@@ -62,7 +62,7 @@ fn is_taken_away_on_the_main_line(cluster: &Cluster, name: &str) {
 }
 
 #[test]
-fn in_an_emergency_each_line_has_its_own_command_and_the_main_line_s_stays_r9() {
+fn emergency_revocation_is_per_line_and_main_line_change_survives_rollover_r9() {
     let cluster = Cluster::start();
     let outside = Outside::of(&cluster);
     let people = &outside.cluster;
@@ -79,14 +79,14 @@ fn in_an_emergency_each_line_has_its_own_command_and_the_main_line_s_stays_r9() 
         cluster.expect(&by_id, USAGE, &["resource name"]);
     }
     is_taken_away_on_the_main_line(&cluster, &WONG.resource());
-    // Nothing flows from line to line: on the branch there is another command.
+    // Main-line changes do not reach the branch, so the branch needs its own command.
     let show = ["account", "show", WONG.id];
     cluster.expect(&show, 0, &["active", "initiated"]);
     let here = with(&["account", "suspend", WONG.id], &WHY);
     cluster.expect(&here, 0, &["suspended participants/"]);
     cluster.expect(&show, 0, &["suspended", "initiated"]);
 
-    // What was done on the branch is forgotten, and not repeated.
+    // Rollover discards the branch's suspension, and the must-repeat item is waived.
     outside.runtime.block_on(async {
         people.at("2023-06-10 23:00").await;
         people.closed().await;

@@ -39,7 +39,7 @@ pub(crate) fn centre_report(cluster: &Cluster, more: &[&str], code: i32) -> Valu
 }
 
 #[test]
-fn a_sessions_bundle_verifies_with_the_clusters_key_until_it_is_altered() {
+fn session_bundle_signature_is_valid_until_the_file_is_altered() {
     let cluster = Cluster::start_of(&[1, 2], || at_drill_time("1"));
     drill(&cluster);
     let connection = Connection {
@@ -55,7 +55,7 @@ fn a_sessions_bundle_verifies_with_the_clusters_key_until_it_is_altered() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let published = runtime.block_on(publish(&connection, &subject, &RunRecord::default(), &dir));
     let assessment = published.unwrap();
-    // No runner collected the nodes' proofs, and the cluster's signature does not make up for that.
+    // One claim fails despite the valid signature: no drill runner collected the nodes' proofs.
     let failed = assessment.claims.iter().filter(|claim| !claim.holds());
     assert_eq!(
         Vec::from_iter(failed.map(|claim| claim.id.as_str())),

@@ -1,19 +1,19 @@
-//! How commands end, by the numbers that scripts rely on. They are not the program's own constants,
-//! so that a number that is changed there is seen.
+//! The exit codes that scripts rely on. They are duplicated here on purpose, so that changing a
+//! code in the binary fails a test.
 
-/// Done.
+/// Success.
 pub(crate) const DONE: i32 = 0;
 /// Wrong usage, or a confirmation is missing.
 pub(crate) const USAGE: i32 = 2;
-/// A check before the act failed.
+/// A check failed before the operation started.
 pub(crate) const PRE_CHECK: i32 = 3;
-/// A node refused.
+/// A node rejected the request.
 pub(crate) const REFUSED: i32 = 4;
-/// Nobody knows whether it was done.
+/// The outcome is unknown.
 pub(crate) const UNKNOWN: i32 = 5;
-/// Done, with loss or not protected.
+/// Success, but with data loss or without protection by the secondary.
 pub(crate) const LOSS: i32 = 6;
-/// What must be equal is not.
+/// Values that must be equal differ.
 pub(crate) const MISMATCH: i32 = 7;
-/// It is so already.
+/// The requested state already holds.
 pub(crate) const ALREADY: i32 = 8;

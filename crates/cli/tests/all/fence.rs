@@ -1,6 +1,7 @@
-//! The fence hook of a promotion, with six processes of the built binary: it is called with the
-//! old primary's name, and unless it says that the old primary has stopped, nothing is promoted
-//! (replication.md, "Promotion", 5). And the hook that is shipped, with a false `ipmitool`.
+//! Tests the fence hook of a promotion, on six processes (replication.md, "Promotion", 5).
+//!
+//! The hook receives the old primary's name, and the promotion proceeds only if it succeeds. The
+//! example hook in `deploy/` is tested with a fake `ipmitool`.
 
 use std::fs;
 use std::io::Read as _;
@@ -16,8 +17,8 @@ use crate::cluster::{ALL, Cluster, PRIMARY, SECONDARY, TIDEMARK, repository, unt
 use crate::exit::{LOSS, REFUSED, UNKNOWN};
 use crate::outside::Outside;
 
-/// A hook that notes what it is called with, and ends as the file `verdict` says. Where it says
-/// that the old primary has stopped, that is so: it ends the processes that another file names.
+/// Writes a hook that records its arguments and exits with the code in the file `verdict`. If the
+/// code is 0, the hook first kills the processes listed in the file `processes`.
 fn write_hook(path: &Path) {
     let text = "#!/bin/sh\n\
                 here=$(dirname \"$0\")\n\
@@ -31,14 +32,14 @@ fn write_hook(path: &Path) {
     fs::set_permissions(path, fs::Permissions::from_mode(0o700)).unwrap();
 }
 
-/// Six nodes of which those of the secondary have the hook; none if a port was taken meanwhile.
+/// Starts six nodes, with the hook on the secondary's. Returns `None` if a port was taken.
 fn hooked() -> Option<Cluster> {
     let mut cluster = Cluster::found();
     write_hook(&cluster.path("hook"));
     for node in SECONDARY {
         let file = cluster.path(&format!("nodes/{node}/node.toml"));
         let text = fs::read_to_string(&file).unwrap();
-        // A path begins at the file's own folder.
+        // The path is relative to the config file's folder.
         fs::write(&file, format!("fence_hook = \"../../hook\"\n{text}")).unwrap();
     }
     cluster.spawn(&ALL);
@@ -63,13 +64,13 @@ fn not_promoted(cluster: &Cluster) {
 }
 
 #[test]
-fn a_promotion_is_done_once_the_fence_hook_says_so_and_not_before_i11_i12() {
+fn promotion_completes_only_after_the_fence_hook_succeeds_i11_i12() {
     let mut cluster = (0..5).find_map(|_| hooked()).expect("free ports");
     until("the other centre is relied on", || {
         let (code, told) = cluster.operator(&["status"]);
         code == 0 && !told.contains("DEGRADED")
     });
-    // It is looked at before the night; the primary's nodes have none here.
+    // `doctor` checks the hook in advance. Here, the primary's nodes have no hook.
     let hook = cluster.path("hook");
     let told_of = |found: &str| {
         until("doctor tells of the hook", || {
@@ -89,7 +90,7 @@ fn a_promotion_is_done_once_the_fence_hook_says_so_and_not_before_i11_i12() {
     cluster.expect(&create, 0, &[]);
     let outside = Outside::of(&cluster);
     let clients = outside.clients(&LAU);
-    // Without a word: it could wake up at any moment, and go on.
+    // The primary only hangs, so it could resume at any moment.
     cluster.goes_dark(&PRIMARY);
     let processes = PRIMARY.map(|node| cluster.process(node).to_string());
     fs::write(cluster.path("processes"), processes.join(" ")).unwrap();
@@ -102,11 +103,11 @@ fn a_promotion_is_done_once_the_fence_hook_says_so_and_not_before_i11_i12() {
     let promote = [&promote[..], &["--accept-loss", "unknown"]].concat();
     let second = [&promote[..], &["--as", "bob"]].concat();
 
-    // One signature asks nobody to stop anything.
+    // The first approval does not call the hook.
     verdict(&cluster, "1");
     cluster.expect(&promote, 0, &["1 of 2"]);
     assert_eq!(called(&cluster), "");
-    // It could not stop the old primary: nothing is promoted.
+    // The hook fails, so nothing is promoted.
     cluster.expect(&second, REFUSED, &["NOT_FENCED", "Nothing was promoted"]);
     assert_eq!(called(&cluster), "1 east\n");
     not_promoted(&cluster);
@@ -115,13 +116,13 @@ fn a_promotion_is_done_once_the_fence_hook_says_so_and_not_before_i11_i12() {
             .log(4)
             .contains("the fence hook did not stop the old primary")
     );
-    // Nor where it cannot be run.
+    // Nothing is promoted if the hook is not executable.
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o600)).unwrap();
     cluster.expect(&second, REFUSED, &["NOT_FENCED"]);
     assert_eq!(called(&cluster), "1 east\n");
     not_promoted(&cluster);
 
-    // It has: the same order goes on.
+    // Once the hook succeeds, the same promotion order completes.
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o700)).unwrap();
     verdict(&cluster, "0");
     let words = ["west is the primary", "fencing: by the hook"];
@@ -141,9 +142,9 @@ fn a_promotion_is_done_once_the_fence_hook_says_so_and_not_before_i11_i12() {
     outside.has_kept(WEST, &record, protected);
 }
 
-/// Whoever is tired of a slow hook is told at once that nobody knows, and the same order goes on.
+/// Ctrl-C during a slow hook reports an unknown outcome. The same order can then be retried.
 #[test]
-fn an_interrupt_after_the_signature_is_an_unknown_outcome() {
+fn interrupt_after_the_approval_is_sent_reports_an_unknown_outcome() {
     let mut cluster = (0..5).find_map(|_| hooked()).expect("free ports");
     until("the other centre is relied on", || {
         let (code, told) = cluster.operator(&["status"]);
@@ -196,9 +197,11 @@ fn an_interrupt_after_the_signature_is_an_unknown_outcome() {
     );
 }
 
-/// An `ipmitool` of hosts that go off by their name: `absent` ones do not answer, `stuck` ones stay
-/// on, `slow` ones are off at the fourth look. An order waits until every host of `together` was
-/// given one, and says that it was `alone` if that does not come.
+/// A fake `ipmitool` whose behaviour depends on the host name: `absent` is unreachable, `stuck`
+/// stays on, and `slow` is off at the fourth poll.
+///
+/// A power-off waits until every host in the file `together` has received one. On timeout it
+/// creates the file `alone`, which shows that the calls were not concurrent.
 const IPMITOOL: &str = r#"#!/bin/sh
 here=$(dirname "$0")/..
 cat >/dev/null
@@ -222,8 +225,8 @@ case $host in *stuck*) looks=0 ;; *slow*) ;; *) looks=4 ;; esac
 [ "$looks" -ge 4 ] && echo 'Chassis Power is off' || echo 'Chassis Power is on'
 "#;
 
-/// Runs the shipped hook against these hosts, as the file names them: whether it says that they are
-/// off, and what the hosts were asked.
+/// Runs the example hook with `hosts` as its hosts file. Returns whether it succeeded, and the log
+/// of `ipmitool` calls.
 fn shipped_hook(hosts: Option<&str>) -> (bool, String) {
     let folder = tempfile::tempdir().unwrap();
     let at = |name: &str| folder.path().join(name);
@@ -253,8 +256,8 @@ fn shipped_hook(hosts: Option<&str>) -> (bool, String) {
 }
 
 #[test]
-fn the_shipped_hook_says_so_only_once_every_host_is_off() {
-    // All at once, each until it is off; the last line counts without its end too.
+fn example_hook_succeeds_only_when_every_host_is_off() {
+    // Hosts are powered off concurrently and polled until off. The final newline is optional.
     for hosts in ["quick\nslow\nlast\n", "quick\n\nlast\nslow"] {
         let (is_off, asked) = shipped_hook(Some(hosts));
         assert!(is_off, "{hosts:?}\n{asked}");
@@ -266,13 +269,13 @@ fn the_shipped_hook_says_so_only_once_every_host_is_off() {
     for hosts in ["quick\nstuck", "stuck\nquick\n", "quick\nabsent", "absent"] {
         let (is_off, asked) = shipped_hook(Some(hosts));
         assert!(!is_off, "{hosts:?}\n{asked}");
-        // One that does not go off is in no other's way.
+        // A host that stays on does not block the others.
         let all = hosts
             .lines()
             .all(|host| asked.contains(&format!("{host} off\n")));
         assert!(all, "{hosts:?}\n{asked}");
     }
-    // Where nobody is named, nobody was stopped.
+    // An empty or missing hosts file is a failure.
     for hosts in [Some(""), Some("\n \n"), None] {
         assert_eq!(shipped_hook(hosts), (false, String::new()), "{hosts:?}");
     }

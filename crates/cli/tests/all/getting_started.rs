@@ -28,7 +28,7 @@ fn now_seconds() -> u64 {
     u64::try_from(jiff::Timestamp::now().as_second()).unwrap()
 }
 
-/// The page says that its steps do not work around midnight in Hong Kong.
+/// Waits until midnight in Hong Kong has passed, if it is near. The page's steps fail then.
 fn wait_out_midnight() {
     while !(60..86_400 - 300).contains(&((now_seconds() + 8 * 3_600) % 86_400)) {
         std::thread::sleep(Duration::from_secs(1));
@@ -46,7 +46,7 @@ impl Drop for Shell {
     }
 }
 
-/// A person at the prompts, with an authenticator app.
+/// A simulated person who responds to prompts and has an authenticator app.
 #[derive(Default)]
 struct Person {
     second_half: String,
@@ -128,7 +128,7 @@ fn assert_in_order(transcript: &str, expected: &[&str]) {
 }
 
 #[test]
-fn the_page_leads_to_a_login_and_through_a_drill() {
+fn getting_started_commands_complete_a_login_and_a_drill() {
     let expected = [
         "cannot be used to log in",
         "logged in as participants/C00001/delegatedAdmins/ADA",
@@ -139,7 +139,7 @@ fn the_page_leads_to_a_login_and_through_a_drill() {
 }
 
 #[test]
-fn two_operators_are_led_to_onboard_a_person_without_a_card() {
+fn two_operator_cluster_gets_guidance_to_onboard_a_person_without_a_card() {
     let steps = blocks("sh");
     let script = [
         &steps[0].replace(" --operators alice,bob,carol", ""),

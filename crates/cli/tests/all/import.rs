@@ -1,5 +1,5 @@
-//! `account import` of a long file: cut off by SIGKILL, by the loss of the leader, and gone on with
-//! by its request id. Nothing is imported twice, and nothing is left out.
+//! Checks that a long `account import` resumes by request id after the command is killed or the
+//! leader is lost. No row is imported twice or skipped.
 
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader};
@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use crate::cluster::{Cluster, TIDEMARK, until};
 use crate::exit::{ALREADY, DONE, PRE_CHECK};
 
-/// Accounts in a file: as many entries as make a file that is cut off in the middle.
+/// The number of accounts per file: enough to interrupt the import partway.
 const ROWS: usize = 10_000;
 const FIRMS: usize = 40;
 
@@ -52,17 +52,17 @@ fn import(cluster: &Cluster, files: &[PathBuf; 2], more: &[&str]) -> Child {
         .expect("the binary runs")
 }
 
-/// The other operator than the profile's first.
+/// The flags that select the second operator.
 const BOB: [&str; 2] = ["--as", "bob"];
 
-/// The first operator approves the files; nothing is imported yet.
+/// Approves the import as the first operator. Nothing is imported yet.
 fn approved(cluster: &Cluster, files: &[PathBuf; 2]) {
     let (code, said) = ended(import(cluster, files, &[]));
     assert_eq!(code, DONE, "{said}");
     assert!(said.contains("1 of 2 operators have approved"), "{said}");
 }
 
-/// Reads what the command says until it has said `text`; the request id, if it has told one.
+/// Reads output until a line contains `text`. Returns the request id, if one was printed.
 fn told(lines: &mut dyn Iterator<Item = String>, text: &str) -> Option<String> {
     let mut id = None;
     for line in lines {
@@ -85,7 +85,7 @@ fn ended(child: Child) -> (i32, String) {
     )
 }
 
-/// How many accounts there are whose firms begin so.
+/// The number of accounts in participants whose id starts with `name`.
 fn count(cluster: &Cluster, name: &str) -> u64 {
     let (code, told) = cluster.operator(&["--output", "csv", "account", "readiness"]);
     assert_eq!(code, DONE, "{told}");
@@ -109,7 +109,7 @@ fn leader(cluster: &Cluster) -> u64 {
     found.unwrap()
 }
 
-/// The node of the row that says so.
+/// Searches the status JSON recursively for the leader's node id.
 fn leads(told: &serde_json::Value) -> Option<u64> {
     if told.get("line_role").is_some_and(|role| role == "leader") {
         return told.get("node").and_then(serde_json::Value::as_u64);
@@ -122,7 +122,7 @@ fn leads(told: &serde_json::Value) -> Option<u64> {
     rows.chain(fields).find_map(leads)
 }
 
-/// Killed, and its request id lost: the rows that are not there yet are imported by themselves.
+/// Kills an import, then imports the remaining rows with `--skip-imported` and no request id.
 fn the_rest_is_an_import_of_its_own(cluster: &Cluster) {
     let paths = files(cluster, "R", false);
     approved(cluster, &paths);
@@ -141,7 +141,7 @@ fn the_rest_is_an_import_of_its_own(cluster: &Cluster) {
         said.contains("exists already and matches this row"),
         "{said}"
     );
-    // What the killed command still had under way may come after the first one has looked.
+    // Retry: a batch from the killed command may still commit after the first operator's check.
     until("the rest is imported", || {
         let (first, said) = ended(import(cluster, &paths, &["--skip-imported"]));
         assert_eq!(first, DONE, "{said}");
@@ -154,7 +154,7 @@ fn the_rest_is_an_import_of_its_own(cluster: &Cluster) {
     let (code, said) = ended(import(cluster, &paths, &["--skip-imported"]));
     assert_eq!(code, ALREADY, "{said}");
 
-    // A row that says something else than the account is no part of it.
+    // A row that differs from the existing account is an error, and is not skipped.
     let changed = std::fs::read_to_string(&paths[0]).unwrap();
     std::fs::write(&paths[0], changed.replace("Person 77,", "Person 78,")).unwrap();
     let (code, said) = ended(import(cluster, &paths, &["--skip-imported"]));
@@ -163,10 +163,10 @@ fn the_rest_is_an_import_of_its_own(cluster: &Cluster) {
 }
 
 #[test]
-fn a_long_import_goes_on_after_a_kill_of_the_command_and_after_the_loss_of_the_leader() {
+fn long_import_resumes_after_the_command_or_the_leader_is_killed() {
     let mut cluster = Cluster::start();
 
-    // All errors of all entries, and nothing changed.
+    // A dry run reports the errors of every batch, and changes nothing.
     let bad = files(&cluster, "X", true);
     let (code, said) = ended(import(&cluster, &bad, &["--dry-run"]));
     assert_eq!(code, PRE_CHECK, "{said}");
@@ -178,7 +178,7 @@ fn a_long_import_goes_on_after_a_kill_of_the_command_and_after_the_loss_of_the_l
     assert!(said.contains("checked 10000 of 10000"), "{said}");
     assert_eq!(count(&cluster, "X"), 0);
 
-    // Killed after the first entries.
+    // Kill the command after the first batches.
     let paths = files(&cluster, "K", false);
     approved(&cluster, &paths);
     let mut child = import(&cluster, &paths, &BOB);
@@ -200,7 +200,7 @@ fn a_long_import_goes_on_after_a_kill_of_the_command_and_after_the_loss_of_the_l
     ));
     assert_eq!(code, DONE, "{said}");
     assert_eq!(count(&cluster, "K"), ROWS as u64);
-    // Whoever lists them sees that it goes on.
+    // Long listings report their progress.
     let words = ["5000 accounts so far", "10000 accounts so far"];
     cluster.expect(&["account", "list"], DONE, &words);
     cluster.expect(&["account", "readiness", "--accounts"], DONE, &words);
@@ -210,7 +210,7 @@ fn a_long_import_goes_on_after_a_kill_of_the_command_and_after_the_loss_of_the_l
 
     the_rest_is_an_import_of_its_own(&cluster);
 
-    // The leader is lost in the middle.
+    // Kill the leader during an import.
     let paths = files(&cluster, "L", false);
     approved(&cluster, &paths);
     let leader = leader(&cluster);
@@ -224,7 +224,7 @@ fn a_long_import_goes_on_after_a_kill_of_the_command_and_after_the_loss_of_the_l
     let said: Vec<String> = lines.collect();
     let code = child.wait().unwrap().code().unwrap_or(-1);
     if code != DONE {
-        // Whatever was not answered is said to be unknown, with how to go on.
+        // If the outcome is unknown, the command prints the request id for resuming.
         assert!(
             said.iter().any(|line| line.contains(&id)),
             "{code} {said:?}"

@@ -1,4 +1,4 @@
-//! Keys rotate by the verbs of the built binary against six processes, as docs/operations.md says.
+//! Rotates a key with the CLI on six processes, following docs/operations.md.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, said, tidemark, until};
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED, USAGE};
 
 #[test]
-fn a_key_rotates_by_its_verbs_and_a_file_without_it_stops_a_node() {
+fn cli_rotates_a_key_and_a_node_without_that_key_stops() {
     let mut cluster = Cluster::start();
     cluster.import();
     let file = |node: u64| cluster.path(&format!("nodes/{node}/keys.toml"));

@@ -1,7 +1,8 @@
-//! Processes end with SIGKILL in the middle of a switchover, of a promotion and of a reinstatement,
-//! or one after the other with SIGTERM, and are started again, while clients call. Repeated, each
-//! command comes to its end; what the clients were answered is judged (replication.md, "Switchover",
-//! "Promotion", "Reinstate"; I9, I11, I12).
+//! Kills nodes during a switchover, a promotion or a reinstatement, and runs a rolling restart, all
+//! under client load.
+//!
+//! Each command must complete when retried. The clients' responses are then checked against I9, I11
+//! and I12 (replication.md, "Switchover", "Promotion", "Reinstate").
 
 #![allow(clippy::print_stdout, reason = "it says what it measured")]
 
@@ -21,8 +22,8 @@ fn switchover(to: &str) -> Vec<&str> {
     [&act[..], &["--reason", "a drill", "--timeout", "8s"]].concat()
 }
 
-/// Runs a command, kills these that long after it began, and starts them again; the exit code. When
-/// they die is what is tried.
+/// Starts a command, kills and restarts `nodes` after `after_ms`, and returns the command's exit
+/// code. The delay selects the step that is interrupted.
 fn killed(cluster: &mut Cluster, act: &[&str], after_ms: u64, nodes: &[u64]) -> i32 {
     let command = cluster.begin(act);
     std::thread::sleep(Duration::from_millis(after_ms));
@@ -31,7 +32,7 @@ fn killed(cluster: &mut Cluster, act: &[&str], after_ms: u64, nodes: &[u64]) -> 
 }
 
 #[test]
-fn a_switchover_whose_processes_are_killed_moves_the_role_once_and_loses_nothing_i9_i11_i12() {
+fn switchover_interrupted_by_kills_happens_once_and_loses_nothing_i9_i11_i12() {
     let mut cluster = Cluster::start();
     let outside = Outside::of(&cluster);
     let clients = outside.clients(&LAU);
@@ -62,12 +63,12 @@ fn a_switchover_whose_processes_are_killed_moves_the_role_once_and_loses_nothing
 }
 
 #[test]
-fn a_rolling_restart_keeps_all_that_clients_were_answered_i11() {
+fn rolling_restart_keeps_every_acknowledged_write_i11() {
     let mut cluster = Cluster::start();
     let outside = Outside::of(&cluster);
     let clients = outside.clients(&LAU);
     let from = Instant::now();
-    // The secondary first, as an upgrade goes.
+    // Restart the secondary first, as in an upgrade.
     for node in SECONDARY.into_iter().chain(PRIMARY) {
         let other = if node == 1 { "2" } else { "1" };
         until("both centres are well", || cluster.is_well(EAST, other));
@@ -88,11 +89,11 @@ fn a_rolling_restart_keeps_all_that_clients_were_answered_i11() {
     outside.has_kept(EAST, &record, |_| true);
 }
 
-/// How the primary is when it is left.
+/// The old primary's state at the time of the promotion.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Primary {
     Dead,
-    /// It is read, and shown the certificate.
+    /// The promotion can read its log and deliver the promotion order to it.
     Alive,
 }
 
@@ -106,7 +107,7 @@ pub(crate) fn promote(who: &str, primary: Primary) -> Vec<&str> {
     [&act[..], accept, &by].concat()
 }
 
-/// Both operators promote the west; these are killed in the middle.
+/// Promotes west as both operators. Kills `nodes` partway, then retries until it completes.
 fn promoted(cluster: &mut Cluster, primary: Primary, after_ms: u64, nodes: &[u64]) {
     until("the west can be looked at", || {
         cluster.operator(&promote("alice", primary)).0 == 0
@@ -137,7 +138,7 @@ fn reinstate<'a>(who: &'a str, out: &'a str) -> Vec<&'a str> {
     [&act[..], &by, &["--out", out]].concat()
 }
 
-/// Brings the east back; these are killed in the middle. What was dropped.
+/// Reinstates east, killing `nodes` partway. Returns the records that were dropped.
 fn reinstated(cluster: &mut Cluster, out: &Path, after_ms: u64, nodes: &[u64]) -> Vec<Listed> {
     let path = out.to_str().unwrap();
     until("the old primary says what it has", || {
@@ -150,7 +151,7 @@ fn reinstated(cluster: &mut Cluster, out: &Path, after_ms: u64, nodes: &[u64]) -
         if cluster.is_well(WEST, "4") {
             return true;
         }
-        // Refused where it was approved already.
+        // Ignore the result: the command is rejected if it was already approved.
         for who in ["alice", "bob"] {
             cluster.operator(&reinstate(who, path));
         }
@@ -160,7 +161,7 @@ fn reinstated(cluster: &mut Cluster, out: &Path, after_ms: u64, nodes: &[u64]) -
 }
 
 #[test]
-fn a_promotion_and_a_return_whose_processes_are_killed_come_to_their_end_i9_i11_i12() {
+fn promotion_and_reinstatement_complete_despite_killed_nodes_i9_i11_i12() {
     let tries: [Try; 3] = [
         (150, &[4], 300, &PRIMARY),
         (400, &SECONDARY, 600, &[5]),
@@ -170,7 +171,7 @@ fn a_promotion_and_a_return_whose_processes_are_killed_come_to_their_end_i9_i11_
 }
 
 #[test]
-fn a_promotion_that_reads_a_living_primary_comes_to_its_end_whoever_is_killed_i9_i11_i12() {
+fn promotion_with_a_live_primary_completes_despite_killed_nodes_i9_i11_i12() {
     let tries: [Try; 3] = [
         (120, &[4], 300, &[5]),
         (180, &[1, 2], 300, &[6]),
@@ -179,8 +180,8 @@ fn a_promotion_that_reads_a_living_primary_comes_to_its_end_whoever_is_killed_i9
     promoted_and_back(Primary::Alive, tries);
 }
 
-/// How many milliseconds after its second signature who is killed in a promotion, and in the return
-/// that follows.
+/// The delay in ms after the second approval and the nodes to kill: first for the promotion, then
+/// for the reinstatement.
 type Try = (u64, &'static [u64], u64, &'static [u64]);
 
 fn promoted_and_back(primary: Primary, tries: [Try; 3]) {

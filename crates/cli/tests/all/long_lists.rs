@@ -1,4 +1,4 @@
-//! Long lists: their memory does not grow with their length, and a failure prints no rows.
+//! Checks that long listings use constant memory, and print no rows if they fail.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, TIDEMARK, repository};
 const ACCOUNTS: usize = 20_000;
 /// The accounts of the participant `C0`: enough to fill a pipe and every fixed buffer.
 const FEW: usize = 4_000;
-/// Above the noise of the allocator, and far below the size of the other accounts as JSON values.
+/// Larger than allocator noise, but far smaller than the other accounts as JSON values.
 const GROWTH_KIB_MAX: u64 = 12 * 1024;
 
 fn populated() -> Cluster {
@@ -81,7 +81,7 @@ fn account_lists_need_constant_memory_and_print_nothing_if_they_fail() {
         assert!(all.0 < few.0 + GROWTH_KIB_MAX, "{command}");
     }
 
-    // CSV has no closing bracket, so any rows would look like the whole list.
+    // A failed CSV listing must print nothing, because partial CSV looks complete.
     let mut child = spawn(&cluster, "account list --output csv --timeout 2s");
     let (mut stderr, mut line) = (BufReader::new(child.stderr.take().unwrap()), String::new());
     stderr.read_line(&mut line).unwrap();

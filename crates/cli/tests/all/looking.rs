@@ -1,5 +1,4 @@
-//! Looking at a cluster of six processes: `status --watch`, which goes on when nodes go, and
-//! `doctor`, which finds what is wrong before the night does.
+//! Tests `status --watch` and `doctor` on six processes, while nodes fail.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -7,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use crate::cluster::{ALL, Cluster, SECONDARY, TIDEMARK, said, tidemark, until};
 use crate::exit::{LOSS, PRE_CHECK};
 
-/// A watch that runs until it is interrupted. It ends with the test.
+/// A running `status --watch` process. It is killed on drop.
 struct Watch {
     child: Child,
     lines: std::io::Lines<BufReader<std::process::ChildStdout>>,
@@ -27,7 +26,7 @@ impl Watch {
         Self { child, lines }
     }
 
-    /// Reads on to a line that says so.
+    /// Reads until a line contains `what`, and returns that line.
     fn until(&mut self, what: &str) -> String {
         let mut found = self.lines.by_ref().map_while(Result::ok);
         let line = found.find(|line| line.contains(what));
@@ -49,7 +48,7 @@ impl Drop for Watch {
     }
 }
 
-/// The check of this name that is not well, as the doctor tells it.
+/// Returns `doctor`'s finding for the named check, or `None` if the check passed.
 fn found(told: &serde_json::Value, name: &str) -> Option<String> {
     let checks = told["checks"].as_array().unwrap();
     let mut wrong = checks.iter().filter(|check| check["verdict"] != "OK");
@@ -69,15 +68,15 @@ fn doctor(cluster: &Cluster, more: &[&str]) -> (i32, serde_json::Value) {
 }
 
 #[test]
-fn a_watch_goes_on_when_nodes_go_and_the_doctor_says_what_is_wrong() {
+fn status_watch_survives_node_failures_and_doctor_reports_them() {
     let mut cluster = Cluster::start();
 
-    // A cluster that has just begun may have a moment without protection.
+    // A new cluster may be degraded for a moment.
     until("it begins well", || {
         let well = |node: &u64| said(&cluster.status(*node, &[])).1.starts_with("OK");
         ALL.iter().all(well)
     });
-    // One block an interval, the verdict first.
+    // The watch prints one block per interval, with the verdict first.
     let output = cluster.status(1, &["--watch", "--interval", "50ms", "--count", "2"]);
     let (code, told) = said(&output);
     assert_eq!(code, 0, "{told}");
@@ -101,7 +100,7 @@ fn a_watch_goes_on_when_nodes_go_and_the_doctor_says_what_is_wrong() {
     }
     assert_eq!(lines.lines().count(), 3);
 
-    // Nodes tell each other every second what they were shown.
+    // Every second, nodes exchange the client certificates that were presented to them.
     until("nodes tell of an operator's certificate", || {
         let told = doctor(&cluster, &[]).1;
         let checks = told["checks"].as_array().unwrap();
@@ -110,7 +109,7 @@ fn a_watch_goes_on_when_nodes_go_and_the_doctor_says_what_is_wrong() {
             .any(|check| check["check"] == "certificates shown")
     });
     let (code, told) = doctor(&cluster, &[]);
-    // What is left is not of the cluster but of this machine.
+    // Only the checks that depend on the test machine may fail.
     let of_machine = ["disks", "clocks"];
     let checks = told["checks"].as_array().unwrap();
     for check in checks.iter().filter(|check| check["verdict"] != "OK") {
@@ -151,7 +150,7 @@ fn a_watch_goes_on_when_nodes_go_and_the_doctor_says_what_is_wrong() {
 
     let mut watch = Watch::start(&cluster);
     watch.until("OK  ");
-    // The watch asks the first node that answers.
+    // The watch polls the first reachable node.
     cluster.kill(&[1]);
     watch.until("at node 2");
     cluster.kill(&SECONDARY);

@@ -1,5 +1,5 @@
-//! What dies with a primary that is lost at once, by how answers wait for the secondary (replication.md,
-//! "Protection"; I11).
+//! Measures the data lost when the primary fails suddenly, in each replication mode
+//! (replication.md, "Protection"; I11).
 
 #![allow(clippy::print_stdout, reason = "it says what it measured")]
 
@@ -15,13 +15,13 @@ use crate::killed::{Primary, promote};
 use crate::outside::Outside;
 use crate::protection::is_protected_by;
 
-/// Each enters one firm after another.
+/// One id prefix per client. Each client creates participants in a loop.
 const CLIENTS: std::ops::RangeInclusive<char> = 'A'..='H';
-/// How many firms are entered before the primary dies.
+/// The number of participants created before the primary is killed.
 const BEFORE: usize = 120;
 
-/// All processes of the primary are killed while clients enter firms, and the other centre is
-/// promoted: what clients were answered until then, and when it was.
+/// Kills the whole primary while clients create participants, then promotes west. Returns the
+/// clients' responses and the time of the kill.
 fn primary_dies(cluster: &mut Cluster, outside: &Outside) -> (Record, Instant) {
     let clients = outside.runtime.block_on(async {
         let mut clients = Recorder::start(&outside.cluster).await;
@@ -44,7 +44,7 @@ fn primary_dies(cluster: &mut Cluster, outside: &Outside) -> (Record, Instant) {
 }
 
 #[test]
-fn what_was_protected_survives_a_primary_that_dies_at_once_i11() {
+fn protected_writes_survive_sudden_loss_of_the_primary_i11() {
     for mode in ["async", "sync", "strict"] {
         let mut cluster = Cluster::start();
         let outside = Outside::of(&cluster);

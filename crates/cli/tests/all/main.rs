@@ -1,4 +1,4 @@
-//! The built program: one binary, a module a topic.
+//! Integration tests of the `tidemark` binary. They form one test binary, with a module per topic.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

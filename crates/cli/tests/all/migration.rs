@@ -1,4 +1,5 @@
-//! `method`, `participant enrol`, `account readiness` and `revocation` as operators type them.
+//! Tests the commands for the 2FA migration: `method`, `participant enrol`, `account readiness` and
+//! `revocation`.
 
 use crate::cluster::Cluster;
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED, USAGE};
@@ -12,7 +13,7 @@ fn the_migration_is_driven_from_the_command_line_r1_r6_r8_s36() {
     let cluster = Cluster::start();
     cluster.import();
 
-    // Who is ready, for people, for scripts and for a spreadsheet (R8).
+    // The readiness report, as a table and as CSV (R8).
     cluster.expect(&["account", "readiness"], 0, &["NOT INITIATED"]);
     let csv = ["--output", "csv", "account", "readiness"];
     let csv = cluster.expect(&csv, 0, &["PARTICIPANT,ACCOUNTS,NO E-MAIL"]);
@@ -25,7 +26,7 @@ fn the_migration_is_driven_from_the_command_line_r1_r6_r8_s36() {
     let none = ["--output", "csv", "method", "show"];
     cluster.expect(&none, USAGE, &["no CSV"]);
 
-    // Reminders by mail: whom it would be, then once a day.
+    // A dry run lists who would get a reminder mail. Each person gets at most one a day.
     let remind = ["account", "remind"];
     let dry = [&remind[..], &["--dry-run"]].concat();
     let yip = "participants/C00002/users/C00002U2";
@@ -46,7 +47,7 @@ fn the_migration_is_driven_from_the_command_line_r1_r6_r8_s36() {
     cluster.expect(&of("C00002"), 0, &["0 reminded"]);
     cluster.expect(&dry, 0, &["6 would be reminded"]);
 
-    // Two operators say the same (R1, S34).
+    // Go-live needs two operators to run the same command (R1, S34).
     cluster.expect(&["method", "show"], 0, &["not planned"]);
     let schedule = [
         "method",
@@ -99,7 +100,7 @@ fn the_migration_is_driven_from_the_command_line_r1_r6_r8_s36() {
     cluster.expect(&["revocation", "show"], 0, &["no revocation list"]);
     let read = |name: &str| std::fs::read_to_string(cluster.path(name)).unwrap();
     let authority = Authority::load(&read("ca/card.pem"), &read("ca/card.key")).unwrap();
-    // Saturday, 17:00 in Hong Kong, and a day later.
+    // Valid from Saturday 17:00 in Hong Kong, for one day.
     let day = Validity {
         not_before: UnixMs(1_686_387_600_000),
         not_after: UnixMs(1_686_474_000_000),

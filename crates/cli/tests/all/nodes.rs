@@ -1,5 +1,5 @@
-//! Nodes are replaced, added and removed in either centre while clients call, each by two operators
-//! (S34; docs/runbooks/nodes.md). What the clients were answered is judged (I11, I12).
+//! Replaces, adds and removes nodes in both centres under client load, with two approvals each
+//! (S34; docs/runbooks/nodes.md). Then checks the clients' responses against I11 and I12.
 
 use tests::cast::LAU;
 use tests::cluster::{EAST, WEST};
@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, free_ports, said, tidemark, until, until_said};
 use crate::exit::{LOSS, PRE_CHECK, USAGE};
 use crate::outside::Outside;
 
-/// Both operators say it, as soon as it can be done.
+/// Waits until a dry run of the command passes, then runs it as both operators.
 fn agreed(cluster: &Cluster, act: &[&str]) {
     let act = [act, &["--reason", "a drill"]].concat();
     until_said("it can be done", || {
@@ -18,13 +18,13 @@ fn agreed(cluster: &Cluster, act: &[&str]) {
     });
     for (who, word) in [("alice", "1 of 2"), ("bob", "done, 2 of 2")] {
         let (code, told) = cluster.operator(&[&act[..], &["--as", who]].concat());
-        // While the other centre does not keep pace it is done, and not protected.
+        // While the secondary lags, the command succeeds with the exit code `LOSS`.
         let is_done = [0, LOSS].contains(&code) && told.contains(word);
         assert!(is_done, "{act:?}\n{told}");
     }
 }
 
-/// Returns once so many of the centre's nodes are there, and the secondary is relied on.
+/// Waits until the centre's node count is `nodes` (such as "3/3") and replication is not degraded.
 fn has(cluster: &Cluster, centre: &str, nodes: &str) {
     until_said("the centre has its nodes", || {
         let (_, told) = cluster.operator(&["status", "--timeout", "2s"]);
@@ -35,7 +35,7 @@ fn has(cluster: &Cluster, centre: &str, nodes: &str) {
     });
 }
 
-/// A machine is lost with its disk, and another one takes its place.
+/// Kills a node, deletes its data, and replaces it.
 fn replaced(cluster: &mut Cluster, node: u64) {
     cluster.kill(&[node]);
     std::fs::remove_dir_all(cluster.path(&format!("nodes/{node}/data"))).unwrap();
@@ -44,7 +44,7 @@ fn replaced(cluster: &mut Cluster, node: u64) {
     cluster.spawn(&[node]);
 }
 
-/// Makes the folder of a node on a new machine, where the cluster was founded.
+/// Runs `node prepare` in the cluster's folder, to create the files for a new node.
 fn prepared(cluster: &Cluster, node: &str, centre: &str, port: u32) -> (i32, String) {
     let (dir, port) = (cluster.path(""), port.to_string());
     let dir = dir.to_str().unwrap();
@@ -54,7 +54,7 @@ fn prepared(cluster: &Cluster, node: &str, centre: &str, port: u32) -> (i32, Str
     said(&tidemark(&prepare))
 }
 
-/// A new machine comes. It waits to be registered, and says so.
+/// Prepares and starts a new node, checks that it waits for registration, and adds it.
 fn added(cluster: &mut Cluster, node: u64, centre: &str) {
     let (name, port) = (node.to_string(), free_ports());
     let (code, told) = prepared(cluster, &name, centre, port);
@@ -68,7 +68,7 @@ fn added(cluster: &mut Cluster, node: u64, centre: &str) {
     agreed(cluster, &[&add[..], &["--address", &address]].concat());
 }
 
-/// What an operator may get wrong, once node 7 has come and node 6 has gone.
+/// Checks that mistaken commands are rejected. Node 7 must have been added and node 6 removed.
 fn slips_change_nothing(cluster: &Cluster) {
     for (node, code, word) in [
         ("1000", USAGE, "from 1 to 999"),
@@ -87,7 +87,7 @@ fn slips_change_nothing(cluster: &Cluster) {
 }
 
 #[test]
-fn nodes_of_either_centre_are_replaced_added_and_removed_while_people_log_in_s34_i11_i12() {
+fn nodes_are_replaced_added_and_removed_while_people_log_in_s34_i11_i12() {
     let mut cluster = Cluster::start();
     let outside = Outside::of(&cluster);
     has(&cluster, WEST, "3/3");
@@ -105,7 +105,7 @@ fn nodes_of_either_centre_are_replaced_added_and_removed_while_people_log_in_s34
     }
     slips_change_nothing(&cluster);
 
-    // The last of the first ones could go, so that the two that came vote; and they go on alone.
+    // A dry run of replacing node 1 passes once the two new nodes vote. They then serve without it.
     let last = ["node", "replace", "1", "--confirm", "1", "--dry-run"];
     let last = [&last[..], &["--reason", "a drill"]].concat();
     until("they vote", || cluster.operator(&last).0 == 0);

@@ -1,5 +1,5 @@
-//! Clients of the processes: people and operators who call them from this one through the gRPC API,
-//! and whether what they were answered is kept.
+//! gRPC clients that run in the test process and call the node processes, and a check that their
+//! acknowledged writes are kept.
 
 use tests::Recorder;
 use tests::cast::{CHAN, Person};
@@ -8,14 +8,14 @@ use tests::record::{Answer, Record};
 
 use crate::cluster::Cluster;
 
-/// Who calls the processes from this one.
+/// The gRPC clients of a multi-process cluster, with their runtime.
 pub(crate) struct Outside {
     pub(crate) runtime: tokio::runtime::Runtime,
     pub(crate) cluster: tests::Cluster,
 }
 
 impl Outside {
-    /// Everybody has an account, and the first session is open.
+    /// Connects to the cluster, imports the accounts, and sets the clock to the first session.
     pub(crate) fn of(cluster: &Cluster) -> Self {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let folder = cluster.path("");
@@ -27,7 +27,7 @@ impl Outside {
         Self { runtime, cluster }
     }
 
-    /// Clients who know all nodes go to work; one of them changes this person's password.
+    /// Starts background clients that use all nodes. One keeps changing the password of `changes`.
     pub(crate) fn clients(&self, changes: &'static Person) -> Recorder {
         self.runtime.block_on(async {
             let doors = [EAST, WEST].map(|centre| self.cluster.front_at(centre));
@@ -42,15 +42,15 @@ impl Outside {
         })
     }
 
-    /// Returns once people log in at this centre.
+    /// Waits until logins succeed at this centre.
     pub(crate) fn are_served(&self, clients: &Recorder, centre: &str) {
         let there = |one: &Answer| one.is_login() && one.is_of(centre);
         let what = format!("people log in at {centre}");
         self.runtime.block_on(clients.acknowledged(&what, 3, there));
     }
 
-    /// This centre has every firm that these answers say was entered, and people log in there with
-    /// the last password that they say was set (I11).
+    /// Asserts that this centre kept the acknowledged writes selected by `which`: the participants
+    /// exist, and the latest passwords work (I11).
     pub(crate) fn has_kept(&self, centre: &str, record: &Record, which: impl Fn(&Answer) -> bool) {
         self.runtime.block_on(async {
             let doors = self.cluster.operators_at(centre);

@@ -1,5 +1,5 @@
-//! A participant as a whole, with the built binary against six processes: suspended by one
-//! operator, resumed and deleted by two.
+//! Tests the `participant` commands on six processes. Suspending takes one operator; resuming or
+//! deleting takes two.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use crate::exit::{ALREADY, MISMATCH, PRE_CHECK, REFUSED, USAGE};
 
 const FIRM: &str = "C00001";
 
-/// Rows of a deleted participant, and of its people, are refused before anybody approves them.
+/// Checks that an import's dry run rejects a deleted participant, and accounts that belong to it.
 fn a_dry_run_finds_what_an_import_would(cluster: &Cluster) {
     let file = |name: &str, text: &str| {
         let path = cluster.path(name);
@@ -39,7 +39,7 @@ fn a_participant_is_suspended_by_one_operator_and_resumed_or_deleted_by_two_s34(
     let show = ["participant", "show", FIRM];
     cluster.expect(&show, 0, &["participants/C00001", "active"]);
 
-    // Access is taken away at once, for a reason.
+    // Suspension needs a reason, and takes effect immediately.
     cluster.expect(&["participant", "suspend", FIRM], USAGE, &["--reason"]);
     let suspend = ["participant", "suspend", FIRM, "--reason", "did not pay"];
     let with = |act: &[&'static str], more: &[&'static str]| [act, more].concat();
@@ -59,7 +59,7 @@ fn a_participant_is_suspended_by_one_operator_and_resumed_or_deleted_by_two_s34(
     let told = cluster.expect(&of_state, 0, &[FIRM]);
     assert!(!told.contains("active"), "{told}");
 
-    // It is given back by two, each with a signed approval of the participant as it was shown.
+    // Resuming needs two signed approvals of the participant's displayed state.
     let resume = ["participant", "resume", FIRM, "--reason", "has paid"];
     let dry = with(&resume, &["--dry-run"]);
     cluster.expect(&dry, 0, &["participant.resume", "nothing was changed"]);
@@ -71,7 +71,7 @@ fn a_participant_is_suspended_by_one_operator_and_resumed_or_deleted_by_two_s34(
     cluster.expect(&show, 0, &["active"]);
     cluster.expect(&resume, ALREADY, &[]);
 
-    // What cannot be taken back is confirmed.
+    // Deletion is irreversible, so it needs `--confirm`.
     let delete = ["participant", "delete", FIRM, "--reason", "has left"];
     cluster.expect(&delete, USAGE, &["--confirm C00001"]);
     let dry = with(&delete, &["--dry-run"]);
@@ -88,7 +88,7 @@ fn a_participant_is_suspended_by_one_operator_and_resumed_or_deleted_by_two_s34(
     cluster.expect(&again, REFUSED, &["never used again"]);
     a_dry_run_finds_what_an_import_would(&cluster);
 
-    // Who approved it is found in the exported trail, away from the cluster.
+    // The approvals can be verified offline in the exported audit trail.
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("main.audit");
     let file = path.to_str().unwrap();

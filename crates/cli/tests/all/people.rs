@@ -1,5 +1,5 @@
-//! What operators do to accounts, requests, participants and the policy, and how the audit is read
-//! and checked, with the built binary against six processes.
+//! Tests the operators' commands for accounts, change requests, participants, the policy and the
+//! audit trail, on six processes.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, repository, said, tidemark};
 use crate::desk::verifier;
 use crate::exit::{ALREADY, MISMATCH, PRE_CHECK, REFUSED, USAGE};
 
-/// The name of the request that a command printed.
+/// Extracts the change request's name from a command's output.
 fn requested(told: &str) -> &str {
     let name = told
         .lines()
@@ -18,7 +18,7 @@ fn requested(told: &str) -> &str {
 const DA: &str = "C00001A1";
 
 #[test]
-fn operators_look_after_administrators_two_by_two_s34() {
+fn operators_manage_administrators_with_maker_and_checker_s34() {
     let cluster = Cluster::start();
     cluster.import();
     let show = ["account", "show", DA];
@@ -31,7 +31,7 @@ fn operators_look_after_administrators_two_by_two_s34() {
     assert!(!told.contains("/users/"), "{told}");
     cluster.expect(&["account", "show", "NOBODY"], PRE_CHECK, &["account list"]);
 
-    // Access is taken away at once, by one person.
+    // Suspension takes one operator, and is immediate.
     let suspend = ["account", "suspend", DA, "--reason", "has left"];
     cluster.expect(
         &["account", "suspend", DA, "--dry-run"],
@@ -43,7 +43,7 @@ fn operators_look_after_administrators_two_by_two_s34() {
     cluster.expect(&suspend, ALREADY, &[]);
     cluster.expect(&[&suspend[..], &["--ok-if-done"]].concat(), 0, &[]);
 
-    // It is given back by two.
+    // Resuming takes two operators.
     cluster.expect(&["account", "resume", DA], USAGE, &["--reason"]);
     let resume = ["account", "resume", DA, "--reason", "is back"];
     let dry = [&resume[..], &["--dry-run"]].concat();
@@ -62,7 +62,7 @@ fn operators_look_after_administrators_two_by_two_s34() {
         REFUSED,
         &["MAKER_IS_CHECKER"],
     );
-    // Nobody's signature leaves in a dry run, and a dry run is refused as the act would be.
+    // A dry run sends no signature, and is rejected for the same reasons as the real command.
     let own = ["request", "approve", name, "--dry-run"];
     cluster.expect(&own, REFUSED, &["MAKER_IS_CHECKER"]);
     let approve = ["request", "approve", name, "--as", "bob"];
@@ -76,7 +76,7 @@ fn operators_look_after_administrators_two_by_two_s34() {
     cluster.expect(&["request", "withdraw", name], REFUSED, &[]);
     cluster.expect(&["request", "show", name], 0, &["approved"]);
 
-    // What cannot be taken back is confirmed.
+    // Deletion is irreversible, so it needs `--confirm`.
     let delete = ["account", "delete", DA, "--reason", "gone"];
     cluster.expect(&delete, USAGE, &["--confirm C00001A1"]);
     let told = cluster.expect(&[&delete[..], &["--confirm", DA]].concat(), 0, &[]);
@@ -97,7 +97,7 @@ fn operators_look_after_administrators_two_by_two_s34() {
     );
     cluster.expect(&show, 0, &["Cheung Siu Ming", "active"]);
 
-    // The checker sees whether what is replaced may be in other hands.
+    // The checker sees whether the old address may be compromised.
     let email = ["account", "set-email", DA, "x@harbour.example"];
     let email = [&email[..], &["--reason", "moved"]].concat();
     let lost = [&email[..], &["--lost"]].concat();
@@ -108,7 +108,7 @@ fn operators_look_after_administrators_two_by_two_s34() {
         cluster.expect(&["request", "withdraw", name], 0, &[]);
     }
 
-    // A new one, made and approved.
+    // Create and approve a new administrator.
     let new = "participants/C00001/delegatedAdmins/C00001A9";
     let create = [
         "account",
@@ -124,11 +124,11 @@ fn operators_look_after_administrators_two_by_two_s34() {
     let told = cluster.expect(&create, 0, &[]);
     let name = requested(&told).to_owned();
     cluster.expect(&["account", "show", new], PRE_CHECK, &[]);
-    // The checker sees where codes will go before anything is signed.
+    // Before signing, the checker sees the address that will receive codes.
     let approve = ["request", "approve", &name, "--as", "bob"];
     cluster.expect(&approve, 0, &["create, new@harbour.example, no card: New"]);
     cluster.expect(&["account", "show", "C00001A9"], 0, &["e-mail registered"]);
-    // Users are their own administrators' business.
+    // Operators cannot change a user's address: the participant's administrators manage users.
     let user = [
         "account",
         "set-email",
@@ -141,7 +141,7 @@ fn operators_look_after_administrators_two_by_two_s34() {
 }
 
 #[test]
-fn a_checker_sees_all_that_a_new_account_begins_with_and_nothing_that_forges_it_s34() {
+fn checker_sees_all_new_account_fields_and_control_characters_are_rejected_s34() {
     let cluster = Cluster::start();
     cluster.import();
     let file = cluster.path("card.phc");
@@ -180,7 +180,7 @@ fn a_checker_sees_all_that_a_new_account_begins_with_and_nothing_that_forges_it_
     });
     assert_eq!(shown["values"], values, "{shown}");
 
-    // Nobody's words move the cursor of who is about to sign, or turn the row around.
+    // Reject control and bidirectional characters, which could forge the checker's display.
     for forged in [
         "New\u{1b}[1A",
         "New\nresume",
@@ -209,7 +209,7 @@ fn a_checker_sees_all_that_a_new_account_begins_with_and_nothing_that_forges_it_
 }
 
 #[test]
-fn participants_policy_keys_and_completions_are_at_hand() {
+fn participant_policy_key_and_completions_commands_work() {
     let cluster = Cluster::start();
     cluster.import();
     cluster.expect(
@@ -253,7 +253,7 @@ fn participants_policy_keys_and_completions_are_at_hand() {
     let second = [&set[..], &["--as", "bob"]].concat();
     cluster.expect(&second, 0, &["policy.set"]);
     cluster.expect(&["policy", "show"], 0, &["token_idle_ms = 600000"]);
-    // Whom people ask, in both languages (R11, R12).
+    // The support contact, in both languages (R11, R12).
     let settings = policy
         .lines()
         .map(|line| match line.split_once(" = ") {
@@ -302,7 +302,7 @@ fn participants_policy_keys_and_completions_are_at_hand() {
 }
 
 #[test]
-fn an_exported_trail_is_checked_away_from_the_cluster_by_the_public_key_alone() {
+fn exported_audit_trail_verifies_offline_with_only_the_public_key() {
     let cluster = Cluster::start();
     cluster.import();
     cluster.expect(&["account", "suspend", DA, "--reason", "has left"], 0, &[]);
@@ -348,7 +348,7 @@ fn an_exported_trail_is_checked_away_from_the_cluster_by_the_public_key_alone() 
         assert_eq!(verify(&public).0, MISMATCH, "cut to {length}");
     }
 
-    // Lists, watches, and who read.
+    // Check `audit list`, `audit watch` and the read log.
     let list = [
         "audit",
         "list",

@@ -1,5 +1,5 @@
-//! Each proof of a drill fails when the fault that it exists to catch is planted in the nodes.
-//! The drills here are selections of the annex's steps.
+//! Checks that each drill proof fails when the fault that it should detect is injected. The drills
+//! here use selected steps of the annex.
 
 use tidemark::drill::Report;
 use tidemark::drill::report::Verdict;
@@ -52,7 +52,7 @@ const SHORT_DRILL: &[&[&str]] = &[
     FINAL_PROOFS,
 ];
 
-/// Plays the annex's steps with these titles, in this order.
+/// Runs the annex's steps with these titles, in this order.
 async fn play_steps(titles: &[&[&str]]) -> Report {
     let annex = annex();
     let head = annex.split("[[part]]").next().unwrap();
@@ -79,7 +79,7 @@ fn failures(report: &Report) -> String {
     lines.join("\n")
 }
 
-/// Asserts that exactly these proofs failed, and that a failed step's message has this text.
+/// Asserts that exactly these proofs failed, and that a failed step reports `message`.
 fn assert_failed(report: &Report, proofs: &[&str], message: &str) {
     let all = report.proofs.iter();
     let failed = all.filter(|proof| proof.result == Verdict::Fail);
@@ -100,7 +100,7 @@ async fn the_short_drill_passes_all_nine_proofs_without_a_fault() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn i6_fails_if_age_could_explain_the_refusals() {
+async fn i6_fails_if_expiry_could_explain_the_token_rejections() {
     let report = play_steps(&[
         FIRST_LOGIN,
         UP_TO_BOUNDARY,

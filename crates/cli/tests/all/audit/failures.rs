@@ -1,4 +1,4 @@
-//! `audit export` and `audit verify` when a node cannot give its trail.
+//! Tests `audit export` and `audit verify` when a node cannot provide its trail.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::exit::PRE_CHECK;
 
 #[test]
-fn a_failed_export_keeps_the_earlier_file_and_verify_gets_past_a_dead_node() {
+fn failed_export_keeps_the_old_file_and_verify_continues_past_a_dead_node() {
     let mut cluster = Cluster::start();
     let path = cluster.path("main.audit");
     let export = ["audit", "export", path.to_str().unwrap()];

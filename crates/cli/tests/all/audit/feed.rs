@@ -1,4 +1,4 @@
-//! `audit watch --position-file` prints every event, whatever stops meanwhile.
+//! Checks that `audit watch --position-file` misses no event when it or a node restarts.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{NODES, SESSION, at_drill_time, drill};
 use crate::cluster::{Cluster, TIDEMARK, repository, until, until_said};
 
-/// A feed that appends to `events.jsonl`. Dropping it sends SIGKILL.
+/// An `audit watch` process that appends to `events.jsonl`. Dropping it sends SIGKILL.
 struct Feed(Child);
 
 impl Feed {
@@ -60,7 +60,7 @@ fn hashes(events: &[Value]) -> BTreeSet<String> {
     hashes.collect()
 }
 
-/// Waits until the feed has printed all that `audit list` has of these lines.
+/// Waits until the feed has printed every event that `audit list` shows for these lines.
 fn catches_up(cluster: &Cluster, lines: &[&str]) {
     for line in lines {
         let list = ["audit", "list", "--line", line, "--output", "json"];
@@ -94,7 +94,7 @@ fn feed_misses_no_event_across_restarts_a_drill_and_a_lost_node() {
     catches_up(&cluster, &["main"]);
     feed.stop();
 
-    // A branch comes and goes while the feed is stopped. A clean stop repeats nothing.
+    // Run a whole drill while the feed is stopped. After a clean stop, no event is repeated.
     drill(&cluster);
     let feed = Feed::start(&cluster);
     catches_up(&cluster, &["main", SESSION]);
@@ -120,7 +120,7 @@ fn feed_misses_no_event_across_restarts_a_drill_and_a_lost_node() {
 #[test]
 fn every_event_kind_is_documented() {
     let page = fs::read_to_string(repository("docs/audit-events.md")).unwrap();
-    // serde lists the variants when it meets an unknown one.
+    // serde's error for an unknown variant lists all known variants.
     let error = serde_json::from_str::<domain::audit::Kind>("\"\"").unwrap_err();
     let error = error.to_string();
     let kinds: Vec<&str> = error.split('`').skip(3).step_by(2).collect();

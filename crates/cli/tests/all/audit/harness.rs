@@ -1,4 +1,4 @@
-//! The harness fails a test whose nodes leave an audit trail that does not verify.
+//! Checks that the harness fails any test that leaves an invalid audit trail.
 
 use consensus::storage::audit::Trail;
 use domain::AccountId;
@@ -7,7 +7,8 @@ use domain::audit::{Kind, Row};
 use super::{NODES, at_drill_time};
 use crate::cluster::Cluster;
 
-/// A stopped cluster whose second node has a well-chained record of a script that creates a user.
+/// Returns a stopped cluster with a forged record on node 2, in which a script creates a user. The
+/// hash chain is valid.
 fn with_forged_account() -> Cluster {
     let mut cluster = Cluster::start_of(&NODES, || at_drill_time("1"));
     for node in NODES {
@@ -37,6 +38,6 @@ fn a_trail_that_does_not_verify_fails_the_test() {
 }
 
 #[test]
-fn a_test_can_declare_its_damage() {
+fn test_that_declares_a_damaged_trail_passes() {
     with_forged_account().folder.expect_damaged_audit();
 }

@@ -1,4 +1,4 @@
-//! A node verifies and indexes its closed audit segments after it has started.
+//! Tests the background verification and indexing of closed audit segments after start-up.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,14 +12,15 @@ use crate::cluster::{Cluster, repository, until};
 const CAUGHT_UP: &str = "finished verifying and indexing";
 const LIST_READS: [&str; 6] = ["audit", "list", "--line", "reads", "--output", "json"];
 
-/// A single node that has run once. Every test damages one of its trails.
+/// Returns a stopped single-node cluster. Each test then damages one of its trails.
 fn stopped_node() -> Cluster {
     let timetable = repository("deploy/local/day.toml");
     let found = || Cluster::found_as(&timetable, &["--single-centre", "--nodes", "1"]);
     let mut cluster = Cluster::start_of(&[1], found);
     cluster.expect(&["participant", "create", "C00081", "A firm"], 0, &[]);
     cluster.expect(&["audit", "list"], 0, &["ParticipantSet"]);
-    // Also without older segments: the runbook waits for this line after each restart.
+    // The node must log this even without closed segments: the runbook waits for it at each
+    // restart.
     until(CAUGHT_UP, || cluster.log(1).contains(CAUGHT_UP));
     cluster.kill(&[1]);
     cluster.folder.expect_damaged_audit();
@@ -32,7 +33,8 @@ fn open_trail(cluster: &Cluster, folder: &str, name: &str) -> (Trail, PathBuf) {
     (trail, folder.join("00000000000000000000.audit"))
 }
 
-/// Fills two segments of the read log. Returns the first one, and the records of account `U1`.
+/// Fills two segments of the read log. Returns the first segment's path, and the sequence numbers
+/// of account `U1`'s records.
 fn grow_read_log(cluster: &Cluster) -> (PathBuf, Vec<u64>) {
     let (trail, oldest) = open_trail(cluster, "reads", "reads.1");
     let template = trail.rows(0..1, 1).unwrap().remove(0);
@@ -69,7 +71,7 @@ fn start_and_catch_up(cluster: &mut Cluster, meanwhile: impl Fn(&Cluster)) {
 }
 
 #[test]
-fn list_is_complete_with_a_missing_damaged_or_whole_index() {
+fn list_is_complete_with_a_missing_damaged_or_intact_index() {
     let mut cluster = stopped_node();
     let (oldest, wanted) = grow_read_log(&cluster);
     let assert_listed = |cluster: &Cluster| {
@@ -77,7 +79,8 @@ fn list_is_complete_with_a_missing_damaged_or_whole_index() {
         let listed: serde_json::Value =
             serde_json::from_str(&cluster.expect(&list, 0, &[])).unwrap();
         let events = listed["events"].as_array().unwrap().iter();
-        // Each of these lists is itself recorded as a read of the account.
+        // Keep only the generated records: each `audit list` call also records a read of the
+        // account.
         let generated =
             events.filter(|event| event["record"]["detail"].to_string().contains("xxx"));
         let found: Vec<u64> = generated
@@ -93,7 +96,7 @@ fn list_is_complete_with_a_missing_damaged_or_whole_index() {
     start_and_catch_up(&mut cluster, assert_listed);
     assert!(cluster.log(1).contains("the audit index is unusable"));
 
-    // Only a search that uses the index gets past this record of another account.
+    // Damage another account's record. Only a search that uses the index can skip it.
     flip_last_bit(&oldest);
     assert_listed(&cluster);
     let (code, text) = cluster.operator(&LIST_READS);
@@ -103,7 +106,7 @@ fn list_is_complete_with_a_missing_damaged_or_whole_index() {
 fn assert_stops_for_damage(mut cluster: Cluster, segment: &Path) {
     flip_last_bit(segment);
     let name = format!("{} is damaged", segment.file_name().unwrap().display());
-    // The first start finds it in the background, and the second before it serves.
+    // The first start detects the damage in the background; the second, before it serves.
     for _ in 0..2 {
         let before = cluster.log(1).len();
         cluster.spawn(&[1]);
@@ -125,7 +128,7 @@ fn node_stops_for_damage_in_an_old_segment_of_the_main_line() {
     let cluster = stopped_node();
     let (trail, oldest) = open_trail(&cluster, "main.e1", "main.e1");
     let (rows, head) = (trail.rows(0..u64::MAX, usize::MAX).unwrap(), trail.head());
-    // Two segments, as a node has them after it has copied the records from a peer.
+    // Split the trail into two segments, as happens when a node copies records from a peer.
     fs::remove_file(&oldest).unwrap();
     let (trail, _) = open_trail(&cluster, "main.e1", "main.e1");
     trail.skip_to(head);

@@ -1,4 +1,4 @@
-//! Certificates through the built binary: renewal, CA rotation, operators' keys and external CAs.
+//! Tests the certificate commands: renewal, CA rotation, operators' keys and external CAs.
 
 mod own_keys;
 mod renewal;
@@ -59,7 +59,7 @@ fn reload(cluster: &Cluster, node: u64) {
     });
 }
 
-/// Waits until the profile's operator finds both nodes in contact and replicating.
+/// Waits until `status` with this profile reports both nodes as reachable and replicating.
 fn wait_until_healthy(cluster: &Cluster, profile: &str) {
     for node in NODES {
         wait_for_log(cluster, node, "serving: ");
@@ -71,14 +71,14 @@ fn wait_until_healthy(cluster: &Cluster, profile: &str) {
     }
 }
 
-/// A copy of one caller's files, as on its own machine.
+/// A TLS client with its own copy of a caller's files, as if on a separate machine.
 struct Client {
     address: String,
     config: Arc<ClientConfig>,
 }
 
 impl Client {
-    /// One client for each listener of node 1, except the peers'.
+    /// Returns one client for each of node 1's front, back and operator listeners.
     fn copy_all(cluster: &Cluster) -> [Self; 3] {
         let profile = Profile::read(&cluster.path("profile.toml")).unwrap();
         let node = &profile.nodes()[0];

@@ -1,4 +1,4 @@
-//! Operators who keep their own keys, and an institution that runs its own CA.
+//! Tests operators who hold their own private keys, and an institution with its own CA.
 
 use std::fs;
 use std::path::Path;
@@ -31,7 +31,7 @@ fn copy(cluster: &Cluster, from: &str, to: &str) {
     write(cluster, to, &read(cluster.parent().join(from)));
 }
 
-/// An operator makes a request in their own folder, and hands it in.
+/// Creates a signing request in the operator's own folder, and copies it to `requests/`.
 fn request(cluster: &Cluster, id: &str, flags: &str) {
     let line = format!("certificate request operator/{id} --dir {id} {flags}");
     expect(cluster, &line, 0, "Hand in only the request");
@@ -136,14 +136,14 @@ fn doctor_warns_of_a_shared_profile_until_the_operators_have_replaced_their_keys
     assert!(!warns_of_shared_profile(&cluster, BOB));
 }
 
-/// An institution's root and issuing CA. It copies the names of each request.
+/// An institution's root CA and issuing CA. Certificates get the names from the request.
 struct InstitutionCa {
     root: CertifiedIssuer<'static, KeyPair>,
     issuing: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl InstitutionCa {
-    /// Creates it, and writes its root to `folder` for every listener.
+    /// Creates both CAs, and writes the root to `folder` as the anchor of every listener.
     fn create(cluster: &Cluster, folder: &str) -> Self {
         let params = |name: String| {
             let mut params = CertificateParams::default();

@@ -51,7 +51,7 @@ fn expiry(cluster: &Cluster, file: &str) -> UnixMs {
     certificate::not_after(&chain[0]).unwrap()
 }
 
-/// Every certificate, CA and anchor file of the folder.
+/// The contents of every certificate, CA and anchor file of the cluster.
 fn certificate_files(cluster: &Cluster) -> BTreeMap<PathBuf, String> {
     let mut names = Vec::new();
     for (ca, anchor, leaves) in CAS {
@@ -65,7 +65,7 @@ fn certificate_files(cluster: &Cluster) -> BTreeMap<PathBuf, String> {
     paths.map(|path| (path.clone(), read(path))).collect()
 }
 
-/// Reissues everything as release 0.1.0 did: all CAs and certificates end in the same second.
+/// Reissues all CAs and certificates to expire in the same second, as release 0.1.0 issued them.
 fn expire_all_at(cluster: &Cluster, not_after: UnixMs) {
     let validity = Validity {
         not_before: not_after.minus(730 * DAY_MS),
@@ -244,13 +244,13 @@ fn no_certificate_outlives_its_ca_and_a_refused_renewal_writes_nothing() {
 }
 
 #[test]
-fn rotation_leaves_the_institutions_card_anchors_alone() {
+fn ca_rotation_keeps_the_institutions_own_card_anchors() {
     let cluster = initialise();
     let issuer = read(initialise().path("ca/card.pem"));
     let [replaced, extended] = NODES.map(|n| cluster.path(&format!("nodes/{n}/anchors/cards.pem")));
     fs::write(&replaced, &issuer).unwrap();
     fs::write(&extended, read(&extended) + &issuer).unwrap();
-    // A CA without its key is replaced only if it is named.
+    // A CA whose key is missing is rotated only if `--ca` names it.
     fs::remove_file(cluster.path("ca/card.key")).unwrap();
     let (all, before) = (
         "certificate rotate-ca begin --dir cluster",

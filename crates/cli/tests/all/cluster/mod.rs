@@ -1,6 +1,6 @@
-//! Six nodes as six processes of the built binary, on loopback, each with a folder of its own;
-//! and a drill played against them by another process. Nothing here reaches into a node: what is
-//! known of it is what it says and what its files hold.
+//! Test harness that runs nodes and CLI commands as processes of the built binary, on loopback.
+//!
+//! Each node has its own folder. Tests observe a node only through its output and its files.
 
 #![allow(unreachable_pub, reason = "each test file uses a part of this")]
 
@@ -21,30 +21,30 @@ pub const TIDEMARK: &str = env!("CARGO_BIN_EXE_tidemark");
 pub const PRIMARY: [u64; 3] = [1, 2, 3];
 /// The nodes of the secondary.
 pub const SECONDARY: [u64; 3] = [4, 5, 6];
-/// All of them.
+/// All nodes.
 pub const ALL: [u64; 6] = [1, 2, 3, 4, 5, 6];
-/// How long anything may take.
+/// The timeout for any single wait.
 const DEADLINE: Duration = Duration::from_secs(60);
-/// How often a condition is looked at.
+/// The interval between polls of a condition.
 const LOOK: Duration = Duration::from_millis(5);
-/// Ports below those that systems hand out by themselves.
+/// The ports that tests may use. They are below the ephemeral range.
 const PORTS: std::ops::Range<u32> = 10_000..32_000;
-/// The ports that one cluster spans.
+/// The number of ports reserved for one cluster.
 const PORTS_EACH: u32 = 64;
 
-/// A path of the repository.
+/// Resolves a path relative to the repository root.
 pub fn repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../..")
         .join(path)
 }
 
-/// Runs the binary to its end.
+/// Runs the binary and waits for it to exit.
 pub fn tidemark(arguments: &[&str]) -> Output {
     run(Path::new(TIDEMARK), arguments)
 }
 
-/// Runs the given build of the binary to its end.
+/// Runs the given build of the binary and waits for it to exit.
 pub fn run(binary: &Path, arguments: &[&str]) -> Output {
     Command::new(binary)
         .args(arguments)
@@ -53,7 +53,7 @@ pub fn run(binary: &Path, arguments: &[&str]) -> Output {
         .expect("the binary runs")
 }
 
-/// Everything that a command said, and its exit code.
+/// Returns a command's exit code, and its stdout followed by its stderr.
 pub fn said(output: &Output) -> (i32, String) {
     let text = format!(
         "{}{}",
@@ -63,7 +63,7 @@ pub fn said(output: &Output) -> (i32, String) {
     (output.status.code().unwrap_or(-1), text)
 }
 
-/// A command with more words.
+/// Concatenates two argument lists.
 pub fn with<'a>(act: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
     [act, more].concat()
 }
@@ -73,7 +73,7 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     until_said(what, || if holds() { Ok(()) } else { Err(String::new()) });
 }
 
-/// Waits for a condition; what was said while it did not hold is shown if it never does.
+/// Waits until `holds` returns `Ok`. On timeout, panics with its last error.
 pub fn until_said(what: &str, mut holds: impl FnMut() -> Result<(), String>) {
     let deadline = Instant::now() + DEADLINE;
     while let Err(said) = holds() {
@@ -82,8 +82,8 @@ pub fn until_said(what: &str, mut holds: impl FnMut() -> Result<(), String>) {
     }
 }
 
-/// A founded cluster and the processes of it that run. They end with it, and their audit trails
-/// are then verified.
+/// An initialised cluster and its running processes. Dropping it kills the processes and verifies
+/// their audit trails.
 pub struct Cluster {
     pub folder: AuditedFolder,
     binary: PathBuf,
@@ -91,17 +91,17 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Founds a cluster on ports that nobody uses. No node runs yet.
+    /// Initialises a cluster on free ports, without starting any node.
     pub fn found() -> Self {
         Self::found_as(&repository("deploy/demo/timetable.toml"), &[])
     }
 
-    /// As `found`, with a timetable of its own and more flags.
+    /// Like `initialise`, with the given timetable and extra `init` flags.
     pub fn found_as(timetable: &Path, flags: &[&str]) -> Self {
         Self::found_with(Path::new(TIDEMARK), timetable, flags)
     }
 
-    /// As `found_as`, with another build of the binary.
+    /// Like `initialise_with`, using another build of the binary.
     pub fn found_with(binary: &Path, timetable: &Path, flags: &[&str]) -> Self {
         let cluster = Self::empty(binary);
         let dir = cluster.parent().join("cluster");
@@ -133,24 +133,24 @@ impl Cluster {
         }
     }
 
-    /// The build that nodes and commands are started from.
+    /// The binary used to start nodes and commands.
     pub fn binary(&self) -> &Path {
         &self.binary
     }
 
-    /// Starts later nodes and commands from another build. Running nodes are left alone.
+    /// Uses another binary for later nodes and commands. Running nodes are not affected.
     pub fn use_binary(&mut self, binary: &Path) {
         binary.clone_into(&mut self.binary);
     }
 
-    /// Founds a cluster and starts every node.
+    /// Initialises a cluster and starts every node.
     pub fn start() -> Self {
         Self::start_of(&ALL, Self::found)
     }
 
-    /// Founds a cluster of these nodes, and starts them.
+    /// Creates a cluster with `initialise`, and starts these nodes.
     pub fn start_of(nodes: &[u64], found: impl Fn() -> Self) -> Self {
-        // Another test may have been faster to bind a port that was free a moment ago.
+        // Retry, because another test may bind a free port first.
         for _ in 0..5 {
             let mut cluster = found();
             cluster.spawn(nodes);
@@ -161,7 +161,7 @@ impl Cluster {
         panic!("no cluster came up on any ports");
     }
 
-    /// The cluster's folder.
+    /// Resolves a path relative to the cluster's folder.
     pub fn path(&self, path: &str) -> PathBuf {
         self.folder.path().join("cluster").join(path)
     }
@@ -171,17 +171,17 @@ impl Cluster {
         self.folder.path()
     }
 
-    /// The profile, as an argument.
+    /// The path of the operator profile.
     pub fn profile(&self) -> String {
         self.path("profile.toml").to_str().unwrap().to_owned()
     }
 
-    /// Starts processes.
+    /// Starts a process for each of these nodes.
     pub fn spawn(&mut self, nodes: &[u64]) {
         self.spawn_in(nodes, &[]);
     }
 
-    /// Starts processes with variables in their environment.
+    /// Like `spawn`, with extra environment variables.
     pub fn spawn_in(&mut self, nodes: &[u64], environment: &[(&str, &Path)]) {
         for node in nodes {
             let log = File::options()
@@ -207,13 +207,13 @@ impl Cluster {
         self.path(&format!("node-{node}.log"))
     }
 
-    /// What a node's processes have said.
+    /// The node's stdout and stderr, across all its restarts.
     pub fn log(&self, node: u64) -> String {
         fs::read_to_string(self.log_path(node)).unwrap_or_default()
     }
 
-    /// Waits until every node that runs finds the cluster well. False if one has ended because
-    /// its address is taken.
+    /// Waits until `status` succeeds on every running node. Returns false if a node exited because
+    /// its address is in use.
     pub fn ready(&mut self) -> bool {
         let deadline = Instant::now() + DEADLINE;
         for node in self.running.keys().copied().collect::<Vec<_>>() {
@@ -231,7 +231,7 @@ impl Cluster {
         true
     }
 
-    /// `tidemark status` of one node.
+    /// Runs `tidemark status` against one node.
     pub fn status(&self, node: u64, more: &[&str]) -> Output {
         let (profile, node) = (self.profile(), node.to_string());
         let mut all = vec!["status", "--profile", &profile, "--node", &node];
@@ -240,7 +240,7 @@ impl Cluster {
         run(&self.binary, &all)
     }
 
-    /// Runs an operator's command.
+    /// Runs a command with the operator profile. Returns its exit code and output.
     pub fn operator(&self, arguments: &[&str]) -> (i32, String) {
         let profile = self.profile();
         let mut all = arguments.to_vec();
@@ -248,7 +248,7 @@ impl Cluster {
         said(&run(&self.binary, &all))
     }
 
-    /// Runs an operator's command that must end with this code and say each word.
+    /// Runs an operator's command, and asserts its exit code and that it prints all `words`.
     pub fn expect(&self, act: &[&str], code: i32, words: &[&str]) -> String {
         let (ended, told) = self.operator(act);
         assert_eq!(ended, code, "{act:?}\n{told}");
@@ -258,13 +258,13 @@ impl Cluster {
         told
     }
 
-    /// Both operators say it, which the second one's command carries out.
+    /// Runs a command that needs two approvals, as alice and then bob. Bob's run must print `done`.
     pub fn both(&self, act: &[&str], code: i32, done: &str) {
         self.expect(act, code, &["1 of 2"]);
         self.expect(&with(act, &["--as", "bob"]), code, &[done]);
     }
 
-    /// Returns once the first main line waits for the other centre, and not in vain.
+    /// Waits until the main line of epoch 1 replicates synchronously to the secondary.
     pub fn relies_on_the_other(&self) {
         until("the other centre is relied on", || {
             let (_, told) = self.operator(&["status"]);
@@ -272,7 +272,7 @@ impl Cluster {
         });
     }
 
-    /// Whether a node's status says that a centre is the primary and that all is well.
+    /// Whether `node` reports this primary, all six nodes reachable, and no degraded replication.
     pub fn is_well(&self, primary: &str, node: &str) -> bool {
         let (_, told) = self.operator(&["status", "--node", node, "--timeout", "2s"]);
         let rows: Vec<Vec<&str>> = told
@@ -284,7 +284,7 @@ impl Cluster {
         has(&[primary, "primary"]) && nodes.count() == 2 && !told.contains("DEGRADED")
     }
 
-    /// Imports the demonstration's accounts, as two operators.
+    /// Imports the demo accounts, with both operators' approval.
     pub fn import(&self) {
         let file = |name: &str| repository(&format!("deploy/demo/{name}"));
         let (accounts, participants) = (file("accounts.csv"), file("participants.csv"));
@@ -299,7 +299,7 @@ impl Cluster {
         self.imported(&import);
     }
 
-    /// Both operators say an import, which the second one carries out.
+    /// Runs an import command as both operators. Returns the second run's output.
     pub fn imported(&self, import: &[&str]) -> String {
         self.expect(import, 0, &["1 of 2 operators have approved"]);
         self.expect(
@@ -309,12 +309,12 @@ impl Cluster {
         )
     }
 
-    /// The process of a node that runs.
+    /// The process id of a running node.
     pub fn process(&self, node: u64) -> u32 {
         self.running.get(&node).expect("it runs").id()
     }
 
-    /// SIGKILL. Returns when the processes are gone.
+    /// Sends SIGKILL, and waits for the processes to exit.
     pub fn kill(&mut self, nodes: &[u64]) {
         let mut ended = Vec::new();
         for node in nodes {
@@ -327,7 +327,7 @@ impl Cluster {
         }
     }
 
-    /// SIGSTOP: as a machine that is lost without a word. Connections to it stand, and nothing comes.
+    /// Sends SIGSTOP to simulate a silent machine failure: connections stay open but get no data.
     pub fn goes_dark(&self, nodes: &[u64]) {
         for node in nodes {
             let process = self.process(*node).to_string();
@@ -336,7 +336,7 @@ impl Cluster {
         }
     }
 
-    /// SIGTERM. Returns when the process has ended by itself: its exit code and what it said.
+    /// Sends SIGTERM and waits for the node to exit. Returns its exit code and log.
     pub fn terminate(&mut self, node: u64) -> (i32, String) {
         let process = self.process(node).to_string();
         let sent = Command::new("kill").args(["-TERM", &process]).status();
@@ -344,13 +344,13 @@ impl Cluster {
         self.ends(node)
     }
 
-    /// SIGKILL, and a new start at once.
+    /// Sends SIGKILL, and restarts the nodes immediately.
     pub fn kill_and_start(&mut self, nodes: &[u64]) {
         self.kill(nodes);
         self.spawn(nodes);
     }
 
-    /// Waits until a node's process ends by itself: its exit code and what it said.
+    /// Waits for a node to exit. Returns its exit code and log.
     pub fn ends(&mut self, node: u64) -> (i32, String) {
         let mut code = None;
         until("the node ends by itself", || {
@@ -363,19 +363,20 @@ impl Cluster {
         (code, self.log(node))
     }
 
-    /// Starts to play the annex.
+    /// Starts the annex drill.
     pub fn annex(&self) -> Running {
         self.play(&repository("deploy/drills/annex-1.toml"))
     }
 
-    /// Starts to play a drill.
+    /// Starts a drill file.
     pub fn play(&self, drill: &Path) -> Running {
         let report = self.path("report");
         let (drill, report) = (drill.to_str().unwrap(), report.to_str().unwrap());
         self.begin(&["drill", "run", drill, "--report", report])
     }
 
-    /// Plays steps that must come to pass; the proofs of a whole drill are not in them.
+    /// Runs drill steps that must all pass. Tolerates the drill's overall failure, because these
+    /// steps alone cannot satisfy its proofs.
     pub fn carry_out(&self, steps: &[&str]) {
         let folder = tempfile::tempdir().unwrap();
         let text: String = steps
@@ -391,7 +392,7 @@ impl Cluster {
         assert!(!told.contains("ms  A step\n        "), "{told}");
     }
 
-    /// Starts an operator's command that tells as it goes.
+    /// Starts an operator's command in the background, and captures its output.
     pub fn begin(&self, arguments: &[&str]) -> Running {
         let mut command = Command::new(&self.binary);
         command.args(arguments).args(["--profile", &self.profile()]);
@@ -399,7 +400,7 @@ impl Cluster {
     }
 }
 
-/// A drill of the annex's people and files, with steps of its own.
+/// Writes a drill file with the annex's people and data files, and the given steps.
 fn drill(folder: &Path, steps: &str) -> PathBuf {
     let annex = fs::read_to_string(repository("deploy/drills/annex-1.toml")).unwrap();
     let demo = repository("deploy/demo");
@@ -423,7 +424,7 @@ impl Drop for Cluster {
     }
 }
 
-/// A command that runs: a drill that is being played, a watch.
+/// A background command, such as a drill or a watch, whose output is read line by line.
 pub struct Running {
     child: Child,
     lines: Receiver<String>,
@@ -431,7 +432,6 @@ pub struct Running {
 }
 
 impl Running {
-    /// Starts a command.
     pub fn start(mut command: Command) -> Self {
         let mut child = command
             .stdin(Stdio::null())
@@ -462,12 +462,12 @@ impl Running {
         }
     }
 
-    /// Returns when the command has told this: a step of a drill.
+    /// Waits until the command prints a line that contains `step`.
     pub fn until(&mut self, step: &str) {
         self.until_one(&[step]);
     }
 
-    /// Returns which of these the command has told first.
+    /// Waits until the command prints one of `words`, and returns that word.
     pub fn until_one<'a>(&mut self, words: &[&'a str]) -> &'a str {
         let deadline = Instant::now() + DEADLINE;
         loop {
@@ -485,13 +485,13 @@ impl Running {
         }
     }
 
-    /// Whether it has told this, without waiting for it.
+    /// Whether the command has printed `step` so far. Does not block.
     pub fn has_told(&mut self, step: &str) -> bool {
         self.seen.extend(self.lines.try_iter());
         self.seen.iter().any(|line| line.contains(step))
     }
 
-    /// Waits for the end: the exit code and all that was told.
+    /// Waits for the command to exit. Returns its exit code and all its output.
     pub fn end(mut self) -> (i32, String) {
         let deadline = Instant::now() + 2 * DEADLINE;
         loop {
@@ -516,8 +516,8 @@ impl Drop for Running {
     }
 }
 
-/// The first port of a stretch that nobody listens in. Tests that run side by side begin to look
-/// at different places.
+/// Returns the first port of a free range. The search starts at a random range, so that parallel
+/// tests rarely collide.
 pub fn free_ports() -> u32 {
     let stretches = (PORTS.end - PORTS.start) / PORTS_EACH;
     let unlike = uuid::Uuid::new_v4().as_u128();

@@ -10,7 +10,7 @@ use tidemark::profile::Profile;
 
 use super::{files_below, read};
 
-/// The folders of a cluster that hold certificates with their keys, and the authority of each.
+/// Each folder that holds certificates and keys, with the name of the CA that signs them.
 const AUTHORITIES: [(&str, &str); 4] = [
     ("nodes", "peer"),
     ("operators", "operator"),

@@ -1,5 +1,5 @@
-//! Released JSON keys, exit codes, metrics and portal routes: the steps that were recorded with a
-//! release run again, with the current binary and a new cluster.
+//! Checks released JSON keys, exit codes, metrics and portal routes. The steps recorded with each
+//! release run again with the current binary on a new cluster.
 
 use std::path::Path;
 

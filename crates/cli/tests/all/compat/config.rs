@@ -10,7 +10,7 @@ use std::path::Path;
 use super::assert_all_exist;
 use crate::cluster::{run, said, with};
 
-/// Each kind of file, and a command that parses the file named next.
+/// Each kind of config file, with the command that parses it. The file's path is appended.
 const KINDS: [(&str, &[&str]); 5] = [
     ("node", &["serve", "--config"]),
     ("profile", &["status", "--profile"]),
@@ -24,7 +24,7 @@ fn released_config_keys_are_still_known() {
     assert_all_exist("config-keys.txt", |entry| {
         let (kind, path) = entry.split_once(' ').unwrap();
         let key = path.rsplit('.').next().unwrap();
-        // An unknown key gets the same error as any other unknown key of its length.
+        // The key is known if its error differs from the error for an unknown key of equal length.
         let unknown = "z".repeat(key.len());
         let sibling = format!("{}{unknown}", path.strip_suffix(key).unwrap());
         let error = |path| parse_error(kind, &document(path)).replace(key, &unknown);

@@ -69,7 +69,7 @@ impl People {
         lines
     }
 
-    /// Carries out a directive.
+    /// Runs a directive.
     pub(super) fn act(&mut self, words: &[&str], folder: &Path, variables: &mut Variables) {
         let cluster = folder.join("cluster");
         let clients = match words {

@@ -29,7 +29,7 @@ impl PortalVisit {
         }
     }
 
-    /// Carries out a directive.
+    /// Runs a directive.
     pub(super) fn act(
         &mut self,
         words: &[&str],

@@ -55,7 +55,8 @@ fn record_release() {
     fs::remove_dir_all(folder.join("cluster")).unwrap();
     record(&mut history, "files.txt");
     record(&mut history, "restore.txt");
-    // Only the current code can run these: they need a clock that resumes.
+    // Copy these without running them: they need a resumable clock, which only the current code
+    // has.
     for name in ["reopen.txt", "recover.txt"] {
         fs::copy(scenarios.join(name), out.join(name)).unwrap();
     }
@@ -81,7 +82,7 @@ fn record_killed(binary: &Path, scenarios: &Path, out: &Path) {
     killed.run(&scenarios.join("without-journal.txt"));
 }
 
-/// Call it once the nodes have stopped.
+/// Writes the manifest. The nodes must have stopped.
 fn write_manifest(runner: &mut Runner, path: &Path) {
     let manifest = Manifest {
         stopped_at: WallClock.now(),

@@ -16,10 +16,10 @@ use super::stored::LineDigests;
 use super::{copy_files, files_below, read};
 use crate::cluster::{Cluster, free_ports, said};
 
-/// How long a step marked `~` is repeated.
+/// The time limit for retrying a step marked `~`.
 const RETRY_DEADLINE: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// Most runs of a `@repeat-until-snapshot` command.
+/// The maximum number of runs of a `@repeat-until-snapshot` command.
 const FILL_ROUNDS_MAX: usize = 200;
 
 /// A cluster folder, its processes and clients, and the variables that steps have set.
@@ -64,7 +64,7 @@ impl Runner {
                     Ok(facts) => break facts,
                     Err(failure) => failures.insert(failure),
                 };
-                // A repeat may fail only because an earlier attempt took effect: show them all.
+                // Show all failures: a retry may fail only because an earlier attempt took effect.
                 assert!(
                     step.line.starts_with('~') && began.elapsed() < RETRY_DEADLINE,
                     "{}: `{}`:\n{}",
@@ -74,7 +74,7 @@ impl Runner {
                 );
                 std::thread::sleep(RETRY_PAUSE);
             };
-            // Shown if the test fails: a panic in a client belongs to the step after the last one.
+            // Shown on failure. If a client panics, the failing step follows the last one printed.
             eprintln!("{:>6} ms  {}", began.elapsed().as_millis(), step.line);
         }
         scenario

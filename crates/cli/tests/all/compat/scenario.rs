@@ -1,4 +1,4 @@
-//! The scenario file format: one step a line, each followed by its recorded facts, indented.
+//! The scenario file format: one step per line, followed by its recorded facts, indented.
 
 use std::fmt;
 use std::path::Path;
@@ -49,7 +49,7 @@ impl fmt::Display for Scenario {
 }
 
 impl Step {
-    /// The words of the line; double quotes keep spaces. A comment has none.
+    /// Splits the line into words; double quotes keep spaces. A comment has no words.
     pub(super) fn words(&self) -> Vec<&str> {
         let mut words = Vec::new();
         if !self.line.starts_with('#') {

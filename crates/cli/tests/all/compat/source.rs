@@ -8,7 +8,7 @@ use std::path::Path;
 use super::{assert_all_exist, file_name, files_below, read};
 use crate::cluster::repository;
 
-/// Where the reasons of refusals, the names of switchover checks and calendar findings are defined.
+/// The folders that define error reasons, switchover check names and calendar findings.
 const REASON_SOURCES: [&str; 2] = ["crates/server/src", "crates/domain/src/schedule/calendar"];
 /// Files that mention reasons without returning them: tests, and the table of translations.
 const IGNORED_FILES: [&str; 2] = ["tests.rs", "words.rs"];

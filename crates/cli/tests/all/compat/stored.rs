@@ -21,10 +21,11 @@ use crate::cluster::{TIDEMARK, free_ports};
 /// The nodes of the recorded cluster: one in each centre.
 pub(super) const NODES: [u64; 2] = [1, 2];
 
-/// `manifest.json` and `killed.json`: what the release reported just before its nodes stopped.
+/// The state that a release reported just before its nodes stopped (`manifest.json`,
+/// `killed.json`).
 #[derive(Serialize, Deserialize)]
 pub(super) struct Manifest {
-    /// The machine's time when the nodes had stopped.
+    /// The wall-clock time at which the nodes had stopped.
     pub(super) stopped_at: UnixMs,
     /// The scenario's variables: first port, authenticator seeds, last token, audit key.
     pub(super) variables: BTreeMap<String, String>,
@@ -46,7 +47,7 @@ fn released_data_folders_replay_to_the_same_digests_and_serve_logins() {
     for release in releases() {
         let (mut runner, manifest) = unpack(&release, "cluster");
         let nodes = reopen(&runner, &manifest);
-        // The fixture covers what it is meant to cover.
+        // Check that the fixture covers a promotion, a snapshot, a purged log and a branch.
         for node in nodes.values() {
             let main = node.lines().main();
             assert_eq!(main.reference().epoch, 2);
@@ -62,7 +63,7 @@ fn released_data_folders_replay_to_the_same_digests_and_serve_logins() {
     }
 }
 
-/// The recording proved that only the journal holds the last write: see `without-journal.txt`.
+/// In this fixture, only the journal holds the last write (proved by `without-journal.txt`).
 #[test]
 fn released_data_folders_of_killed_nodes_keep_every_acknowledged_write_i11() {
     for release in releases_with("killed.tar.xz") {
@@ -153,7 +154,7 @@ fn unpack(release: &Path, archive: &str) -> (Runner, Manifest) {
     (runner, manifest)
 }
 
-/// Rewrites the addresses in the profile and the node configs to ones that no other test uses.
+/// Rewrites the profile and the node configs with addresses that no other test uses.
 fn move_to_free_ports(cluster: &Path, recorded_base: u32) {
     const RECORDED_HOST: &str = "127.0.0.1:";
     let (host, base) = (balancer(EAST).ip(), free_ports());

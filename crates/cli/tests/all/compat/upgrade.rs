@@ -72,7 +72,7 @@ fn rolling_upgrade_from_previous_release_loses_nothing_i11() {
     );
 }
 
-/// Returns once new logins and a new password change were acknowledged.
+/// Waits until new logins and a new password change have been acknowledged.
 fn await_progress(outside: &Outside, clients: &Recorder) {
     outside.are_served(clients, EAST);
     let changed = clients.acknowledged("a password is changed", 1, Answer::is_password);
@@ -93,7 +93,7 @@ impl Operators<'_> {
         let [old, new] = self.binaries;
         for (writer, reader) in [(old, new), (new, old)] {
             for node in ALL.map(|node| node.to_string()) {
-                // Exit code 0 includes that no two nodes' digests differ.
+                // Exit code 0 also means that the nodes' digests match.
                 until_said("the status is OK", || {
                     let (code, text) = self.run(writer, &["status", "--node", &node]);
                     (code == DONE).then_some(()).ok_or(text)
@@ -111,7 +111,7 @@ impl Operators<'_> {
         }
     }
 
-    /// Runs a command that must succeed, if only with degraded replication.
+    /// Runs a command that must succeed. Degraded replication is allowed.
     fn expect(&self, binary: &Path, arguments: &[&str]) -> String {
         let (code, text) = self.run(binary, arguments);
         let succeeded = [DONE, LOSS].contains(&code);

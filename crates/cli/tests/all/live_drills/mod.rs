@@ -1,4 +1,4 @@
-//! `drill start` against processes of the built binary.
+//! Tests `drill start` against processes of the built binary.
 
 mod proofs;
 mod real_clock;
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, TIDEMARK};
 
-/// `drill start` as the script `saturday`, in the cluster's folder.
+/// Builds a `drill start` command that runs as the script `saturday`, in the cluster's folder.
 fn start(cluster: &Cluster, arguments: &[&str]) -> Command {
     let mut command = Command::new(TIDEMARK);
     command.args(["drill", "start", "--poll", "200ms", "--settle", "50s"]);

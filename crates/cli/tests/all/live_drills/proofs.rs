@@ -1,4 +1,4 @@
-//! Each proof of a live drill fails when its fault is planted in the nodes, and holds otherwise.
+//! Checks that each proof of a live drill fails when its fault is injected, and passes otherwise.
 
 use std::path::Path;
 
@@ -14,8 +14,8 @@ use crate::outside::Outside;
 
 const PROOFS: [&str; 6] = ["I1", "I3", "nodes, full", "nodes, account", "I4", "I5"];
 
-/// Drills one node in each centre, with a fault planted in some. One person sets up 2FA before the
-/// boundary, and another changes a password on the branch.
+/// Runs a drill on one node per centre, with `fault` injected into the `faulty` nodes. One person
+/// sets up 2FA before the boundary, and another changes a password on the branch.
 fn drill(fault: &str, faulty: &[u64], flags: &[&str]) -> (Cluster, i32, String) {
     let timetable = repository("deploy/demo/timetable.toml");
     let found = || Cluster::found_as(&timetable, &["--nodes", "1"]);
@@ -33,7 +33,7 @@ fn drill(fault: &str, faulty: &[u64], flags: &[&str]) -> (Cluster, i32, String) 
         people.shut_at("2023-06-10 20:01").await;
     });
     cluster.relies_on_the_other();
-    // Without a session, it takes the one that is granted.
+    // Without a session argument, the command uses the session of its grant.
     let arguments = [&["--junit", "junit.xml"], flags].concat();
     let mut run = Running::start(start(&cluster, &arguments));
     let is_open = format!("{S2} is open");
@@ -51,7 +51,8 @@ fn drill(fault: &str, faulty: &[u64], flags: &[&str]) -> (Cluster, i32, String) 
     (cluster, code, told)
 }
 
-/// Asserts that exactly these proofs fail, and that the failure is reported everywhere and stays.
+/// Asserts that exactly these proofs fail. The failure must appear in the report, the JUnit file,
+/// `drill list` and a second run.
 fn assert_fails(fault: &str, faulty: &[u64], expected: &[&str]) {
     let (cluster, code, told) = drill(fault, faulty, &[]);
     assert_eq!(code, MISMATCH, "{told}");
@@ -100,7 +101,7 @@ fn every_proof_holds_without_a_fault_and_doctor_counts_the_drill() {
 }
 
 #[test]
-fn a_target_that_was_not_measured_is_missed() {
+fn rto_target_fails_if_it_was_not_measured() {
     let (cluster, code, told) = drill("", &[], &["--rto", "1m"]);
     assert_eq!(code, LOSS, "{told}");
     assert_eq!(claims(&report(&cluster.path(S2)), "FAIL"), ["rto"]);
@@ -117,7 +118,7 @@ fn a_rollover_that_loses_initiations_fails_i3() {
 }
 
 #[test]
-fn a_change_on_one_node_fails_the_agreement() {
+fn unlogged_change_on_one_node_fails_the_digest_comparison() {
     let failed = ["nodes, full", "nodes, account", "I4"];
     assert_fails("UnloggedRolloverChange", &[2], &failed);
 }
@@ -132,7 +133,7 @@ fn an_unlisted_password_change_fails_i5() {
     assert_fails("UnlistedPasswordChange", &[1, 2], &["I5"]);
 }
 
-/// The nodes run in this process, which can make them purge their logs.
+/// Uses in-process nodes, so that the test can trigger a log purge.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_proofs_hold_after_every_node_has_purged_its_log() {
     let cluster = Box::pin(tests::Cluster::start()).await;

@@ -1,5 +1,5 @@
-//! Three drills in a row, one of each kind, on six processes and the real clock. Other clients keep
-//! working, and the runner and a node are killed in each phase.
+//! Runs one drill of each kind in a row, on six processes and the real clock, under client load.
+//! The drill runner and a node are killed in each phase.
 
 #![allow(clippy::print_stdout, reason = "it prints what it measured")]
 
@@ -18,19 +18,19 @@ use crate::exit::{DONE, LOSS, PRE_CHECK, UNKNOWN};
 use crate::outside::Outside;
 
 const MINUTE_MS: u64 = 60_000;
-/// How long one phase may take. It can include two waits for the next authenticator code.
+/// The time limit for one phase. A phase may wait twice for the next authenticator code.
 const PHASE_MAX: Duration = Duration::from_secs(150);
-/// The whole test fits into this many minutes.
+/// The upper bound on the whole test's duration.
 const TEST_MINUTES: u64 = 20;
 
-/// The cluster's local day and time of day, this many minutes from now.
+/// The cluster's local date and time, `minutes` from now.
 fn local(minutes: u64) -> (String, String) {
     let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap();
     let text = UnixMs(now).plus(minutes * MINUTE_MS).to_string();
     (text[..10].to_owned(), text[11..16].to_owned())
 }
 
-/// A timetable whose only session today has just opened.
+/// Writes a timetable whose only session today has just opened, and returns its path.
 fn timetable(folder: &Path, id: &str, centre: &str) -> String {
     let ((day, opens), (_, closes)) = (local(0), local(TEST_MINUTES / 2));
     let text = format!(
@@ -54,7 +54,7 @@ fn found() -> Cluster {
         &[&init[..], &["--timetable", &timetable]].concat(),
     ));
     assert_eq!(code, DONE, "{told}");
-    // The clients log in by card. A profile for the real clock does not name the card authority.
+    // The clients log in by card, but a real-clock profile omits the card CA. Add it.
     let profile = std::fs::read_to_string(cluster.profile()).unwrap();
     let cards = "[cards]\ncert = \"ca/card.pem\"\nkey = \"ca/card.key\"\n";
     std::fs::write(cluster.profile(), format!("{profile}\n{cards}")).unwrap();
@@ -85,7 +85,7 @@ fn schedule(cluster: &Cluster, session: &str, open: &str) {
     grant(cluster, session, &[open, "close", "rollover"], "3");
 }
 
-/// A drill that is run again whenever it stops, as a timer would.
+/// A drill that is restarted whenever it exits, as a scheduler would do.
 struct Drill {
     folder: &'static str,
     arguments: Vec<&'static str>,
@@ -102,7 +102,7 @@ impl Drill {
         }
     }
 
-    /// Runs until the journal or the output has this text.
+    /// Runs the drill until its journal or output contains `text`.
     fn run_until(&mut self, cluster: &Cluster, text: &str) {
         let (began, journal) = (
             Instant::now(),
@@ -129,14 +129,14 @@ impl Drill {
         }
     }
 
-    /// Kills the runner and a node once the drill has got this far.
+    /// Kills the runner and a node once the journal or output contains `text`.
     fn kill_after(&mut self, cluster: &mut Cluster, text: &str, node: u64) {
         self.run_until(cluster, text);
         self.running = None;
         cluster.kill_and_start(&[node]);
     }
 
-    /// Runs to the end, and verifies the bundle offline.
+    /// Runs the drill to completion, and verifies the evidence bundle offline.
     fn finish(mut self, cluster: &Cluster, proofs: &[&str]) {
         self.run_until(cluster, "\"finished\": true");
         let (code, told) = self.running.take().unwrap().end();
@@ -169,7 +169,7 @@ fn three_drills_pass_in_a_row_while_clients_work_and_processes_are_killed() {
         "canary-new-password",
         "canary-branch-token",
     ];
-    // The sessions of this test do not span midnight.
+    // Wait if midnight is near: this test's sessions must not span it.
     while local(0).0 != local(TEST_MINUTES).0 {
         std::thread::sleep(Duration::from_secs(10));
     }

@@ -1,4 +1,4 @@
-//! `demo --serve`, walked as its page instructs.
+//! Follows the instructions on the page of `demo --serve`.
 
 use super::http::{Browser, Server, between};
 use crate::cluster::until_said;
@@ -69,7 +69,7 @@ impl Visitor {
         let position = between(page, "name=\"position\" value=\"", "\"")
             .unwrap()
             .to_owned();
-        // The second submission is that of a stale tab, and must not skip a step.
+        // The second submission simulates a stale tab, and must not skip a step.
         for _ in 0..2 {
             self.demo.submit(&[("position", &position)]);
             let page = &self.demo.page;

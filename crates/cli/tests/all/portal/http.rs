@@ -21,7 +21,7 @@ impl Server {
         Self::start_with(Path::new(TIDEMARK), folder, arguments)
     }
 
-    /// As `start`, with another build of the binary.
+    /// Like `start`, with another build of the binary.
     pub(crate) fn start_with(binary: &Path, folder: &Path, arguments: &[&str]) -> Self {
         let log = folder.join("server.log");
         let file = File::create(&log).unwrap();
@@ -112,7 +112,7 @@ impl Browser {
         &self.page
     }
 
-    /// Submits the page's form. No value needs escaping, apart from its spaces.
+    /// Submits the page's form. Only spaces in values are escaped.
     pub(crate) fn submit(&mut self, fields: &[(&str, &str)]) {
         let token = between(&self.page, "name=\"form\" value=\"", "\"");
         let mut body = format!("form={}", token.unwrap_or_else(|| panic!("{}", self.page)));

@@ -1,4 +1,4 @@
-//! The example in `deploy/london`, on the real clock: logins by CLI, gRPC and the portal.
+//! Tests the example in `deploy/london` on the real clock, with logins by CLI, gRPC and the portal.
 
 use std::fs;
 use std::io::Write as _;
@@ -134,7 +134,8 @@ impl Callers {
         Ok(verified.into_inner().access_token)
     }
 
-    /// The scopes for which the token is active, among those of the example and one of the preset.
+    /// Returns the scopes for which the token is active. Tries the example's scopes and one preset
+    /// scope.
     async fn active_scopes(&mut self, token: &str) -> Vec<&'static str> {
         let mut active = Vec::new();
         for (portal, scope) in [
@@ -184,7 +185,7 @@ async fn check_portal_login(browser: &mut Browser, mailbox: &mut Mailbox) {
     assert_has(&browser.page, ">Statements<");
     let allowed = browser.open("/forward-auth/statements");
     assert_has(allowed, "x-tidemark-scopes: statements\r\n");
-    // The browser follows the refusal's `Location`, to the options that reach that application.
+    // The browser follows the rejection's `Location` to that application's login options.
     let landing = browser.open("/forward-auth/margin");
     assert_has(landing, "Margin calls only");
     assert!(!landing.contains("Daily statements"), "{landing}");

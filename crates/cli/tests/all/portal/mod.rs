@@ -1,4 +1,4 @@
-//! The status page and the browser demo, through the built binary.
+//! Tests of `tidemark portal` and the browser demo.
 
 mod demo;
 pub(crate) mod http;

@@ -1,4 +1,4 @@
-//! The status page of `tidemark portal`: who may see it, and what it shows in an outage.
+//! Tests access to the portal's status page, and its content during an outage.
 
 use std::fs;
 use std::io;

@@ -1,7 +1,7 @@
-//! Power cuts that are aimed at the file operations of one phase, while clients write. Random cuts
-//! almost never hit these moments. The node must start again with all acknowledged writes (I11).
+//! Cuts the power at chosen file operations while clients write, because random cuts rarely hit
+//! them. The node must restart with all acknowledged writes (I11).
 //!
-//! They need root and loop devices, so `scripts/power aim` runs them.
+//! These tests need root and loop devices, so `scripts/power aim` runs them.
 
 #![allow(clippy::print_stdout, reason = "it reports where each cut fell")]
 
@@ -32,7 +32,7 @@ const fn aim(operations: &'static [&'static str], count: u64) -> Aim {
     }
 }
 
-/// Writes until so many requests are acknowledged, and saves the node's folder as a kill leaves it.
+/// Writes until `count` requests are acknowledged, then kills the nodes and saves their folders.
 fn saved_after_writes(rig: &mut Rig, count: usize) -> Record {
     let outside = rig.outside();
     let clients = writers(&outside, 0);
@@ -47,14 +47,14 @@ fn saved_after_writes(rig: &mut Rig, count: usize) -> Record {
     clients.so_far()
 }
 
-/// In each round, one node starts from its saved folder, and imports or writes until the cut.
+/// In each round, restores one node's saved folder, and writes or imports until the power cut.
 fn cut_one_node(rig: &mut Rig, saved: &Record, phase: &str, aim: Aim, import: Option<u32>) {
     for round in rounds() {
         rig.restore();
         rig.power_on();
         let cut = rig.arm(aim, round);
         let outside = rig.outside();
-        // Slow enough for the snapshot's threshold under light load.
+        // Pace the writers, so that the node reaches the snapshot threshold under light load.
         let clients = writers(&outside, 10);
         let import = import.map(|count| rig.begin_import(count));
         rig.reboot(phase, round, cut);
@@ -80,7 +80,7 @@ fn cut_during_import(phase: &str, aim: Aim, accounts: u32) {
     cut_one_node(&mut rig, &saved, phase, aim, Some(accounts));
 }
 
-/// With release 0.2.0 in `TIDEMARK_BIN`, this aims at sled's clean-up, and fails.
+/// With release 0.2.0 in `TIDEMARK_BIN`, this targets sled's clean-up and fails.
 #[test]
 #[ignore = "needs loop devices: scripts/power aim"]
 fn aimed_purge_cut_loses_nothing_i11() {
@@ -115,7 +115,7 @@ fn aimed_checkpoint_cut_loses_nothing_i11() {
     cut_during_import("audit checkpoint", checkpoint, 1_200);
 }
 
-/// The process restarts without a reboot, so the page cache still shows what the disk never got.
+/// The process restarts without a reboot, so the page cache still holds data that the disk lacks.
 #[test]
 #[ignore = "needs loop devices: scripts/power aim"]
 fn aimed_fsync_failure_then_restart_and_cut_loses_nothing_i11() {
@@ -208,7 +208,7 @@ fn branch_logs(rig: &Rig) -> usize {
     names.filter(|name| name.starts_with("branch.")).count()
 }
 
-/// Both centres lose their power three times in each drill.
+/// Cuts the power of both centres three times in each drill.
 #[test]
 #[ignore = "needs loop devices: scripts/power aim"]
 fn aimed_drill_cuts_at_genesis_branch_and_discard_keep_the_boundary_rule_i9_i11() {
