@@ -13,14 +13,14 @@ pub trait Entropy: Send + Sync {
     fn fill(&self, buffer: &mut [u8]);
 }
 
-/// The operating system's generator (S7, S24, S30).
+/// The operating system's random number generator (S7, S24, S30).
 #[derive(Debug, Clone)]
 pub struct SystemEntropy {
     source: SystemRandom,
 }
 
 impl SystemEntropy {
-    /// A handle on the generator; making one costs nothing.
+    /// Creates a handle to the generator. This is cheap.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -47,9 +47,9 @@ impl Entropy for SystemEntropy {
     }
 }
 
-/// The same bytes for the same seed and the same order of calls: for tests and simulation only,
-/// so that a run replays from the seed it printed. Never for a service: who knows the seed
-/// knows every secret.
+/// A deterministic generator, so that tests and simulations can replay a run from its seed.
+///
+/// Never use it in production: anyone who knows the seed knows every secret.
 #[derive(Debug)]
 pub struct SeededEntropy {
     key: hmac::Key,
@@ -79,12 +79,12 @@ impl Entropy for SeededEntropy {
     }
 }
 
-/// A number below `bound`, each equally likely. A bound of zero gives zero.
+/// Returns a uniformly random number below `bound`, or zero if `bound` is zero.
 pub(crate) fn below(bound: u32, entropy: &dyn Entropy) -> u32 {
     if bound == 0 {
         return 0;
     }
-    // The last, incomplete run of `bound` values would make its numbers likelier: draw again.
+    // Rejection sampling: values from `fair` upwards would cause modulo bias.
     let fair = u32::MAX - u32::MAX % bound;
     loop {
         let mut bytes = [0; 4];
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_seed_gives_one_stream() {
+    fn same_seed_gives_same_bytes() {
         let (one, two, other) = (
             SeededEntropy::new(7),
             SeededEntropy::new(7),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_does_not_repeat() {
+    fn seeded_generator_does_not_repeat_bytes() {
         let source = SeededEntropy::new(7);
         let mut bytes = [[0_u8; 32]; 2];
         source.fill(&mut bytes[0]);
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_system_gives_different_bytes_each_time() {
+    fn system_generator_gives_different_bytes_each_time() {
         let source = SystemEntropy::new();
         let mut bytes = [[0_u8; 32]; 2];
         source.fill(&mut bytes[0]);
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_below_a_bound_are_even() {
+    fn numbers_below_a_bound_are_uniformly_distributed() {
         let source = SeededEntropy::new(7);
         let mut seen = [0_u32; 10];
         for _ in 0..10_000 {

@@ -20,8 +20,8 @@ use crate::statement::Statement as Signed;
 
 const PURPOSE: &str = "tidemark approval v1";
 
-/// The bytes that are signed: `tidemark approval v1`, a zero byte, then each field with its length
-/// as eight bytes, big endian, before it; numbers are eight bytes, big endian.
+/// Encodes a statement for signing: `tidemark approval v1`, a zero byte, then each field prefixed
+/// with its length. Lengths and numbers are eight bytes, big-endian.
 #[must_use]
 pub fn to_bytes(statement: &Statement) -> Vec<u8> {
     Signed::new(PURPOSE)
@@ -34,7 +34,7 @@ pub fn to_bytes(statement: &Statement) -> Vec<u8> {
         .finish()
 }
 
-/// Why a statement was not signed, or an approval does not hold.
+/// An error from signing or verifying an approval.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The key cannot be read, or is of a type that cannot sign approvals.
@@ -43,22 +43,22 @@ pub enum Error {
          or an RSA key with 2048, 3072 or 4096 bits"
     )]
     Key,
-    /// The signing failed.
+    /// Signing failed.
     #[error("cannot sign the approval")]
     Sign,
     /// The certificate cannot be read.
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
-    /// The key is not the operator's registered one.
+    /// The signing key is not the operator's registered key.
     #[error("the approval was not signed with the operator's registered key")]
     OtherKey,
-    /// The time is over.
+    /// The approval has expired.
     #[error("the approval has expired: approve again")]
     Expired,
-    /// It would be valid for longer than approvals may be.
+    /// The approval's expiry is too far in the future.
     #[error("an approval may be valid for at most {} minutes", LIFE_MS_MAX / 60_000)]
     TooLong,
-    /// The signature is over something else.
+    /// The signature does not match the statement.
     #[error(
         "the approval's signature does not match the operation, its arguments or the state; \
          review and approve again"
@@ -103,11 +103,10 @@ fn key_type(certificate: &[u8]) -> Result<KeyType, Error> {
     key.and_then(|key| key.key_type()).ok_or(Error::Key)
 }
 
-/// Checks that the holder of the registered key signed this statement, and that it is valid at
-/// `now`.
+/// Verifies that the registered key signed the approval, and that the approval is valid at `now`.
 ///
 /// # Errors
-/// [`Error`] for the first that does not hold.
+/// [`Error`] for the first check that fails.
 pub fn verify(registered: KeyPin, approval: &Approval, now: UnixMs) -> Result<(), Error> {
     let statement = &approval.statement;
     if now >= statement.expires_at {
@@ -122,11 +121,10 @@ pub fn verify(registered: KeyPin, approval: &Approval, now: UnixMs) -> Result<()
     check(approval)
 }
 
-/// Checks the signature alone, at any later time: that the holder of the key that the approval
-/// names signed its statement.
+/// Verifies only the signature, against the key that the approval names. Ignores expiry.
 ///
 /// # Errors
-/// [`Error`] for the first that does not hold.
+/// [`Error`] for the first check that fails.
 pub fn check(approval: &Approval) -> Result<(), Error> {
     let certificate = approval.certificate.as_slice();
     if certificate.len() > CERTIFICATE_BYTES_MAX {
@@ -203,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn s34_an_approval_holds_for_the_operator_who_signed_it() {
+    fn s34_approval_is_valid_only_for_the_operator_who_signed_it() {
         let (li, chan) = (operator("li.wei"), operator("chan.mei"));
         let approval = signed(&li, &statement());
         assert_eq!(verify(li.key, &approval, NOW), Ok(()));
@@ -221,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn s34_an_approval_holds_for_one_act_only() {
+    fn s34_approval_is_invalid_if_any_statement_field_changes() {
         let li = operator("li.wei");
         let approval = signed(&li, &statement());
         let changes: [fn(&mut Statement); 6] = [
@@ -253,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_or_certificate_is_refused() {
+    fn malformed_key_certificate_or_signature_is_rejected() {
         let li = operator("li.wei");
         let refused = sign("", &li.certificate_pem, statement());
         assert_eq!(refused.err(), Some(Error::Key));

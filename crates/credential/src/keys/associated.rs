@@ -11,21 +11,21 @@ use crate::statement::Statement;
 
 const PURPOSE: &str = "tidemark sealed row v1";
 
-/// A row's name in bytes. Made by the functions below only, one for each kind of row.
+/// Associated data that identifies a row. Each kind of row has its own constructor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Associated(Vec<u8>);
 
-/// Which half of an activation code.
+/// One of the two halves of an activation code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ActivationHalf {
-    /// The one sent to the registered address.
+    /// The half that is mailed to the registered address.
     Mailed,
-    /// The one that the administrator passes on.
+    /// The half that the administrator passes on.
     Spoken,
 }
 
 impl Associated {
-    /// The verifier of one of an account's passwords.
+    /// For one of an account's password hashes.
     #[must_use]
     pub fn verifier(account: &AccountId, method: Method) -> Self {
         let method = match method {
@@ -35,25 +35,25 @@ impl Associated {
         Self::row("verifier", account, method.as_bytes())
     }
 
-    /// The seed of an account's authenticator app, while it is set up and after.
+    /// For an account's TOTP seed, both during and after set-up.
     #[must_use]
     pub fn seed(account: &AccountId) -> Self {
         Self::row("seed", account, &[])
     }
 
-    /// The code e-mailed for a login: it is that login's alone (S10).
+    /// For the code mailed for a login. Binds the code to that login (S10).
     #[must_use]
     pub fn login_code(account: &AccountId, login: LoginId) -> Self {
         Self::row("login code", account, &login.0)
     }
 
-    /// The code e-mailed for an initiation, a channel replacement or a step-up (S10).
+    /// For the code mailed for an initiation, a channel replacement or a step-up (S10).
     #[must_use]
     pub fn procedure_code(account: &AccountId, procedure: ProcedureId) -> Self {
         Self::row("procedure code", account, &procedure.0)
     }
 
-    /// One half of an account's activation code (S24).
+    /// For one half of an account's activation code (S24).
     #[must_use]
     pub fn activation(account: &AccountId, half: ActivationHalf) -> Self {
         let half = match half {
@@ -63,7 +63,7 @@ impl Associated {
         Self::row("activation", account, half.as_bytes())
     }
 
-    /// What a value of this place is sealed for.
+    /// For the encrypted value stored at `place`.
     #[must_use]
     pub fn of(place: &Place) -> Self {
         match place {
@@ -79,13 +79,13 @@ impl Associated {
         }
     }
 
-    /// The ticket that sends a browser to the card listener.
+    /// For the ticket that sends a browser to the card listener.
     #[must_use]
     pub fn card_ticket() -> Self {
         Self(Statement::new("tidemark card ticket v1").finish())
     }
 
-    /// The proof that the card listener returns to a front end.
+    /// For the proof that the card listener returns to a front end.
     #[must_use]
     pub fn card_proof() -> Self {
         Self(Statement::new("tidemark card proof v1").finish())
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s22_no_two_rows_have_one_name() {
+    fn s22_each_row_has_distinct_associated_data() {
         let one = AccountId::parse("C001USER1").unwrap();
         let other = AccountId::parse("C001USER2").unwrap();
         let names = [

@@ -20,14 +20,14 @@ pub struct Attestation {
 }
 
 impl Attestation {
-    /// Signs a text with the key in use; none if that key is not held.
+    /// Signs a text with the active key. Returns `None` if that key is not loaded.
     #[must_use]
     pub fn sign(keyring: &Keyring, text: String) -> Option<Self> {
         let signature = HEXLOWER.encode(&keyring.sign_labelled(&signed_bytes(&text))?);
         Some(Self { text, signature })
     }
 
-    /// Whether this key signed it.
+    /// Whether `key` signed this attestation.
     #[must_use]
     pub fn signed_by(&self, key: &PublicKey) -> bool {
         let signature = HEXLOWER.decode(self.signature.as_bytes());

@@ -17,15 +17,15 @@ use domain::{NodeId, UnixMs};
 use crate::statement::Statement;
 
 const PURPOSE: &str = "tidemark audit checkpoint v1";
-/// Bytes of an Ed25519 public key (RFC 8032 §5.1.5).
+/// The length of an Ed25519 public key (RFC 8032 §5.1.5).
 const PUBLIC_KEY_BYTES: usize = 32;
 
-/// Whose records a chain holds.
+/// Identifies an audit trail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trail {
-    /// What was done and tried on a line: the same at every node.
+    /// A line's trail of operations and attempts, which is identical on every node.
     Line(LineRef),
-    /// What was read at one node.
+    /// One node's trail of reads.
     Reads {
         /// The cluster.
         cluster: ClusterId,
@@ -35,7 +35,7 @@ pub enum Trail {
 }
 
 impl Trail {
-    /// Its short name: `main`, the session of a branch, or `reads`.
+    /// The trail's short name: `main`, a branch's session id, or `reads`.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
@@ -79,29 +79,29 @@ impl Trail {
     }
 }
 
-/// What is said of a chain's end. The two are never taken for each other: an export that was cut
-/// off at an earlier checkpoint lacks the statement that it ends there.
+/// The kind of a checkpoint. The kind is signed, so an export that is truncated at an intermediate
+/// checkpoint cannot pass as complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Claim {
-    /// The chain had this end; it goes on.
+    /// An intermediate checkpoint: the chain had this head, and may continue.
     End,
-    /// An export holds all records from this one to this end, and nothing after.
+    /// An export's final checkpoint: the export holds exactly the rows from `first` to this head.
     Export {
-        /// The sequence number of its first record.
+        /// The sequence number of the export's first row.
         first: u64,
     },
 }
 
-/// What a checkpoint says: of this trail, at this time, the chain had this end.
+/// The signed content of a checkpoint: a trail's head at a given time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckpointBody {
-    /// Whose chain.
+    /// The audit trail.
     pub trail: Trail,
-    /// How many records there were, and the hash of the last.
+    /// The number of records, and the hash of the last one.
     pub head: Head,
-    /// When, by the signing node's clock.
+    /// The time of signing, by the signing node's clock.
     pub at: UnixMs,
-    /// What is said of that end.
+    /// Whether this is an intermediate checkpoint or the end of an export.
     pub claim: Claim,
 }
 
@@ -124,17 +124,17 @@ impl CheckpointBody {
 /// A checkpoint with its signature.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// What was seen.
+    /// The signed content.
     pub seen: CheckpointBody,
-    /// The key in the key file that the signing key comes from.
+    /// The id of the key from which the signing key is derived.
     pub key: u32,
-    /// Ed25519.
+    /// The Ed25519 signature.
     #[serde(with = "serde_bytes")]
     pub signature: Vec<u8>,
 }
 
 impl Checkpoint {
-    /// Whether the key signed it.
+    /// Whether `key` signed this checkpoint.
     #[must_use]
     pub fn signed_by(&self, key: &PublicKey) -> bool {
         UnparsedPublicKey::new(&ED25519, key.0)
@@ -143,7 +143,7 @@ impl Checkpoint {
     }
 }
 
-/// The public half of a signing key, in hexadecimal for people.
+/// The public key that verifies checkpoints. Displayed in hexadecimal.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublicKey(#[serde(with = "serde_bytes")] pub [u8; PUBLIC_KEY_BYTES]);
 
@@ -155,7 +155,7 @@ impl PublicKey {
     }
 }
 
-/// A text that is no public key.
+/// An error from parsing a public key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a checkpoint key is {PUBLIC_KEY_BYTES} bytes in hexadecimal")]
 pub struct Malformed;
@@ -182,17 +182,17 @@ impl fmt::Debug for PublicKey {
     }
 }
 
-/// The signing half.
+/// The private key that signs checkpoints.
 pub(crate) struct Signer(Ed25519KeyPair);
 
 impl Signer {
-    /// From 32 uniform bytes; none if the library refuses them.
+    /// Derives the key from 32 uniformly random bytes. Returns `None` if `ring` rejects them.
     pub(crate) fn from_seed(seed: &[u8; 32]) -> Option<Self> {
         Ed25519KeyPair::from_seed_unchecked(seed).ok().map(Self)
     }
 
     pub(crate) fn public(&self) -> PublicKey {
-        // An Ed25519 public key has 32 bytes, as a digest has.
+        // An Ed25519 public key and a digest are both 32 bytes long.
         PublicKey(crate::digest::digest_of(self.0.public_key()).0)
     }
 
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_is_believed_by_its_own_key_alone() {
+    fn checkpoint_verifies_only_with_its_own_key() {
         let (ours, theirs) = (keyring(1), keyring(2));
         let checkpoint = ours.sign_checkpoint(seen()).unwrap();
         let (_, public) = ours.checkpoint_keys().next().unwrap();

@@ -25,13 +25,13 @@ pub enum Error {
     /// The key is not in the key file, or is not an encryption key.
     #[error("cannot decrypt a stored value: key {key} is not in the key file")]
     Key {
-        /// Which key.
+        /// The key's id.
         key: u32,
     },
     /// The value was changed, belongs to another row, or was encrypted with another key.
     #[error("cannot decrypt a stored value with key {key}: it was altered or moved to another row")]
     Damaged {
-        /// Which key.
+        /// The key's id.
         key: u32,
     },
 }
@@ -54,7 +54,7 @@ impl Keyring {
         let key = self.get(id).ok_or(Error::Key { key: id })?;
         let mut nonce = [0; NONCE_LEN];
         entropy.fill(&mut nonce);
-        // Room for the tag from the start: a vector that grows leaves the plaintext behind.
+        // Reserve room for the tag: a reallocation would leave plaintext in freed memory.
         let mut bytes = Vec::with_capacity(plaintext.len().saturating_add(TAG_BYTES));
         bytes.extend_from_slice(plaintext);
         key.seal
@@ -71,10 +71,10 @@ impl Keyring {
         })
     }
 
-    /// Decrypts a value of this row.
+    /// Decrypts a value that is bound to this row.
     ///
     /// # Errors
-    /// [`Error`] if the key is not held, or the value is not this row's.
+    /// [`Error`] if the key is not loaded, or the value was altered or belongs to another row.
     pub fn decrypt(
         &self,
         sealed: &Sealed,
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn s22_a_sealed_value_opens_in_its_own_row_only() {
+    fn s22_encrypted_value_decrypts_only_in_its_own_row() {
         let keyring = keyring(1);
         let sealed = keyring
             .encrypt(b"secret", &row(), &SeededEntropy::new(2))
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn s22_any_change_of_a_sealed_value_is_found() {
+    fn s22_any_change_to_an_encrypted_value_is_detected() {
         let keyring = keyring(1);
         let sealed = keyring
             .encrypt(b"secret", &row(), &SeededEntropy::new(2))
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_another_key_file_does_not_open() {
+    fn value_does_not_decrypt_with_another_key_file() {
         let sealed = keyring(1)
             .encrypt(b"secret", &row(), &SeededEntropy::new(2))
             .unwrap();
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn one_value_sealed_twice_looks_different() {
+    fn encrypting_a_value_twice_gives_different_ciphertexts() {
         let (keyring, entropy) = (keyring(1), SeededEntropy::new(2));
         let one = keyring.encrypt(b"secret", &row(), &entropy).unwrap();
         let two = keyring.encrypt(b"secret", &row(), &entropy).unwrap();
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn s39_a_value_is_resealed_when_the_key_rotates() {
+    fn s39_value_is_reencrypted_after_key_rotation() {
         let entropy = SeededEntropy::new(2);
         let mut text = found(UnixMs(0), &entropy);
         add(&mut text, 3, UnixMs(0), Purpose::Seal, &entropy);

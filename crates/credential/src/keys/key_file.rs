@@ -11,49 +11,48 @@ use domain::UnixMs;
 
 use crate::entropy::Entropy;
 
-/// Bytes of a key in the file.
+/// The length of a key.
 pub const KEY_BYTES: usize = 32;
-/// Most keys in a file.
+/// The maximum number of keys in a file.
 pub const KEYS_MAX: usize = 64;
-/// Most bytes of a key file.
+/// The maximum size of a key file.
 pub const FILE_BYTES_MAX: usize = 64 * 1024;
 
 pub use domain::access::keys::Purpose;
 
-/// Why a text is no key file. Never quotes it.
+/// An error from parsing a key file. Never quotes the file's content.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// The file is larger than any key file.
+    /// The file exceeds the size limit.
     #[error("the key file is larger than {FILE_BYTES_MAX} bytes")]
     TooLarge,
-    /// The file is no key file. The line is not quoted, since it may hold a key.
+    /// The file has the wrong structure. The faulty line is not quoted, since it may hold a key.
     #[error("the key file must consist of [[key]] tables with id, created_ms, purpose and secret")]
     Form,
     /// A key is not 32 bytes of base64.
     #[error("the secret of key {id} is not {KEY_BYTES} bytes of base64")]
     Secret {
-        /// Which key.
+        /// The key's id.
         id: u32,
     },
-    /// Two keys have one id.
+    /// Two keys have the same id.
     #[error("key {id} is in the key file twice")]
     Twice {
-        /// Which key.
+        /// The duplicated id.
         id: u32,
     },
-    /// More keys than a file may hold.
+    /// The file holds too many keys.
     #[error("the key file holds more than {KEYS_MAX} keys: retire the unused ones")]
     TooMany,
-    /// No key of a purpose.
+    /// The file has no key for one of the purposes.
     #[error("the key file holds no key for purpose \"{purpose}\"")]
     None {
-        /// Which purpose.
+        /// The purpose that has no key.
         purpose: &'static str,
     },
 }
 
-/// A key file's text, with a new key for each purpose: what founding a cluster writes, once, and
-/// gives to every node.
+/// Generates the key file for a new cluster, with one key per purpose. All nodes get this file.
 #[must_use]
 pub fn found(created: UnixMs, entropy: &dyn Entropy) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(1024));
@@ -70,7 +69,7 @@ pub fn found(created: UnixMs, entropy: &dyn Entropy) -> Zeroizing<String> {
     text
 }
 
-/// Adds a new key to a key file's text. It is used once `Keyring::use_key` is told to.
+/// Appends a new key to a key file's text. The key is unused until `Keyring::use_key` activates it.
 pub fn add(
     text: &mut Zeroizing<String>,
     id: u32,
@@ -91,7 +90,7 @@ pub fn add(
     );
 }
 
-/// Reads the rows of a key file; ids differ, and each purpose has a key.
+/// Parses a key file's rows, and rejects duplicate ids.
 pub(crate) fn parse(text: &str) -> Result<Vec<Row>, Malformed> {
     if text.len() > FILE_BYTES_MAX {
         return Err(Malformed::TooLarge);
@@ -126,11 +125,11 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// The key.
+    /// Decodes the key from base64.
     pub(crate) fn secret(&self) -> Result<Zeroizing<[u8; KEY_BYTES]>, Malformed> {
         let malformed = Malformed::Secret { id: self.id };
         let text = self.secret.as_bytes();
-        // Checked first: whatever is decoded fits in the room that there is.
+        // Check the length first: `decode_mut` needs a buffer of exactly `decode_len` bytes.
         let mut bytes = Zeroizing::new([0; KEY_BYTES + 1]);
         if BASE64.decode_len(text.len()) != Ok(bytes.len()) {
             return Err(malformed);
@@ -176,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_file_is_refused_without_quoting_it() {
+    fn malformed_key_file_is_rejected_without_quoting_its_content() {
         assert_eq!(refusal(""), Malformed::None { purpose: "seal" });
         assert_eq!(refusal("secret = \"hunter2\""), Malformed::Form);
         assert_eq!(

@@ -1,8 +1,8 @@
 //! The keys that a node has loaded, and which of them are active.
 //!
 //! A separate key is derived for each use, so an encryption key never signs. The oldest key of a
-//! purpose is active until the cluster activates another ([`Keyring::follow`]). [`Keyring::renew`]
-//! reloads the file: it adds new keys and keeps those that are still needed.
+//! purpose is active until the cluster activates another (`Keyring::set_active_keys`).
+//! `Keyring::reload` adds the file's new keys, and keeps removed keys that are still needed.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -26,7 +26,7 @@ const PROOF_PURPOSE: &str = "tidemark key proof v1";
 const NODE_PROOF_PURPOSE: &str = "tidemark key proof of a node v1";
 const DIGEST_PURPOSE: &str = "tidemark keyed digest v1";
 
-/// Why the keys held are not the cluster's.
+/// A mismatch between the node's key file and the cluster's keys.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The cluster uses a key that the file does not hold.
@@ -34,27 +34,27 @@ pub enum Error {
         "the key file does not hold key {id}, which the cluster uses: add it and restart the node"
     )]
     Missing {
-        /// Which key.
+        /// The key's id.
         id: u32,
     },
-    /// The file's key is another than the cluster's of that id.
+    /// The file's key differs from the cluster's key with the same id.
     #[error(
         "key {id} in the key file is not the cluster's: check that the file belongs to this \
          cluster"
     )]
     Wrong {
-        /// Which key.
+        /// The key's id.
         id: u32,
     },
-    /// The file was changed under the node: a key is another than it was.
+    /// A key in the file changed while the node was running.
     #[error("key {id} in the key file has changed: restore the previous file")]
     Changed {
-        /// Which key.
+        /// The key's id.
         id: u32,
     },
 }
 
-/// One key as it is used.
+/// The subkeys derived from one key of the key file.
 pub(crate) struct Key {
     purpose: Purpose,
     created: UnixMs,
@@ -62,36 +62,37 @@ pub(crate) struct Key {
     digest: hmac::Key,
     proof: hmac::Key,
     signer: Signer,
-    /// What the keys of backups are derived from.
+    /// The root from which each backup file's key is derived.
     backup: hkdf::Prk,
 }
 
-/// The keys that this node holds, and which it uses.
+/// The keys that this node has loaded, and which of them are active.
 pub struct Keyring {
     keys: RwLock<BTreeMap<u32, Arc<Key>>>,
     sealing: AtomicU32,
     digesting: AtomicU32,
-    /// From when on which key makes digests, oldest first; nothing before the cluster said.
+    /// The activation time of each digest key, oldest first. Empty until `set_active_keys` is
+    /// called.
     schedule: RwLock<Vec<(UnixMs, u32)>>,
 }
 
-/// Kept in the cluster's founding record, and compared at the start of every node.
+/// Proof of a key. The cluster's bootstrap record stores these, and each node checks them at start.
 pub use domain::topology::cluster::KeyProof as Proof;
 
 /// A digest that only holders of the key file can compute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Keyed {
-    /// Which key.
+    /// The id of the key that made the digest.
     pub key: u32,
     /// The digest.
     pub digest: Digest,
 }
 
 impl Keyring {
-    /// Reads a key file.
+    /// Parses a key file.
     ///
     /// # Errors
-    /// [`Malformed`] if it is none, or lacks a key of some purpose.
+    /// [`Malformed`] if the text is invalid, or has no key for one of the purposes.
     pub fn parse(text: &str) -> Result<Self, Malformed> {
         let mut keys = BTreeMap::new();
         for row in key_file::parse(text)? {
@@ -113,11 +114,11 @@ impl Keyring {
         })
     }
 
-    /// Takes in what the key file holds now. A key that is held and not in the file any more goes,
-    /// unless it is `needed`; one that is another than before stays as it was.
+    /// Merges a freshly parsed key file. Drops keys that are no longer in the file, unless they are
+    /// active or `needed`. A changed key keeps its loaded value.
     ///
     /// # Errors
-    /// The first key that is [`Error::Missing`] or [`Error::Changed`]; all others were taken in.
+    /// The first [`Error::Missing`] or [`Error::Changed`]. All other keys are still updated.
     pub fn renew(&self, file: Self, needed: impl Fn(u32) -> bool) -> Result<(), Error> {
         let found = file
             .keys
@@ -148,11 +149,11 @@ impl Keyring {
         wrong.map_or(Ok(()), Err)
     }
 
-    /// Uses the keys that the cluster agreed on: one to seal with, and those that make digests,
-    /// each from a time on. A cluster that knows none leaves it at the oldest.
+    /// Activates the cluster's encryption key, and the digest key that its schedule gives for
+    /// `now`. If the cluster names no key for a purpose, the active key stays.
     ///
     /// # Errors
-    /// [`Error::Missing`] if this node lacks one; the others are used.
+    /// [`Error::Missing`] if this node lacks one of the keys. The other is still activated.
     pub fn follow(
         &self,
         sealing: Option<u32>,
@@ -171,10 +172,11 @@ impl Keyring {
         done.into_iter().collect()
     }
 
-    /// Uses the key from now on for its purpose: the cluster agreed that every node holds it.
+    /// Activates a key for its purpose. Call this once the cluster knows that every node has the
+    /// key.
     ///
     /// # Errors
-    /// [`Error::Missing`] if this node does not.
+    /// [`Error::Missing`] if this node lacks the key.
     pub fn use_key(&self, id: u32) -> Result<(), Error> {
         let key = self.get(id).ok_or(Error::Missing { id })?;
         match key.purpose {
@@ -184,7 +186,7 @@ impl Keyring {
         Ok(())
     }
 
-    /// The keys held: id, purpose, and when they were made.
+    /// The id, purpose and creation time of each loaded key.
     pub fn keys(&self) -> impl Iterator<Item = (u32, Purpose, UnixMs)> + use<> {
         let held = self.held().into_iter();
         held.map(|(id, key)| (id, key.purpose, key.created))
@@ -197,27 +199,27 @@ impl Keyring {
             .collect()
     }
 
-    /// The key that new values are sealed with.
+    /// The id of the key that encrypts new values.
     #[must_use]
     pub fn sealing_key(&self) -> u32 {
         self.sealing.load(Ordering::Acquire)
     }
 
-    /// A proof for each key held.
+    /// Returns a proof for each loaded key.
     #[must_use]
     pub fn proofs(&self, cluster: ClusterId) -> Vec<Proof> {
         let held = self.held().into_iter();
         held.map(|(id, key)| key.prove(cluster, id)).collect()
     }
 
-    /// The proof of one key; none if it is not held.
+    /// Returns the proof of one key, or `None` if the key is not loaded.
     #[must_use]
     pub fn proof(&self, cluster: ClusterId, id: u32) -> Option<Proof> {
         Some(self.get(id)?.prove(cluster, id))
     }
 
-    /// What this node says to prove that it holds the key: no other node's code is the same, and
-    /// nobody makes one without the key. None if it is not held.
+    /// Returns a MAC that proves that `node` holds the key, or `None` if the key is not loaded.
+    /// Each node's MAC is different, so one node cannot copy another's.
     #[must_use]
     pub fn node_proof(&self, cluster: ClusterId, id: u32, node: NodeId) -> Option<Digest> {
         let key = self.get(id)?;
@@ -225,7 +227,7 @@ impl Keyring {
         Some(digest_of(hmac::sign(&key.proof, &statement)))
     }
 
-    /// Whether the node that said this holds the key; none if this one does not hold it.
+    /// Verifies a node's proof of a key. Returns `None` if this node lacks the key.
     #[must_use]
     pub fn node_proof_fits(
         &self,
@@ -239,11 +241,11 @@ impl Keyring {
         Some(hmac::verify(&key.proof, &statement, &code.0).is_ok())
     }
 
-    /// Compares with the proofs that the cluster keeps. Keys that the cluster does not know yet
-    /// are no error: that is how a new one arrives.
+    /// Verifies the loaded keys against the cluster's proofs. Extra keys are allowed, because a new
+    /// key reaches the file before the cluster knows it.
     ///
     /// # Errors
-    /// [`Error::Missing`] or [`Error::Wrong`] for the first that differs; the node must not start.
+    /// [`Error::Missing`] or [`Error::Wrong`] for the first mismatch. The node must not start.
     pub fn check(&self, cluster: ClusterId, proofs: &[Proof]) -> Result<(), Error> {
         for proof in proofs {
             let id = proof.id;
@@ -254,15 +256,15 @@ impl Keyring {
         Ok(())
     }
 
-    /// A keyed digest: what is kept of an unknown user id, which is often a mistyped password.
-    /// `context` says what is digested, so that digests of different things never meet.
+    /// Computes a keyed digest, for example of an unknown user id, which is often a mistyped
+    /// password. `context` provides domain separation.
     #[must_use]
     pub fn digest(&self, context: &str, value: &[u8]) -> Keyed {
         self.digest_by(self.digesting.load(Ordering::Acquire), context, value)
     }
 
-    /// As `digest`, with the key that was or is used at this time: every node makes the same of a
-    /// call that is repeated, however the keys changed in between.
+    /// Like `digest`, but uses the key that was active at time `at`. A retried call then has the
+    /// same digest on every node, even across a key rotation.
     #[must_use]
     pub fn digest_at(&self, at: UnixMs, context: &str, value: &[u8]) -> Keyed {
         let schedule = self.schedule.read().unwrap_or_else(PoisonError::into_inner);
@@ -275,7 +277,7 @@ impl Keyring {
         self.digest_by(key, context, value)
     }
 
-    /// What the keys before the one in use made of the value, the latest first.
+    /// Returns the value's digest under each inactive key of the schedule, newest first.
     #[must_use]
     pub fn former_digests(&self, context: &str, value: &[u8]) -> Vec<Keyed> {
         let schedule = self.schedule.read().unwrap_or_else(PoisonError::into_inner);
@@ -291,14 +293,14 @@ impl Keyring {
     fn digest_by(&self, key: u32, context: &str, value: &[u8]) -> Keyed {
         let digest = match self.get(key) {
             Some(found) => found.code(context, value),
-            // A key in use is always held: `parse`, `use_key` and `renew` see to it.
+            // Unreachable: `parse`, `use_key` and `reload` keep the active key loaded.
             None => Digest::ZERO,
         };
         Keyed { key, digest }
     }
 
-    /// Whether `keyed` was made of this value, in constant time; also by an older key. None if
-    /// the key is not held any more.
+    /// Whether `keyed` is the digest of `value`, compared in constant time. Works for older keys
+    /// too. Returns `None` if the key is no longer loaded.
     #[must_use]
     pub fn digest_fits(&self, keyed: &Keyed, context: &str, value: &[u8]) -> Option<bool> {
         let key = self.get(keyed.key)?;
@@ -306,15 +308,15 @@ impl Keyring {
         Some(hmac::verify(&key.digest, &statement, &keyed.digest.0).is_ok())
     }
 
-    /// Signs what was seen of an audit chain; none if the key in use is not held, which `parse`
-    /// and `use_key` see to.
+    /// Signs an audit checkpoint. Returns `None` if the active key is not loaded, which `parse` and
+    /// `use_key` prevent.
     #[must_use]
     pub fn sign_checkpoint(&self, seen: CheckpointBody) -> Option<Checkpoint> {
         let id = self.digesting.load(Ordering::Acquire);
         Some(self.get(id)?.signer.sign(id, seen))
     }
 
-    /// The public keys by which checkpoints are believed, one for each digest key held.
+    /// The public keys that verify checkpoints, one for each loaded digest key.
     pub fn checkpoint_keys(&self) -> impl Iterator<Item = (u32, PublicKey)> + use<> {
         let held = self.held().into_iter();
         let digesting = held.filter(|(_, key)| !key.seals());
@@ -337,7 +339,7 @@ impl Key {
     fn derive(row: &Row) -> Result<Self, Malformed> {
         let broken = || Malformed::Secret { id: row.id };
         let secret = row.secret()?;
-        // The secret is uniform already: what is wanted of HKDF is the separation.
+        // The secret is already uniformly random. HKDF only separates the subkeys.
         let root =
             hkdf::Salt::new(hkdf::HKDF_SHA256, b"tidemark key file v1").extract(secret.as_ref());
         let seal: aead::UnboundKey = root
@@ -370,14 +372,14 @@ impl Key {
         })
     }
 
-    /// The key of one backup's file, by what was drawn for it; none if it cannot be made.
+    /// Derives a backup file's key from its salt. Returns `None` if the derivation fails.
     pub(crate) fn of_backup(&self, salt: &[u8]) -> Option<aead::LessSafeKey> {
         let context = [b"file".as_slice(), salt];
         let key = self.backup.expand(&context, &aead::AES_256_GCM).ok()?;
         Some(aead::LessSafeKey::new(aead::UnboundKey::from(key)))
     }
 
-    /// Whether both come from one row of a key file: the public half tells keys apart.
+    /// Whether both derive from the same secret and purpose. Compares public keys, not secrets.
     fn same(&self, other: &Self) -> bool {
         self.purpose == other.purpose && self.signer.public() == other.signer.public()
     }
@@ -452,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_founded_key_file_reads_back() {
+    fn generated_key_file_parses() {
         let keyring = keyring(&file(1));
         let made = UnixMs(1_686_391_200_000);
         assert_eq!(
@@ -463,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_or_missing_key_is_found_at_start() {
+    fn wrong_or_missing_key_fails_the_proof_check() {
         let (ours, theirs) = (keyring(&file(1)), keyring(&file(2)));
         let proofs = ours.proofs(CLUSTER);
         assert_eq!(ours.check(CLUSTER, &proofs), Ok(()));
@@ -489,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_key_is_used_only_when_told() {
+    fn new_key_is_used_only_after_activation() {
         let mut text = file(1);
         add(
             &mut text,
@@ -513,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nodes_proof_is_its_own_and_takes_the_key() {
+    fn node_proof_is_bound_to_the_node_and_the_key() {
         let (ours, theirs) = (keyring(&file(1)), keyring(&file(2)));
         let (one, two) = (NodeId(1), NodeId(2));
         let code = ours.node_proof(CLUSTER, 1, one).unwrap();
@@ -523,7 +525,7 @@ mod tests {
         assert_eq!(fits(&ours, 2, one), Some(false));
         assert_eq!(fits(&theirs, 1, one), Some(false));
         assert_eq!(fits(&ours, 3, one), None);
-        // What everybody can read in the state is no node's proof.
+        // The public proof in the replicated state is not valid as a node's proof.
         let told = ours.proof(CLUSTER, 1).unwrap().code;
         let copied = ours.node_proof_fits(CLUSTER, 1, one, &told);
         assert_eq!(copied, Some(false));
@@ -531,13 +533,13 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_read_again_adds_and_drops_and_never_takes_a_needed_key() {
+    fn reload_adds_and_drops_keys_but_keeps_needed_ones() {
         let held = keyring(&file(1));
         let needed = |id| id <= 2;
         let read = |text: &str| held.renew(keyring(text), needed);
         assert_eq!(read(&with_third(1, Purpose::Seal)), Ok(()));
         assert_eq!(held.keys().count(), 3);
-        // Gone again, and nobody needs it.
+        // Key 3 has left the file and is not needed, so it is dropped.
         assert_eq!(read(&file(1)), Ok(()));
         assert_eq!(held.keys().count(), 2);
         let before = held.proofs(CLUSTER);
@@ -549,14 +551,14 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_call_is_digested_by_the_key_of_its_time() {
+    fn digest_at_uses_the_key_that_was_active_at_that_time() {
         let held = keyring(&with_third(1, Purpose::Digest));
         let at = |ms| held.digest_at(UnixMs(ms), "request", b"body").key;
         assert_eq!(at(50), 2);
         let schedule = vec![(UnixMs(0), 2), (UnixMs(100), 3)];
         held.follow(Some(1), schedule.clone(), UnixMs(99)).unwrap();
         assert_eq!((at(99), at(100)), (2, 3));
-        // Made ready before its time, and not used for anything else before it.
+        // Key 3 is scheduled, but is not active before its time.
         assert_eq!(held.digest("user id", b"x").key, 2);
         held.follow(Some(1), schedule, UnixMs(100)).unwrap();
         assert_eq!(held.digest("user id", b"x").key, 3);
@@ -571,7 +573,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keyed_digest_needs_the_key_and_the_context() {
+    fn keyed_digest_depends_on_key_context_and_value() {
         let (ours, theirs) = (keyring(&file(1)), keyring(&file(2)));
         let digest = ours.digest("user id", b"hunter2");
         assert_eq!(digest, ours.digest("user id", b"hunter2"));

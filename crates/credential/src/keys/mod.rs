@@ -1,4 +1,4 @@
-//! The key file, and what its keys do: encrypt stored secrets and sign audit checkpoints.
+//! The key file and its uses: encrypting stored secrets and signing audit checkpoints.
 
 pub mod associated;
 pub mod attestation;

@@ -10,34 +10,34 @@ use crate::entropy::below;
 use crate::secret::Malformed;
 use crate::typed::code_symbols;
 
-/// Digits of an e-mailed code, unless told otherwise.
+/// The number of digits in an e-mailed code.
 pub const CODE_DIGITS: usize = 8;
-/// The fewest digits of a code (S10).
+/// The minimum number of digits in a code (S10).
 pub const CODE_DIGITS_MIN: usize = 6;
-/// The most digits of a code.
+/// The maximum number of digits in a code.
 pub const CODE_DIGITS_MAX: usize = 10;
 /// Symbols in each half of an activation code: 50 bits.
 pub const HALF_SYMBOLS: usize = 10;
-/// Symbols between two hyphens, as people read them out.
+/// The number of symbols in each hyphen-separated group.
 pub const GROUP_SYMBOLS: usize = 5;
 
-/// Most bytes read of a code on the wire; a full-width symbol or space takes three.
+/// The maximum input size of a code. A full-width symbol or space takes three bytes.
 const WIRE_BYTES_MAX: usize = 256;
 
-/// Crockford's base 32: no I, L, O or U, so that a half survives the telephone.
+/// Crockford's base 32. It omits I, L, O and U, which are easily confused when read out.
 const CROCKFORD: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
-/// Digits that prove a channel: sent by e-mail, or shown by an authenticator app.
+/// A numeric one-time code, sent by e-mail or shown by an authenticator app.
 pub struct Code(Zeroizing<String>);
 
 impl Code {
-    /// A new code of [`CODE_DIGITS`], each equally likely (S10).
+    /// Generates a code of [`CODE_DIGITS`] uniformly random digits (S10).
     #[must_use]
     pub fn random(entropy: &dyn Entropy) -> Self {
         Self(drawn(b"0123456789", CODE_DIGITS, entropy))
     }
 
-    /// Reads what the person typed; white space and hyphens do not count, and full-width digits do.
+    /// Parses typed input. Ignores white space and hyphens, and accepts full-width digits.
     ///
     /// # Errors
     /// [`Malformed`] if it is not [`CODE_DIGITS_MIN`] to [`CODE_DIGITS_MAX`] digits.
@@ -59,7 +59,7 @@ impl Code {
         Ok(Self(digits))
     }
 
-    /// Reads a code that was sealed with [`Code::as_bytes`].
+    /// Parses the output of [`Code::as_bytes`], after decryption.
     ///
     /// # Errors
     /// As [`Code::parse`].
@@ -67,7 +67,7 @@ impl Code {
         Self::parse(std::str::from_utf8(bytes).map_err(|_| Malformed::Alphabet)?)
     }
 
-    /// Whether both are the same code, in constant time for one length.
+    /// Whether both codes are equal. Takes constant time for codes of equal length.
     #[must_use]
     pub fn matches(&self, other: &Self) -> bool {
         self.0.as_bytes().ct_eq(other.0.as_bytes()).into()
@@ -79,29 +79,30 @@ impl Code {
         &self.0
     }
 
-    /// The digits, for sealing. A hash of so few digits would be no protection.
+    /// The digits, for encryption. A hash of so few digits would be easy to reverse.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }
 }
 
-/// One half of an activation code. One goes to the registered address, the other is shown once to
-/// the administrator who issued it and passed on by voice; neither is enough alone (S24), and each
-/// is drawn, sealed and expires by itself.
+/// One half of an activation code; both halves are needed (S24).
+///
+/// One half is mailed to the registered address. The other is shown once to the issuing
+/// administrator, who passes it on by voice. Each is generated, encrypted and expires separately.
 pub struct Half(Zeroizing<String>);
 
 impl Half {
-    /// A new half.
+    /// Generates a random half.
     #[must_use]
     pub fn random(entropy: &dyn Entropy) -> Self {
         Self(drawn(CROCKFORD, HALF_SYMBOLS, entropy))
     }
 
-    /// Reads what the person typed: any case, spaces and hyphens ignored, O for 0, I and L for 1.
+    /// Parses typed input. Ignores case, spaces and hyphens, and reads O as 0, and I and L as 1.
     ///
     /// # Errors
-    /// [`Malformed`] if it is not [`HALF_SYMBOLS`] of Crockford's base 32.
+    /// [`Malformed`] if it is not [`HALF_SYMBOLS`] symbols of Crockford's base 32.
     pub fn parse(wire: &str) -> Result<Self, Malformed> {
         let symbols = typed(wire)?;
         if symbols.chars().count() != HALF_SYMBOLS {
@@ -122,7 +123,7 @@ impl Half {
         Ok(Self(half))
     }
 
-    /// The half in groups, as it is shown: `7K3QD-0M2XA`.
+    /// Formats the half for display: `7K3QD-0M2XA`.
     #[must_use]
     pub fn text(&self) -> Zeroizing<String> {
         let mut text = Zeroizing::new(String::with_capacity(2 * HALF_SYMBOLS));
@@ -135,7 +136,7 @@ impl Half {
         text
     }
 
-    /// Reads a half that was sealed with [`Half::as_bytes`].
+    /// Parses the output of [`Half::as_bytes`], after decryption.
     ///
     /// # Errors
     /// As [`Half::parse`].
@@ -143,13 +144,13 @@ impl Half {
         Self::parse(std::str::from_utf8(bytes).map_err(|_| Malformed::Alphabet)?)
     }
 
-    /// Whether both are the same half, in constant time.
+    /// Whether both halves are equal, compared in constant time.
     #[must_use]
     pub fn matches(&self, other: &Self) -> bool {
         self.0.as_bytes().ct_eq(other.0.as_bytes()).into()
     }
 
-    /// The symbols without hyphens, for sealing.
+    /// The symbols without hyphens, for encryption.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
@@ -195,7 +196,7 @@ mod tests {
     use crate::entropy::SeededEntropy;
 
     #[test]
-    fn s10_a_code_has_eight_digits_each_as_likely() {
+    fn s10_code_has_eight_uniformly_random_digits() {
         let entropy = SeededEntropy::new(3);
         let mut seen = [0_u32; 10];
         for _ in 0..2_000 {
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_code_reads_as_people_type_it() {
+    fn code_parsing_ignores_spaces_and_hyphens() {
         let code = Code::random(&SeededEntropy::new(3));
         let (one, two) = code.text().split_at(4);
         assert!(
@@ -227,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn s10_fewer_than_six_digits_are_no_code() {
+    fn s10_code_must_have_six_to_ten_digits() {
         let refused = |wire: &str| Code::parse(wire).err().unwrap();
         assert_eq!(refused("12345"), Malformed::TooShort { min: 6 });
         assert_eq!(refused("12345678901"), Malformed::TooLong { max: 10 });
@@ -238,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_normalised_as_input_methods_and_the_clipboard_deliver_them() {
+    fn code_parsing_normalises_unicode_digits_and_separators() {
         for typed in [
             "123456\r\n",
             "\t123\u{a0}456",
@@ -261,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn s24_the_halves_of_an_activation_code_are_random_and_tell_nothing_of_each_other() {
+    fn s24_activation_code_halves_differ_and_round_trip() {
         let entropy = SeededEntropy::new(3);
         let (mailed, spoken) = (Half::random(&entropy), Half::random(&entropy));
         assert!(!mailed.matches(&spoken));
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_half_reads_as_people_say_it() {
+    fn activation_half_parsing_tolerates_case_and_lookalike_letters() {
         let half = Half::parse("0123456789").ok().unwrap();
         assert!(Half::parse("oI23 4-56789").ok().unwrap().matches(&half));
         assert!(Half::parse("Ol23456789").ok().unwrap().matches(&half));

@@ -5,22 +5,23 @@
 use qrcode::{Color, EcLevel, QrCode};
 use zeroize::Zeroizing;
 
-/// Most bytes of what is drawn. [`crate::otp::totp::uri`] fits with the longest issuer and ids.
+/// The maximum content size. [`crate::otp::totp::uri`] fits even with the longest issuer and ids.
 pub const CONTENT_BYTES_MAX: usize = 640;
-/// Most bytes of a drawing.
+/// The maximum size of the SVG image.
 pub const SVG_BYTES_MAX: usize = 64 * 1024;
 /// The white margin that a camera needs, in modules (ISO/IEC 18004, 6.3.8).
 const MARGIN: usize = 4;
 
-/// It cannot be drawn.
+/// The content is empty or too long for a QR code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a QR code holds 1 to {CONTENT_BYTES_MAX} bytes")]
 pub struct Unfit;
 
-/// Draws the content: black on white whatever stands behind it, a run of modules a stroke.
+/// Renders a QR code, black on an opaque white background. Each run of dark modules is one
+/// rectangle.
 ///
 /// # Errors
-/// [`Unfit`] if it is empty or too long.
+/// `InvalidQrContent` if the content is empty or too long.
 pub fn svg(content: &str) -> Result<Zeroizing<String>, Unfit> {
     if content.is_empty() || content.len() > CONTENT_BYTES_MAX {
         return Err(Unfit);
@@ -28,7 +29,7 @@ pub fn svg(content: &str) -> Result<Zeroizing<String>, Unfit> {
     let code = QrCode::with_error_correction_level(content, EcLevel::M).map_err(|_| Unfit)?;
     let width = code.width();
     let side = width.saturating_add(2 * MARGIN);
-    // Reserved first: a string that grows leaves copies of the secret in freed memory.
+    // Reserve the capacity first: a reallocation would leave copies of the secret in freed memory.
     let mut svg = Zeroizing::new(String::with_capacity(SVG_BYTES_MAX));
     svg.push_str(&format!(
         r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {side} {side}" shape-rendering="crispEdges"><path fill="#fff" d="M0 0h{side}v{side}H0z"/><path d=""##
@@ -62,7 +63,7 @@ mod tests {
     use crate::otp::totp::{self, Parameters};
     use crate::secret::Seed;
 
-    /// What a camera sees of the drawing, and reads from it.
+    /// Rasterises the SVG and decodes the QR code, as a camera would.
     fn read(svg: &str) -> String {
         let side: usize = between(svg, "viewBox=\"0 0 ", " ").parse().unwrap();
         let mut dark = vec![false; side * side];
@@ -102,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_camera_reads_the_uri_back() {
+    fn rendered_qr_code_decodes_to_the_uri() {
         for (seed, account) in [
             (1, "C00001U1"),
             (2, "A"),
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drawing_is_bounded_and_refers_to_nothing() {
+    fn svg_is_size_limited_and_has_no_external_references() {
         let longest = "x".repeat(CONTENT_BYTES_MAX);
         let drawn = svg(&longest).unwrap();
         assert_eq!(read(&drawn), longest);

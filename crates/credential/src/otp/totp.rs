@@ -13,12 +13,12 @@ use crate::entropy::Entropy;
 use crate::otp::code::Code;
 use crate::secret::Seed;
 
-/// Steps before the current one that are accepted (S8). None after it are.
+/// The number of past time steps that are accepted (S8). Future steps never are.
 pub const LOOKBACK_STEPS: u64 = 1;
-/// Most characters of an issuer or account name in a provisioning URI.
+/// The maximum length of an issuer or account name in a provisioning URI.
 pub const LABEL_CHARACTERS_MAX: usize = 128;
 
-/// The hash under the code. Authenticator apps reliably know SHA-1 alone, for which collisions
+/// The HMAC algorithm. Only SHA-1 is reliably supported by authenticator apps, and its collisions
 /// do not matter here (RFC 4226, B.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Algorithm {
@@ -49,20 +49,20 @@ impl Algorithm {
     }
 }
 
-/// How long the code is.
+/// The length of a code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Digits {
-    /// Six, as every app shows.
+    /// Six, which every app supports.
     #[default]
     Six,
     /// Seven.
     Seven,
-    /// Eight, as in the vectors of RFC 6238.
+    /// Eight, as in the test vectors of RFC 6238.
     Eight,
 }
 
 impl Digits {
-    /// The number.
+    /// The number of digits.
     #[must_use]
     pub fn count(self) -> u8 {
         match self {
@@ -73,43 +73,43 @@ impl Digits {
     }
 }
 
-/// What an app and the service agreed on besides the seed; the step is always 30 s.
+/// The TOTP parameters shared with the authenticator app. The time step is always 30 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Parameters {
-    /// The hash.
+    /// The HMAC algorithm.
     pub algorithm: Algorithm,
     /// The length of a code.
     pub digits: Digits,
 }
 
-/// A seed that could not be used.
+/// An error from computing a code or building a provisioning URI.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The library refused it; a [`Seed`] never is.
+    /// The TOTP library rejected the seed. This does not happen for a valid [`Seed`].
     #[error("the TOTP seed is invalid")]
     Seed,
-    /// An issuer or account name does not fit a provisioning URI.
+    /// An issuer or account name is not valid in a provisioning URI.
     #[error("the {what} must have 1 to {LABEL_CHARACTERS_MAX} characters and no colon")]
     Label {
-        /// Which of the two.
+        /// The invalid field: the issuer or the account name.
         what: &'static str,
     },
 }
 
-/// The code of a step: what the person's app shows in those 30 seconds. For simulation and tests;
-/// the service itself only compares.
+/// Computes the code that an authenticator app shows at a time step. For simulations and tests; the
+/// service only compares codes.
 ///
 /// # Errors
-/// [`Error::Seed`] if the library refuses the seed.
+/// [`Error::Seed`] if the library rejects the seed.
 pub fn code(seed: &Seed, parameters: Parameters, step: u64) -> Result<Code, Error> {
     shown(&hotp(seed, parameters)?, step)
 }
 
-/// The step whose code this is: the current one, or one of the `lookback` before it; never one
-/// to come (S8). Every candidate is computed and compared in constant time, whichever matches.
+/// Returns the time step that produced `given`: the current step or one of the `lookback` before
+/// it, never a future one (S8). Always compares every candidate, in constant time.
 ///
 /// # Errors
-/// [`Error::Seed`] if the library refuses the seed.
+/// [`Error::Seed`] if the library rejects the seed.
 pub fn matched_step(
     seed: &Seed,
     parameters: Parameters,
@@ -129,21 +129,21 @@ pub fn matched_step(
     Ok(matched)
 }
 
-/// A code that nobody is ever shown: what a login without a channel is compared with, so that it
-/// costs what any costs (S23).
+/// Computes a code from a throwaway seed. A login without an OTP channel is compared with this
+/// code, so that it takes as long as any other (S23).
 ///
 /// # Errors
-/// [`Error::Seed`] if the library refuses the seed.
+/// [`Error::Seed`] if the library rejects the seed.
 pub fn decoy(entropy: &dyn Entropy, now: UnixMs) -> Result<Code, Error> {
     let seed = Seed::random(entropy);
     code(&seed, Parameters::default(), domain::auth::totp::step(now))
 }
 
-/// The URI that an authenticator app reads from a QR code. It holds the seed: show it once, over
-/// the person's own connection, and store it nowhere.
+/// Builds the provisioning URI for an authenticator app. The URI contains the seed: show it once,
+/// over the person's own connection, and never store it.
 ///
 /// # Errors
-/// [`Error::Label`] if a name is empty, too long, or has the colon that separates the two.
+/// [`Error::Label`] if a name is empty, too long, or contains a colon (the separator).
 pub fn uri(
     seed: &Seed,
     parameters: Parameters,
@@ -168,7 +168,7 @@ fn label(what: &'static str, name: &str) -> Result<String, Error> {
     }
     let mut escaped = String::new();
     for byte in name.bytes() {
-        // RFC 3986's unreserved characters stand for themselves.
+        // RFC 3986's unreserved characters need no escaping.
         if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {
             escaped.push(char::from(byte));
         } else {
@@ -178,7 +178,7 @@ fn label(what: &'static str, name: &str) -> Result<String, Error> {
     Ok(escaped)
 }
 
-/// With a step of one second the library's time is RFC 4226's counter.
+/// Builds an HOTP generator: with a one-second step, the library's time is RFC 4226's counter.
 fn hotp(seed: &Seed, parameters: Parameters) -> Result<Totp, Error> {
     Builder::new()
         .with_algorithm(parameters.algorithm.hmac())
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn s1_hotp_gives_the_vectors_of_rfc_4226() {
+    fn s1_hotp_matches_the_rfc_4226_test_vectors() {
         let expected = [
             "755224", "287082", "359152", "969429", "338314", "254676", "287922", "162583",
             "399871", "520489",
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn s8_the_current_step_and_one_back_match_and_no_other() {
+    fn s8_only_the_current_and_previous_time_steps_match() {
         let seed = Seed::random(&SeededEntropy::new(5));
         let now = UnixMs(1_686_391_200_000);
         let current = domain::auth::totp::step(now);
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn s8_a_code_ages_with_the_servers_clock() {
+    fn s8_code_expires_by_the_server_clock() {
         let seed = Seed::random(&SeededEntropy::new(5));
         let given = code(&seed, SIX, 100).unwrap();
         let at = |ms: u64| matched_step(&seed, SIX, &given, UnixMs(ms), LOOKBACK_STEPS).unwrap();
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn s23_no_two_decoys_come_from_one_seed() {
+    fn s23_successive_decoy_codes_differ() {
         let entropy = SeededEntropy::new(5);
         let now = UnixMs(100 * STEP_MS);
         let (one, two) = (decoy(&entropy, now).unwrap(), decoy(&entropy, now).unwrap());
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn an_app_is_told_seed_issuer_and_account() {
+    fn provisioning_uri_contains_seed_issuer_and_account() {
         let uri = uri(
             &rfc_seed(Algorithm::Sha1),
             SIX,

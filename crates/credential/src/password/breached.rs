@@ -14,65 +14,65 @@ use zeroize::Zeroize;
 
 use crate::secret::Password;
 
-/// Bytes of a hash.
+/// The length of a SHA-1 hash.
 const HASH_BYTES: usize = 20;
-/// Hexadecimal digits of one.
+/// The length of a SHA-1 hash in hexadecimal.
 const HASH_DIGITS: usize = 2 * HASH_BYTES;
-/// Longest line: a hash, a colon, a count, an end of line.
+/// The maximum line length: hash, colon, count and line ending.
 const LINE_BYTES_MAX: usize = HASH_DIGITS + 1 + 20 + 2;
-/// Lines that are looked at when the file is opened.
+/// The number of lines sampled to validate the file when it is opened.
 const SAMPLES: u64 = 1_024;
-/// Group's and others' right to write.
+/// The write permission bits for group and others.
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 
-/// Why a list cannot be used.
+/// An error from opening or searching a breached-password list.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("cannot read the breached passwords in {path}: {source}")]
     Read {
-        /// Which file.
+        /// The list's path.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
-    /// It is no file, or an empty one.
+    /// The path is not a regular file, or the file is empty.
     #[error("{path} is not a list of breached passwords: it is empty or a folder")]
     Empty {
-        /// Which file.
+        /// The list's path.
         path: PathBuf,
     },
-    /// Others could take a password off the list.
+    /// Other users can write to the file, so they could remove a password from it.
     #[error("{path} is writable by other users: run chmod go-w {path}")]
     Writable {
-        /// Which file.
+        /// The list's path.
         path: PathBuf,
     },
-    /// A line is not as it should be.
+    /// A line is malformed.
     #[error(
         "{path}, byte {offset}: a line should be a SHA-1 hash in hexadecimal, alone or before :count"
     )]
     Form {
-        /// Which file.
+        /// The list's path.
         path: PathBuf,
-        /// Where the line begins.
+        /// The byte offset of the line.
         offset: u64,
     },
-    /// Nothing can be found in it.
+    /// The lines are not sorted, so binary search would fail.
     #[error("{path}, byte {offset}: the lines must be sorted by hash, each once")]
     Unsorted {
-        /// Which file.
+        /// The list's path.
         path: PathBuf,
-        /// Where a line begins that should come earlier.
+        /// The byte offset of a line that is out of order.
         offset: u64,
     },
 }
 
-/// The SHA-1 of a password, to look for. Wiped when dropped: it can be guessed from.
+/// A password's SHA-1 hash, for look-ups. Zeroed on drop, because it is easy to crack.
 pub struct PasswordSha1([u8; HASH_BYTES]);
 
 impl PasswordSha1 {
-    /// The hash of the password as it is normalised (NFKC, S16).
+    /// Hashes the normalised password (NFKC, S16).
     #[must_use]
     pub fn of(password: &Password) -> Self {
         let bytes = password.text().as_bytes();
@@ -98,7 +98,7 @@ struct Line {
     hash: [u8; HASH_BYTES],
 }
 
-/// A list.
+/// An open breached-password list.
 #[derive(Debug)]
 pub struct Breached {
     file: File,
@@ -107,10 +107,10 @@ pub struct Breached {
 }
 
 impl Breached {
-    /// Opens a list, and looks at some lines of it: that they are hashes, and sorted. Blocks.
+    /// Opens a list, and checks that a sample of its lines are sorted hashes. Does blocking I/O.
     ///
     /// # Errors
-    /// [`Error`], with file and place.
+    /// [`Error`], with the path and any byte offset.
     pub fn open(path: &Path) -> Result<Self, Error> {
         let failed = |source| Error::Read {
             path: path.to_owned(),
@@ -134,12 +134,12 @@ impl Breached {
         Ok(list)
     }
 
-    /// Whether the password is on the list. Blocks for some forty reads.
+    /// Whether the password is on the list. Blocks for about forty reads.
     ///
     /// # Errors
-    /// [`Error`] when the file cannot be read any more, or is another than it was.
+    /// [`Error`] if the file has become unreadable or malformed since it was opened.
     pub fn holds(&self, wanted: &PasswordSha1) -> Result<bool, Error> {
-        // What is looked for begins at `from` or after it, and before `to`.
+        // Invariant: a matching line, if there is one, starts in `from..to`.
         let (mut from, mut to) = (0, self.bytes);
         while from < to {
             let middle = from + (to - from) / 2;
@@ -156,7 +156,7 @@ impl Breached {
         Ok(false)
     }
 
-    /// Lines at even distances, the first and the last among them.
+    /// Checks the format and order of evenly spaced lines, starting with the first.
     fn look_through(&self) -> Result<(), Error> {
         let mut last: Option<Line> = None;
         let step = (self.bytes / SAMPLES).max(1);
@@ -177,11 +177,11 @@ impl Breached {
         Ok(())
     }
 
-    /// The first line that begins at `offset` or after it.
+    /// Returns the first line that starts at or after `offset`.
     fn line_from(&self, offset: u64) -> Result<Option<Line>, Error> {
         let begins = match offset.checked_sub(1) {
             None => 0,
-            // What stands before may be the end of the line before.
+            // Start one byte earlier, in case that byte ends the previous line.
             Some(before) => {
                 let read = self.read(before)?;
                 match read.iter().position(|byte| *byte == b'\n') {
@@ -215,7 +215,7 @@ impl Breached {
         }
     }
 
-    /// As much as a line has, from here on; less at the end of the file.
+    /// Reads `LINE_BYTES_MAX` bytes from `offset`, or fewer at the end of the file.
     fn read(&self, offset: u64) -> Result<Vec<u8>, Error> {
         let mut bytes = vec![0; LINE_BYTES_MAX];
         let mut length = 0;
@@ -238,7 +238,7 @@ impl Breached {
     }
 }
 
-/// The hash at the start of a line, if the rest is as it should be.
+/// Parses a line's hash. Returns `None` if any part of the line is malformed.
 fn hash_of(line: &[u8]) -> Option<[u8; HASH_BYTES]> {
     let line = line.strip_suffix(b"\r").unwrap_or(line);
     let (digits, rest) = line.split_at_checked(HASH_DIGITS)?;
@@ -275,7 +275,7 @@ mod tests {
         data_encoding::HEXUPPER.encode(&PasswordSha1::of(&password(text)).0)
     }
 
-    /// A file of its own, which only its owner can write.
+    /// Writes a temporary file that only its owner can modify.
     fn written(name: &str, text: &str) -> PathBuf {
         let folder = std::env::temp_dir().join(format!("tidemark-breached-{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn s18_lines_of_any_length_and_a_last_one_without_an_end_are_found() {
+    fn s18_search_handles_mixed_line_lengths_and_no_final_newline() {
         for count in 1..40 {
             let ends = ["", ":1", ":123456789"];
             let hashes: Vec<String> = (0..count)
@@ -331,7 +331,7 @@ mod tests {
 
     #[test]
     fn s18_a_list_is_searched_for_the_normalised_password() {
-        // The SHA-1 of `password`, as the download has it.
+        // The SHA-1 of `password`, as it appears in the Pwned Passwords download.
         let text = "5BAA61E4C9B93F3F0682250B6CF8331B7EE68FD8:9545824\n";
         let opened = Breached::open(&written("one", text)).unwrap();
         for typed in ["password", "ｐａｓｓｗｏｒｄ"] {
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_cannot_be_searched_is_refused_with_the_place() {
+    fn invalid_list_is_rejected_with_the_byte_offset() {
         let hashes: Vec<String> = (0..100).map(|n| hex(&format!("{n}"))).collect();
         let sorted = list(&hashes, "\n");
         let backwards: Vec<&str> = sorted.lines().rev().collect();
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_was_cut_off_while_in_use_is_an_error_and_not_an_absence() {
+    fn lookup_fails_if_the_list_is_overwritten_while_open() {
         let hashes: Vec<String> = (0..100).map(|n| hex(&format!("{n}"))).collect();
         let path = written("cut", &list(&hashes, "\n"));
         let opened = Breached::open(&path).unwrap();

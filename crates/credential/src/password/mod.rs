@@ -17,28 +17,28 @@ use crate::password::foreign::{ForeignHash, HashError};
 use crate::password::phc::{HASH_BYTES, Params, Parts, SALT_BYTES};
 use crate::secret::Password;
 
-/// A fault while hashing. A wrong password is no fault but [`Verdict::Wrong`].
+/// An error while hashing. A wrong password is not an error; it gives [`Verdict::Wrong`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The memory for the parameters could not be had.
+    /// The Argon2 memory could not be allocated.
     #[error("cannot allocate {memory_kib} KiB for Argon2")]
     OutOfMemory {
-        /// What was asked for.
+        /// The requested size.
         memory_kib: u32,
     },
-    /// The library refused parameters that are within our limits.
+    /// The library rejected parameters that are within our limits.
     #[error("argon2 refused the parameters: {0}")]
     Argon2(argon2::Error),
 }
 
-/// Whether a password fits a verifier.
+/// The result of checking a password against a verifier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// It does.
+    /// The normalised password matches.
     Right,
-    /// It does, but only as typed: another system hashed it without normalising it.
+    /// The password matches only as typed: another system hashed it without normalising it.
     RightAsTyped,
-    /// It does not.
+    /// The password does not match.
     Wrong,
 }
 
@@ -69,7 +69,7 @@ impl Verifier {
         })
     }
 
-    /// Reads a verifier that was sealed with [`Verifier::as_bytes`].
+    /// Parses the output of [`Verifier::as_bytes`], after decryption.
     ///
     /// # Errors
     /// As [`Verifier::parse`].
@@ -77,11 +77,11 @@ impl Verifier {
         Self::parse(std::str::from_utf8(bytes).map_err(|_| HashError::UnknownScheme)?)
     }
 
-    /// A verifier that no password fits, of the same cost as any other: what the login of an
-    /// unknown user id is checked against, so that its time tells nothing (S23).
+    /// Creates a verifier that matches no password. Logins with unknown user ids are checked
+    /// against it, so that response time does not reveal whether an account exists (S23).
     ///
     /// # Errors
-    /// [`Error`] as [`hash`].
+    /// [`Error`], as for [`hash`].
     pub fn dummy(
         params: Params,
         entropy: &dyn Entropy,
@@ -90,7 +90,7 @@ impl Verifier {
         hash(&Password::nobodys(entropy), params, entropy, memory)
     }
 
-    /// The text, for sealing.
+    /// The hash's text form, for encryption.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         self.text.as_bytes()
@@ -111,8 +111,8 @@ impl Verifier {
         }
     }
 
-    /// Whether the next login with the right password should replace it (S21): it is foreign, or
-    /// has less memory, passes, salt or hash than a new one.
+    /// Whether the next successful login should replace this hash (S21): it is foreign, or has less
+    /// memory, fewer passes, or a shorter salt or hash than a new one.
     #[must_use]
     pub fn needs_rehash(&self, wanted: &Params) -> bool {
         match &self.hash {
@@ -135,7 +135,7 @@ impl Verifier {
     }
 }
 
-/// The blocks that Argon2 works in: one for each hashing thread, used again for every password.
+/// Argon2's working memory. Each hashing thread has one, and reuses it for every password.
 #[derive(Default)]
 pub struct Memory {
     blocks: Vec<Block>,
@@ -143,7 +143,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Memory enough for `params`. It grows if a verifier needs more, and keeps what it has.
+    /// Allocates enough memory for `params`. It grows if a verifier needs more, and never shrinks.
     ///
     /// # Errors
     /// [`Error::OutOfMemory`].
@@ -153,7 +153,8 @@ impl Memory {
         Ok(memory)
     }
 
-    /// The work done here so far, in KiB: what shows that all checks cost the same (S23).
+    /// The total Argon2 work done in this memory, in KiB. Shows that all checks cost the same
+    /// (S23).
     #[must_use]
     pub fn worked_kib(&self) -> u64 {
         self.worked_kib
@@ -191,10 +192,10 @@ impl Memory {
     }
 }
 
-/// A new verifier, with a salt of 128 random bits (S20, S21).
+/// Hashes a password with a random 128-bit salt (S20, S21).
 ///
 /// # Errors
-/// [`Error`] if the memory cannot be had.
+/// [`Error`] if the memory cannot be allocated.
 pub fn hash(
     password: &Password,
     params: Params,
@@ -215,13 +216,13 @@ pub fn hash(
     })
 }
 
-/// Whether the password fits, in its normalised form or as typed.
+/// Checks a password against a verifier, both normalised and as typed.
 ///
-/// An imported Argon2id hash cannot be told from one of ours, so both forms are always tried. The
-/// time then depends on the input alone, not on the account or the verdict (S23).
+/// An imported Argon2id hash looks the same as a native one, so both forms are always tried. The
+/// time then depends only on the input, not on the account or the verdict (S23).
 ///
 /// # Errors
-/// [`Error`] if the memory cannot be had; the password was not judged then.
+/// [`Error`] if the memory cannot be allocated. The password was then not checked.
 pub fn verify(
     password: &Password,
     verifier: &Verifier,
@@ -239,18 +240,17 @@ pub fn verify(
     Ok(verdict)
 }
 
-/// Does the work of a hash and gives nothing: what a check costs less than others, it makes up by
-/// this (S23).
+/// Computes a hash and discards it. Pads a cheap check so that all checks cost the same (S23).
 ///
 /// # Errors
-/// [`Error`] if the memory cannot be had.
+/// [`Error`] if the memory cannot be allocated.
 pub fn spend(password: &Password, params: Params, memory: &mut Memory) -> Result<(), Error> {
     let parts = Parts {
         params,
         salt: vec![0; SALT_BYTES],
         hash: Zeroizing::new(vec![0; HASH_BYTES]),
     };
-    // Nobody reads it, and it must be worked out all the same.
+    // `black_box` stops the compiler from optimising the unused hash away.
     for form in password.forms() {
         std::hint::black_box(derive(form, &parts, memory)?);
     }
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn s21_each_verifier_has_128_bits_of_salt_of_its_own() {
+    fn s21_each_verifier_has_a_unique_128_bit_salt() {
         let entropy = SeededEntropy::new(1);
         let mut memory = Memory::new(cheap()).ok().unwrap();
         let mut made = || {
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn verifiers_of_the_reference_implementation_are_understood() {
+    fn hashes_from_the_argon2_reference_implementation_verify() {
         // From the reference implementation's own tests (phc-winner-argon2, src/test.c).
         let known = [
             "$argon2id$v=19$m=256,t=2,p=1$c29tZXNhbHQ$nf65EOgLrQMR/uIPnA4rEsF5h7TKyQwu9U1bMCHGi/4",
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn s21_a_weaker_verifier_is_to_be_rehashed() {
+    fn s21_weaker_verifier_needs_rehash() {
         let salt = "c29tZXNhbHRzb21lc2FsdA";
         let hash = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
         let stale = |start: &str| {
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_used_again_gives_the_same_verdicts() {
+    fn reused_memory_gives_the_same_verdicts() {
         let entropy = SeededEntropy::new(1);
         let mut memory = Memory::new(cheap()).ok().unwrap();
         let small = hash(&password("one"), cheap(), &entropy, &mut memory)
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn s16_both_spellings_of_a_password_fit_its_verifier() {
+    fn s16_composed_and_decomposed_unicode_forms_match_the_same_verifier() {
         let mut memory = Memory::new(cheap()).ok().unwrap();
         let made = hash(
             &password("caf\u{e9}"),
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn s23_the_dummy_costs_what_any_verifier_costs_and_fits_nothing() {
+    fn s23_dummy_verifier_has_normal_cost_and_matches_no_password() {
         let mut memory = Memory::new(cheap()).ok().unwrap();
         let dummy = Verifier::dummy(cheap(), &SeededEntropy::new(1), &mut memory)
             .ok()

@@ -9,22 +9,22 @@ use data_encoding::BASE64_NOPAD;
 use phc::PasswordHash;
 use zeroize::Zeroizing;
 
-/// Most characters of a PHC string.
+/// The maximum length of a PHC string.
 pub const TEXT_BYTES_MAX: usize = 256;
-/// Most passes that a verifier may ask for. Many over little memory would run in the processor's
-/// caches, and faster than the same work over more.
+/// The maximum number of passes. Many passes over little memory would run in the processor's cache,
+/// and so be faster than the same work over more memory.
 pub const PASSES_MAX: u32 = 5;
-/// Most lanes that a verifier may ask for.
+/// The maximum number of lanes.
 pub const LANES_MAX: u32 = 8;
-/// Most memory times passes, in KiB: the work of our own verifiers.
+/// The maximum work (memory times passes, in KiB): that of our own verifiers.
 pub const WORK_KIB_MAX: u64 = Params::STANDARD.work_kib();
-/// Bytes of a salt that we make: 128 bits (S21).
+/// The length of a new salt: 128 bits (S21).
 pub const SALT_BYTES: usize = 16;
-/// Bytes of a hash that we make.
+/// The length of a new hash.
 pub const HASH_BYTES: usize = 32;
-/// Fewest bytes of a hash that is imported.
+/// The minimum length of an imported hash.
 pub const HASH_BYTES_MIN: usize = 16;
-/// Most bytes of a hash.
+/// The maximum length of a hash.
 pub const HASH_BYTES_MAX: usize = 64;
 
 /// An Argon2 parameter is above our limit, or below the minimum that Argon2 needs.
@@ -35,7 +35,7 @@ pub const HASH_BYTES_MAX: usize = 64;
 )]
 pub struct CostError(&'static str);
 
-/// How much work a guess costs (S20).
+/// The Argon2 cost parameters (S20).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Params {
     memory_kib: u32,
@@ -44,14 +44,15 @@ pub struct Params {
 }
 
 impl Params {
-    /// OWASP's minimum, and what we use (S20): 19 MiB, two passes, one lane.
+    /// The parameters for new hashes, which are OWASP's minimum (S20): 19 MiB, two passes, one
+    /// lane.
     pub const STANDARD: Self = Self {
         memory_kib: 19_456,
         passes: 2,
         lanes: 1,
     };
 
-    /// Parameters within the limits.
+    /// Validates the parameters against the limits.
     ///
     /// # Errors
     /// [`CostError`] if any is out of bounds.
@@ -73,15 +74,15 @@ impl Params {
         Ok(params)
     }
 
-    /// The work of a guess: memory times passes, in KiB. Time goes with it.
+    /// The work of one hash: memory times passes, in KiB. Hashing time is proportional to it.
     #[must_use]
     pub const fn work_kib(&self) -> u64 {
-        // `From` is not for constants yet; both fit.
+        // `u64::from` is not `const`. Both casts are lossless.
         self.memory_kib as u64 * self.passes as u64
     }
 
-    /// The parameters that pad a check of `done_kib` of work to this cost; none if the rest is
-    /// less than Argon2 can do.
+    /// Returns parameters for the work that remains after a check of `done_kib`, to pad the check
+    /// to this cost. Returns `None` if the remainder is below Argon2's minimum.
     #[must_use]
     pub fn padding_after(&self, done_kib: u64) -> Option<Self> {
         let missing = self.work_kib().saturating_sub(done_kib);
@@ -89,7 +90,7 @@ impl Params {
         Self::new(memory_kib, self.passes, 1).ok()
     }
 
-    /// Whether a guess costs less in memory or passes than with `wanted`.
+    /// Whether these parameters have less memory or fewer passes than `wanted`.
     #[must_use]
     pub fn weaker_than(&self, wanted: &Self) -> bool {
         self.memory_kib < wanted.memory_kib || self.passes < wanted.passes
@@ -107,14 +108,14 @@ impl Params {
         self.passes
     }
 
-    /// Lanes.
+    /// The number of lanes (parallelism).
     #[must_use]
     pub fn lanes(&self) -> u32 {
         self.lanes
     }
 }
 
-/// A verifier in its parts.
+/// The fields of a native Argon2id hash.
 pub(crate) struct Parts {
     pub(crate) params: Params,
     pub(crate) salt: Vec<u8>,
@@ -131,7 +132,7 @@ impl Parts {
             salt: parsed.salt?.to_vec(),
             hash: Zeroizing::new(parsed.hash?.as_bytes().to_vec()),
         };
-        // Only our own spelling is native. This fixes the algorithm, the version and the parameters.
+        // Only our exact encoding is native. This pins the algorithm, version and parameter order.
         let is_native = parts.hash.len() >= HASH_BYTES_MIN && *parts.text() == text;
         is_native.then_some(parts)
     }
@@ -187,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn an_imported_verifier_cannot_cost_without_limit() {
+    fn parameters_outside_the_cost_limits_are_rejected() {
         for (memory, passes, lanes, what) in [
             (4_194_304, 1, 1, "memory"),
             (7, 2, 1, "memory"),
@@ -203,11 +204,11 @@ mod tests {
 
     #[test]
     fn native_verifier_costs_at_most_ours_and_is_padded_s23() {
-        // What libraries give by default, above our own.
+        // Common library defaults, which cost more than ours.
         for costlier in ["m=19457,t=2,p=1", "m=65536,t=3,p=4", "m=47104,t=1,p=1"] {
             assert_refused(&with(costlier));
         }
-        // OWASP's own alternatives, and what is weaker.
+        // OWASP's alternative settings, and weaker ones.
         for cheaper in [
             "m=19456,t=2,p=1",
             "m=38912,t=1,p=1",
@@ -227,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn other_spellings_of_a_hash_are_refused() {
+    fn non_canonical_phc_string_is_not_parsed_as_native() {
         for text in [
             "",
             "hunter2",

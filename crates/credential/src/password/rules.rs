@@ -7,68 +7,68 @@ use zeroize::Zeroizing;
 
 use crate::secret::Password;
 
-/// Fewest code points where a second factor is asked for too (S15).
+/// The minimum length in code points, if a second factor is also required (S15).
 pub const LENGTH_MIN: usize = 8;
-/// Fewest code points where the password stands alone (S15).
+/// The minimum length in code points, if the password is the only factor (S15).
 pub const LENGTH_MIN_ALONE: usize = 15;
-/// From this length on, a name of the person may not stand inside the password; a shorter one
-/// may not be all of it, but would stand in too many by chance.
+/// An id or address of at least this length must not occur in the password. A shorter one would
+/// often occur by chance, so it is rejected only if it is the whole password.
 pub const NAME_LENGTH_MIN: usize = 4;
 
-/// Lower case, sorted by bytes; origin and licence in `common-passwords.LICENSE`.
+/// Common passwords, in lower case and sorted by bytes. See `common-passwords.LICENSE`.
 static COMMON: LazyLock<Vec<&'static str>> =
     LazyLock::new(|| include_str!("common-passwords.txt").lines().collect());
 
-/// What stands beside the password at a login.
+/// Whether a login needs a second factor as well as the password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Strength {
-    /// A card or a one-time password.
+    /// A card or a one-time password is also required.
     WithSecondFactor,
-    /// Nothing.
+    /// The password is the only factor.
     Alone,
 }
 
-/// What an attacker knows of the person (S18).
+/// Personal details that are easy to guess, so a password must not contain them (S18).
 #[derive(Debug, Clone, Copy)]
 pub struct Person<'a> {
     /// The user id.
     pub user_id: &'a str,
     /// The participant id.
     pub participant_id: &'a str,
-    /// The registered e-mail address, where there is one.
+    /// The registered e-mail address, if any.
     pub email: Option<&'a str>,
 }
 
-/// Why a new password is refused; told to the person (S18).
+/// The reason for rejecting a new password. It is shown to the person (S18).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Too few characters.
+    /// The password has too few characters.
     #[error("the password is too short: use at least {min} characters")]
     TooShort {
-        /// The limit that applies.
+        /// The minimum length.
         min: usize,
     },
-    /// On the list of common passwords.
+    /// The password is on the list of common passwords.
     #[error("the password is too common: choose another")]
     Common,
-    /// On the configured list of stolen passwords.
+    /// The password is on the configured list of breached passwords.
     #[error("the password has appeared in a data breach: choose another")]
     Breached,
-    /// It has the user id in it.
+    /// The password contains the user id.
     #[error("the password contains the user id: choose another")]
     UserId,
-    /// It has the participant id in it.
+    /// The password contains the participant id.
     #[error("the password contains the participant id: choose another")]
     ParticipantId,
-    /// It has the e-mail address, or its name part, in it.
+    /// The password contains the e-mail address or its local part.
     #[error("the password contains the e-mail address: choose another")]
     Email,
 }
 
-/// Checks a new password.
+/// Checks a new password against the rules.
 ///
 /// # Errors
-/// The [`Refusal`] to tell the person.
+/// The [`Refusal`] to show to the person.
 pub fn check(password: &Password, strength: Strength, person: &Person<'_>) -> Result<(), Refusal> {
     let min = match strength {
         Strength::WithSecondFactor => LENGTH_MIN,
@@ -109,7 +109,7 @@ fn contains(folded_password: &str, name: &str) -> bool {
     folded_password.contains(&**name)
 }
 
-/// NFKC and lower case, without leaving copies behind.
+/// Applies NFKC and lower-cases. Allocates once, so that no copy is left in freed memory.
 fn folded(text: &str) -> Zeroizing<String> {
     let points = || text.nfkc().flat_map(char::to_lowercase);
     let bytes = points().map(char::len_utf8).sum();
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn s15_eight_characters_do_beside_a_second_factor_and_fifteen_alone() {
+    fn s15_minimum_length_is_8_with_a_second_factor_and_15_without() {
         let alone = |wire: &str| {
             let password = Password::parse(wire).ok().unwrap();
             check(&password, Strength::Alone, &PERSON)
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn s17_nothing_is_asked_of_the_composition() {
+    fn s17_password_needs_no_mix_of_character_classes() {
         assert_eq!(checked("quiet harbour lamp"), Ok(()));
         assert_eq!(checked("4917360528"), Ok(()));
     }
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn s18_a_password_made_of_the_persons_names_is_refused_and_the_reason_told() {
+    fn s18_password_containing_an_id_or_address_is_rejected_with_the_reason() {
         assert_eq!(checked("c001user1"), Err(Refusal::UserId));
         assert_eq!(checked("xxC001User1xx"), Err(Refusal::UserId));
         assert_eq!(checked("my-wong.tai-2023"), Err(Refusal::Email));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_very_short_name_may_stand_in_a_password_by_chance() {
+    fn password_may_contain_a_very_short_id() {
         assert_eq!(checked("gxb01rtkq"), Ok(()));
     }
 }

@@ -29,16 +29,16 @@ use crate::pki::subject::Subject;
 /// X.520's serialNumber attribute, where cards carry their number.
 pub(crate) const SERIAL_NUMBER_OID: [u64; 4] = [2, 5, 4, 5];
 
-/// The last second that a certificate can name: the end of the year 9999.
+/// The latest time that a certificate can express: the end of the year 9999.
 const END_OF_TIME: UnixMs = UnixMs(253_402_300_799_000);
 
-/// Why a certificate was not made or read.
+/// An error from creating or loading a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The certificate library.
+    /// An error from `rcgen`.
     #[error("cannot create the certificate: {0}")]
     Rcgen(#[from] rcgen::Error),
-    /// A certificate that was just made, or is to be loaded, does not read.
+    /// A new or loaded certificate cannot be parsed.
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
     /// An authority's key cannot be read.
@@ -47,36 +47,36 @@ pub enum Error {
     /// An authority's key and certificate do not belong together.
     #[error("the CA's private key does not belong to its certificate")]
     KeyMismatch,
-    /// The validity.
+    /// The validity period is empty, or ends too late.
     #[error("a certificate must expire after its start time and before the year 10000")]
     Validity,
-    /// A name in a certificate.
+    /// A name is not valid in a certificate.
     #[error("\"{0}\" is not a valid name for a certificate")]
     Name(String),
 }
 
-/// From when until when a certificate is valid, in whole seconds.
+/// A certificate's validity period, with a precision of one second.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
-    /// The first moment.
+    /// The start of the period, inclusive.
     pub not_before: UnixMs,
-    /// The last moment.
+    /// The end of the period, inclusive.
     pub not_after: UnixMs,
 }
 
-/// A certificate with its key, as files hold them.
+/// A newly issued certificate with its private key.
 pub struct Issued {
     /// The certificate.
     pub certificate: CertificateDer<'static>,
     /// The certificate as PEM.
     pub certificate_pem: String,
-    /// Its private key as PEM (PKCS #8): a secret.
+    /// The private key as PEM (PKCS #8). It is secret.
     pub key_pem: Zeroizing<String>,
-    /// The fingerprint of its public key, for registering its holder.
+    /// The fingerprint of the public key, used to register the holder.
     pub key: KeyPin,
 }
 
-/// An authority that issues certificates.
+/// A certificate authority (CA).
 pub struct Authority {
     certificate: CertificateDer<'static>,
     certificate_pem: String,
@@ -86,20 +86,20 @@ pub struct Authority {
 
 /// The authorities of a cluster, one for each use.
 pub struct Authorities {
-    /// Signs nodes; anchor of the peer listener, and of every client for the servers it calls.
+    /// Signs node certificates. Trusted by the peer listener, and by clients to verify servers.
     pub peer: Authority,
-    /// Signs front ends; anchor of the front listener.
+    /// Signs front-end certificates. Trusted by the front listener.
     pub front: Authority,
-    /// Signs back ends; anchor of the back listener.
+    /// Signs back-end certificates. Trusted by the back listener.
     pub back: Authority,
-    /// Signs operators; anchor of the operators' listener.
+    /// Signs operator certificates. Trusted by the operator listener.
     pub operator: Authority,
     /// Signs smartcards.
     pub card: Authority,
 }
 
 impl Authorities {
-    /// New authorities for a cluster of this name.
+    /// Creates the CAs for a new cluster.
     ///
     /// # Errors
     /// [`Error`].
@@ -116,7 +116,7 @@ impl Authorities {
 }
 
 impl Authority {
-    /// A new authority with a self-signed certificate; it signs end entities only.
+    /// Creates a self-signed CA that can sign only end-entity certificates.
     ///
     /// # Errors
     /// [`Error`].
@@ -124,7 +124,7 @@ impl Authority {
         Self::self_signed(name, validity, BasicConstraints::Constrained(0))
     }
 
-    /// A new authority with a self-signed certificate; it may have others below it.
+    /// Creates a self-signed CA that can also sign intermediate CAs.
     ///
     /// # Errors
     /// [`Error`].
@@ -132,7 +132,7 @@ impl Authority {
         Self::self_signed(name, validity, BasicConstraints::Unconstrained)
     }
 
-    /// A new authority below this one; it may have others below it, too.
+    /// Creates an intermediate CA under this one. It can sign further intermediates.
     ///
     /// # Errors
     /// [`Error`].
@@ -184,7 +184,7 @@ impl Authority {
         })
     }
 
-    /// The certificate: a trust anchor.
+    /// The CA's certificate.
     #[must_use]
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
@@ -196,21 +196,21 @@ impl Authority {
         &self.certificate_pem
     }
 
-    /// The certificates from its own up to the anchor's, without that, as PEM: they stand beside
-    /// the cards and the lists that it signs. Empty for an anchor.
+    /// This CA's certificate chain as PEM, without the root; empty for a root. The chain
+    /// accompanies the cards and revocation lists that the CA signs.
     #[must_use]
     pub fn chain_pem(&self) -> &str {
         &self.chain_pem
     }
 
-    /// The private key as PEM: a secret, which stays off the nodes.
+    /// The private key as PEM. It is secret, and must not be copied to the nodes.
     #[must_use]
     pub fn key_pem(&self) -> &str {
         self.issuer.key().pem()
     }
 
-    /// A node's certificate: server to all, client of its peers. `names` are what clients call
-    /// it by, `addresses` where they reach it.
+    /// Issues a node's certificate, for both server and client authentication. `names` and
+    /// `addresses` are the DNS names and IP addresses that clients connect to.
     ///
     /// # Errors
     /// [`Error`].
@@ -230,7 +230,7 @@ impl Authority {
         self.issue(&valid_for(subject.params()?, validity)?)
     }
 
-    /// The certificate of a front end, back end or operator: a client's only.
+    /// Issues a client-only certificate, for a front end, back end or operator.
     ///
     /// # Errors
     /// [`Error`].
@@ -239,7 +239,7 @@ impl Authority {
         self.issue(&valid_for(subject.params()?, validity)?)
     }
 
-    /// Issues a PEM certificate for a key that somebody else holds.
+    /// Issues a PEM certificate for an existing public key.
     ///
     /// # Errors
     /// [`Error`].
@@ -257,7 +257,7 @@ impl Authority {
         Ok(params.signed_by(key.info(), &self.issuer)?.pem())
     }
 
-    /// A card's certificate: its number is the subject's serial number.
+    /// Issues a card's certificate, with the card number as the subject's `serialNumber`.
     ///
     /// # Errors
     /// [`Error`].
@@ -277,7 +277,7 @@ impl Authority {
         self.issue(&params)
     }
 
-    /// A revocation list as PEM: its number, what was revoked, and from when until when it counts.
+    /// Issues a PEM revocation list with the given list number, revoked serials and validity.
     ///
     /// # Errors
     /// [`Error`].
@@ -348,7 +348,7 @@ fn valid_for(
     Ok(params)
 }
 
-/// A moment as the certificate library has it, in whole seconds.
+/// Converts a time to `rcgen`'s type, truncated to whole seconds.
 fn time(at: UnixMs) -> OffsetDateTime {
     rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(at.0 / 1_000)
 }
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nodes_certificate_serves_and_calls_under_its_names() {
+    fn node_certificate_is_valid_as_server_and_client_for_its_names() {
         let authority = Authority::create("test peer CA", VALIDITY).unwrap();
         let issued = authority
             .issue_node(
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_valid_in_its_time_only() {
+    fn certificate_is_valid_only_within_its_validity_period() {
         let authority = Authority::create("test peer CA", VALIDITY).unwrap();
         let issued = authority
             .issue_node(CLUSTER, NodeId(3), &["localhost"], &[], VALIDITY)
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clients_certificate_does_not_serve_and_holds_for_its_own_listener_only() {
+    fn client_certificate_is_valid_only_as_client_and_under_its_own_ca() {
         let authorities = Authorities::create("test", VALIDITY).unwrap();
         let identity = Identity {
             cluster: CLUSTER,
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_goes_on_issuing_after_it_was_loaded() {
+    fn ca_loaded_from_pem_issues_valid_certificates() {
         let made = Authority::create("test operator CA", VALIDITY).unwrap();
         let loaded = Authority::load(made.certificate_pem(), made.key_pem()).unwrap();
         let identity = Identity {
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn a_validity_that_never_is_and_a_name_that_cannot_be_are_refused() {
+    fn invalid_validity_period_or_name_is_rejected() {
         let backwards = Validity {
             not_before: VALIDITY.not_after,
             not_after: VALIDITY.not_before,

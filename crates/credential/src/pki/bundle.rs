@@ -1,4 +1,4 @@
-//! A file of trust anchors, as CA rotation edits it.
+//! A PEM file of trust anchors, with the edits that CA rotation needs.
 
 use std::time::Duration;
 
@@ -40,33 +40,33 @@ impl Bundle {
         pem
     }
 
-    /// Whether it has no certificate.
+    /// Whether the bundle has no certificates.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Its certificates that are not in `other`.
+    /// Returns the certificates that are not in `other`.
     #[must_use]
     pub fn without(&self, other: &Self) -> Self {
         let kept = self.0.iter().filter(|der| !other.0.contains(der));
         Self(kept.cloned().collect())
     }
 
-    /// Its certificates, followed by those of `other` that it lacks.
+    /// Returns this bundle's certificates, followed by those that only `other` has.
     #[must_use]
     pub fn followed_by(&self, other: &Self) -> Self {
         Self([self.0.clone(), other.without(self).0].concat())
     }
 
-    /// Whether every certificate is a CA's.
+    /// Whether every certificate is a CA certificate.
     #[must_use]
     pub fn has_only_cas(&self) -> bool {
         let mut parsed = self.0.iter().map(|der| certificate::parse(der));
         parsed.all(|parsed| parsed.is_ok_and(|parsed| parsed.is_ca()))
     }
 
-    /// When the last of its certificates expires.
+    /// The latest expiry time among the certificates.
     #[must_use]
     pub fn not_after(&self) -> Option<UnixMs> {
         let dates = self.0.iter().map(|der| certificate::not_after(der).ok());

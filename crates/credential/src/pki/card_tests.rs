@@ -89,7 +89,7 @@ fn challenge() -> Challenge {
 }
 
 #[test]
-fn s36_a_card_that_signed_the_challenge_is_proved_by_its_number() {
+fn s36_valid_card_signature_verifies_and_gives_the_card_number() {
     let fixture = fixture();
     let challenge = challenge();
     let proved = fixture
@@ -99,7 +99,7 @@ fn s36_a_card_that_signed_the_challenge_is_proved_by_its_number() {
 }
 
 #[test]
-fn s36_a_signature_holds_for_one_challenge_only() {
+fn s36_signature_is_valid_for_one_challenge_only() {
     let fixture = fixture();
     let signed = challenge();
     let signature = fixture.signed(&signed);
@@ -144,7 +144,7 @@ fn s36_a_signature_holds_for_one_challenge_only() {
 }
 
 #[test]
-fn s36_what_is_signed_is_marked_as_a_card_login() {
+fn s36_signed_challenge_starts_with_the_card_login_label() {
     let bytes = challenge().to_bytes();
     assert!(bytes.starts_with(b"tidemark card login v1\0"));
 }
@@ -164,7 +164,7 @@ fn s36_a_card_of_another_authority_is_refused() {
 }
 
 #[test]
-fn s36_an_authority_sent_along_is_no_anchor() {
+fn s36_ca_certificate_in_the_presented_chain_is_not_trusted() {
     let (ours, theirs) = (fixture(), fixture());
     let challenge = challenge();
     let mut chain = theirs.card.chain().to_vec();
@@ -179,7 +179,7 @@ fn s36_an_authority_sent_along_is_no_anchor() {
 }
 
 #[test]
-fn a_card_is_proved_through_authorities_below_an_anchor_each_with_a_list_of_its_own_s36() {
+fn card_verifies_through_intermediates_that_each_have_a_revocation_list_s36() {
     let root = Authority::create_root("test root CA", VALIDITY).unwrap();
     let middle = root.create_below("test middle CA", VALIDITY).unwrap();
     let issuing = middle.create_below("test card CA", VALIDITY).unwrap();
@@ -206,7 +206,7 @@ fn a_card_is_proved_through_authorities_below_an_anchor_each_with_a_list_of_its_
         assert!(anchors.has(list.anchor));
     }
 
-    // Without one of them, no way leads to the anchor.
+    // Without any one intermediate, there is no path to the anchor.
     for lost in 1..above.len() {
         let mut chain = card.chain().to_vec();
         chain.remove(lost);
@@ -236,7 +236,7 @@ fn another_cards_signature_is_refused() {
 }
 
 #[test]
-fn a_challenge_ends_when_it_says() {
+fn challenge_is_rejected_from_its_expiry_time() {
     let fixture = fixture();
     let challenge = challenge();
     let signature = fixture.signed(&challenge);
@@ -246,7 +246,7 @@ fn a_challenge_ends_when_it_says() {
 }
 
 #[test]
-fn a_card_is_judged_by_the_clusters_time() {
+fn card_validity_is_checked_against_cluster_time() {
     let fixture = fixture();
     let mut challenge = challenge();
     challenge.expires_at = UnixMs(u64::MAX);
@@ -262,7 +262,7 @@ fn a_card_is_judged_by_the_clusters_time() {
 }
 
 #[test]
-fn a_card_and_the_list_that_revokes_it_name_one_issuer_and_one_serial_s36() {
+fn card_and_its_revocation_list_have_the_same_issuer_and_serial_s36() {
     let (ours, theirs) = (fixture(), fixture());
     let challenge = challenge();
     let proved = ours.verify(&challenge, &ours.signed(&challenge)).unwrap();
@@ -276,13 +276,13 @@ fn a_card_and_the_list_that_revokes_it_name_one_issuer_and_one_serial_s36() {
     };
     assert_eq!(proved.chain, [of_list]);
     assert!(ours.anchors.has(list.issuer.id));
-    // Another key under the same name is another authority.
+    // A CA with the same name but a different key is a different issuer.
     assert_eq!(theirs.anchors.issuers()[0].name, list.issuer.name);
     assert!(!theirs.anchors.has(list.issuer.id));
 }
 
 #[test]
-fn a_certificate_that_is_no_cards_is_refused() {
+fn certificate_without_card_number_or_required_usage_is_rejected() {
     let mut fixture = fixture();
     let challenge = challenge();
     let mut refused = |change: fn(&mut rcgen::CertificateParams)| {
@@ -328,7 +328,7 @@ fn a_certificate_that_is_no_cards_is_refused() {
 }
 
 #[test]
-fn a_card_reads_back_from_its_file() {
+fn software_card_loaded_from_pem_signs_validly() {
     let fixture = fixture();
     let challenge = challenge();
     let loaded = SoftwareCard::from_pem(fixture.card.pem()).ok().unwrap();

@@ -17,32 +17,32 @@ use domain::primitives::id::{
 };
 use domain::topology::cluster::KeyPin;
 
-/// Most bytes of one certificate.
+/// The maximum size of a certificate.
 pub const CERTIFICATE_BYTES_MAX: usize = 16 * 1024;
 
 const SCHEME: &str = "tidemark://";
 
-/// Why a certificate names nobody.
+/// An error from reading a caller's identity from a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// It is no certificate, or a larger one than any of ours.
+    /// The data is not a certificate, or is too large.
     #[error("the certificate cannot be read")]
     Unreadable,
-    /// Its URI is absent, or there is another beside it.
+    /// The certificate has no URI, or more than one.
     #[error("the certificate must have exactly one URI {SCHEME}<cluster>/<role>/<id>")]
     Uri,
-    /// The URI's form.
+    /// The URI is malformed.
     #[error(
         "the certificate's URI is not {SCHEME}<cluster>/<role>/<id> with a role of node, \
          front-end, back-end, operator or script"
     )]
     Form,
-    /// The id in the URI.
+    /// The id in the URI is invalid.
     #[error("the certificate's URI: {0}")]
     Id(#[from] id::Malformed),
 }
 
-/// Who holds a certificate.
+/// The role and id of a certificate's holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Holder {
     /// A node of the cluster.
@@ -51,13 +51,13 @@ pub enum Holder {
     FrontEnd(FrontEndId),
     /// A system that checks tokens.
     BackEnd(BackEndId),
-    /// Staff of the clearing house.
+    /// A member of the institution's staff.
     Operator(OperatorId),
-    /// A program that runs approved plans alone.
+    /// A program that runs approved plans unattended.
     Script(ScriptId),
 }
 
-/// A holder within a cluster: what the URI says.
+/// The identity in a certificate's URI: a cluster and a holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster.
@@ -66,12 +66,12 @@ pub struct Identity {
     pub holder: Holder,
 }
 
-/// Who calls, with the key that proved it.
+/// An authenticated caller: its identity and its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// What the certificate says.
+    /// The identity in the certificate.
     pub identity: Identity,
-    /// The fingerprint of its key.
+    /// The fingerprint of the certificate's key.
     pub key: KeyPin,
 }
 
@@ -88,7 +88,7 @@ impl fmt::Display for Holder {
 }
 
 impl fmt::Display for Identity {
-    /// The URI.
+    /// Formats the identity as its URI.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{SCHEME}{}/{}", self.cluster, self.holder)
     }
@@ -114,7 +114,7 @@ impl FromStr for Identity {
             cluster: cluster.parse()?,
             holder,
         };
-        // One identity has one URI: a variant in case or leading zeros is not it.
+        // Accept only the canonical URI: reject variants in case or with leading zeros.
         if identity.to_string() != uri {
             return Err(Error::Form);
         }
@@ -122,10 +122,10 @@ impl FromStr for Identity {
     }
 }
 
-/// Reads who holds the certificate.
+/// Extracts the holder's identity and key fingerprint from a DER certificate.
 ///
 /// # Errors
-/// [`Error`] if it names nobody, or more than one.
+/// [`Error`] unless the certificate has exactly one URI, and that is a valid identity.
 pub fn peer(der: &[u8]) -> Result<Peer, Error> {
     let certificate = parse(der)?;
     let names = certificate
@@ -149,8 +149,8 @@ pub fn peer(der: &[u8]) -> Result<Peer, Error> {
     })
 }
 
-/// The SHA-256 of the certificate's public key with its algorithm (SubjectPublicKeyInfo): what is
-/// pinned of a registered caller.
+/// Returns the SHA-256 of the certificate's SubjectPublicKeyInfo. Registered callers are pinned by
+/// this fingerprint.
 ///
 /// # Errors
 /// [`Error::Unreadable`].
@@ -158,7 +158,7 @@ pub fn spki_fingerprint(der: &[u8]) -> Result<KeyPin, Error> {
     Ok(pin_of(&parse(der)?))
 }
 
-/// Until when the certificate is valid.
+/// Returns the certificate's expiry time.
 ///
 /// # Errors
 /// [`Error::Unreadable`].
@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_reads_back_from_its_uri() {
+    fn identity_round_trips_through_its_uri() {
         let cluster = ClusterId([0xab; 16]);
         for holder in [
             Holder::Node(NodeId(6)),
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uri_of_another_form_names_nobody() {
+    fn malformed_or_non_canonical_uri_is_rejected() {
         let cluster = "abababab-abab-abab-abab-abababababab";
         assert!(
             format!("tidemark://{cluster}/node/6")
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_is_refused() {
+    fn invalid_or_oversized_certificate_is_rejected() {
         assert_eq!(peer(b"").err(), Some(Error::Unreadable));
         assert_eq!(peer(&[0x30; 100]).err(), Some(Error::Unreadable));
         let large = vec![0x30; CERTIFICATE_BYTES_MAX + 1];

@@ -26,13 +26,13 @@ const SCHEMES: [SignatureScheme; 4] = [
 const RSA_BITS: [usize; 3] = [2_048, 3_072, 4_096];
 const RSA_EXPONENT_MIN: u64 = 65_537;
 
-/// Why a key or a certificate request cannot be used.
+/// An error from reading a key or a certificate request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The text holds no private key.
     #[error("no unencrypted private key found; expected PEM in PKCS #8, SEC1 or PKCS #1 format")]
     NoPrivateKey,
-    /// The key's algorithm or size.
+    /// The key is damaged, or its algorithm or size is unsupported.
     #[error(
         "the key is damaged or of an unsupported type; use P-256, P-384, or RSA with 2048, 3072 \
          or 4096 bits"
@@ -44,7 +44,7 @@ pub enum Error {
     /// The request is not signed by its own key.
     #[error("the certificate request's signature is invalid, or uses an unsupported algorithm")]
     RequestSignature,
-    /// The certificate that holds the key.
+    /// The key's certificate cannot be read.
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
 }
@@ -169,13 +169,13 @@ impl PrivateKey {
         })
     }
 
-    /// The key as PEM: a secret.
+    /// The private key as PEM. It is secret.
     #[must_use]
     pub fn pem(&self) -> &str {
         &self.pem
     }
 
-    /// The public half.
+    /// The public key.
     #[must_use]
     pub fn public(&self) -> &PublicKey {
         &self.public

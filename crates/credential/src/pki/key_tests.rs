@@ -1,4 +1,4 @@
-//! Every supported key type and encoding, as a CA, in a request and in an approval.
+//! Tests every supported key type and encoding: as a CA, in a request and in an approval.
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -70,7 +70,7 @@ fn every_supported_key_requests_a_certificate_and_signs_approvals() {
 }
 
 #[test]
-fn other_keys_sign_no_approvals() {
+fn unsupported_keys_cannot_sign_approvals() {
     let ca = Authority::create("test", VALIDITY).unwrap();
     for (name, pem) in fixtures("cannot_approve") {
         let refused = approval::sign(&pem, ca.certificate_pem(), statement());
@@ -79,7 +79,7 @@ fn other_keys_sign_no_approvals() {
 }
 
 #[test]
-fn every_supported_key_can_be_a_ca_but_only_of_its_own_certificate() {
+fn every_supported_key_loads_as_a_ca_only_with_its_own_certificate() {
     let other = Authority::create("other", VALIDITY).unwrap();
     let leaf = PrivateKey::generate().unwrap();
     for (name, pem) in fixtures("can_approve") {
@@ -101,7 +101,7 @@ fn every_supported_key_can_be_a_ca_but_only_of_its_own_certificate() {
 }
 
 #[test]
-fn a_request_contributes_only_its_key_and_must_be_signed_by_it() {
+fn certificate_request_supplies_only_its_key_and_must_be_self_signed() {
     let request = &fixtures("requests")["p384"];
     let public = PublicKey::from_request(request).unwrap();
     let key = PrivateKey::from_pem(&fixtures("can_approve")["p384-sec1"]).unwrap();

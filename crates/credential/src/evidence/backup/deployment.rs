@@ -9,7 +9,7 @@ use crate::pki::certificate;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Deployment {
-    /// The name that clients call the cluster by; none if the node's certificate has none.
+    /// The cluster's DNS name for clients, if the node's certificate has one.
     pub server_name: Option<String>,
     /// Whether the node had a health listener.
     pub health: bool,

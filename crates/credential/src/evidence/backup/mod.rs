@@ -31,11 +31,11 @@ mod deployment;
 
 pub use deployment::Deployment;
 
-/// What every file begins with; its last number is the version of the form.
+/// The first bytes of every backup. The number is the format's version.
 pub const BEGINNING: &[u8] = b"tidemark backup 1\n";
-/// Most bytes that are sealed as one piece.
+/// The maximum plaintext size of one piece.
 pub const PIECE_BYTES_MAX: usize = 128 * 1024;
-/// Most bytes of a header.
+/// The maximum size of the header.
 pub const HEADER_BYTES_MAX: usize = 64 * 1024;
 
 const PURPOSE: &str = "tidemark backup piece v1";
@@ -44,30 +44,30 @@ const PIECE: u8 = b'c';
 const LAST: u8 = b'e';
 const SUM: u8 = b's';
 
-/// Why a file is no backup that can be used.
+/// An error from reading or writing a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It does not begin as one.
+    /// The file does not start with `BEGINNING`.
     #[error("the file is not a tidemark backup, or is from a newer version")]
     NotABackup,
-    /// It is a backup, and not as it was written.
+    /// The file is truncated, altered or cannot be decrypted.
     #[error("the backup is damaged at piece {piece}: {why}")]
     Damaged {
-        /// Where; the header is 0.
+        /// The number of the damaged piece; 0 is the header.
         piece: u64,
-        /// What is wrong.
+        /// A description of the damage.
         why: &'static str,
     },
-    /// The key file lacks the key that sealed it.
+    /// The key file lacks the backup's encryption key.
     #[error(
         "the backup is encrypted with key {key}, which is not in the key file; use a key file \
          that holds it"
     )]
     Key {
-        /// Which.
+        /// The id of the missing key.
         key: u32,
     },
-    /// The file system.
+    /// An I/O error.
     #[error(transparent)]
     File(#[from] io::Error),
 }
@@ -93,7 +93,7 @@ struct Header {
     deployment: Option<Deployment>,
 }
 
-/// What each piece is authenticated with, and the key.
+/// The file's key, and the state from which each piece's nonce and associated data are derived.
 struct Lock {
     key: LessSafeKey,
     /// The digest of everything before the first piece.
@@ -114,7 +114,7 @@ impl Lock {
         })
     }
 
-    /// The nonce and what is authenticated with the next piece.
+    /// Returns the nonce and associated data for the next piece.
     fn next(&mut self, last: bool) -> (Nonce, Vec<u8>) {
         let statement = Statement::new(PURPOSE)
             .bytes(&self.before.0)
@@ -130,17 +130,18 @@ impl Lock {
     }
 }
 
-/// Writes a backup's file.
+/// Encrypts and encodes a backup file, piece by piece.
 pub struct Sealer {
     lock: Lock,
     sum: Hasher,
 }
 
 impl Sealer {
-    /// Begins a file: gives it with its first bytes. The first of the backup's keys seals it.
+    /// Starts a file that is encrypted with the first key in `backup.keys`. Returns the writer and
+    /// the file's first bytes.
     ///
     /// # Errors
-    /// `Key` if it is not held.
+    /// `Key` if the keyring has no such encryption key.
     pub fn begin(
         keyring: &Keyring,
         backup: Backup,
@@ -164,18 +165,18 @@ impl Sealer {
         Ok((Self { lock, sum }, bytes))
     }
 
-    /// The next piece of the file, with at most `PIECE_BYTES_MAX` bytes of the state.
+    /// Encrypts `content` as the file's next piece.
     ///
     /// # Errors
-    /// If there are more.
+    /// If `content` is longer than `PIECE_BYTES_MAX`.
     pub fn piece(&mut self, content: &[u8]) -> io::Result<Vec<u8>> {
         self.seal(PIECE, content)
     }
 
-    /// The end of the file.
+    /// Returns the file's last piece and checksum.
     ///
     /// # Errors
-    /// None that can happen.
+    /// If encryption fails, which cannot happen for the empty last piece.
     pub fn end(mut self) -> io::Result<Vec<u8>> {
         let mut bytes = self.seal(LAST, &[])?;
         bytes.push(SUM);
@@ -208,7 +209,7 @@ fn length(bytes: usize) -> [u8; 4] {
     u32::try_from(bytes).unwrap_or(u32::MAX).to_be_bytes()
 }
 
-/// A file that is read, record by record, with its checksum.
+/// Reads a backup file's records without decrypting them, and verifies the checksum.
 struct Records<R> {
     from: R,
     sum: Hasher,
@@ -217,7 +218,7 @@ struct Records<R> {
     pieces: u64,
 }
 
-/// What comes next in a file.
+/// A record after the header: an encrypted piece, or the verified checksum (`End`).
 enum Next {
     Piece(Vec<u8>),
     Last(Vec<u8>),
@@ -310,7 +311,7 @@ impl<R: Read> Records<R> {
     }
 }
 
-/// Fills the buffer; says whether the file was long enough.
+/// Fills the buffer. Returns `false` if the file ends first.
 fn fill(from: &mut impl Read, buffer: &mut [u8]) -> io::Result<bool> {
     match from.read_exact(buffer) {
         Ok(()) => Ok(true),
@@ -319,19 +320,19 @@ fn fill(from: &mut impl Read, buffer: &mut [u8]) -> io::Result<bool> {
     }
 }
 
-/// What a file says that it is of. Nothing of it is proved.
+/// Returns the backup's description from the header, without verifying it.
 ///
 /// # Errors
-/// `NotABackup`, `Damaged`; else the file system's.
+/// `NotABackup`, `Damaged`, or an I/O error.
 pub fn show(from: impl Read) -> Result<Backup, Error> {
     Ok(Records::open(from)?.header.backup)
 }
 
-/// Checks a file without any key: that it is whole, and what was written. Whoever made another
-/// one can have made its checksum too; that takes the key to tell.
+/// Verifies a file's structure and checksum without a key. This detects only accidental damage: a
+/// forger can recompute the checksum.
 ///
 /// # Errors
-/// `NotABackup`, `Damaged`; else the file system's.
+/// `NotABackup`, `Damaged`, or an I/O error.
 pub fn check(from: impl Read) -> Result<Backup, Error> {
     let mut records = Records::open(from)?;
     let mut ended = false;
@@ -348,8 +349,7 @@ pub fn check(from: impl Read) -> Result<Backup, Error> {
     }
 }
 
-/// Opens a backup's file: what is read from it is the state, and the end of it is told only after
-/// everything was found to be what was sealed.
+/// Decrypts a backup file. Reports end of file only after the whole file is authenticated.
 pub struct Opener<R> {
     records: Records<R>,
     lock: Lock,
@@ -359,10 +359,10 @@ pub struct Opener<R> {
 }
 
 impl<R: Read> Opener<R> {
-    /// Begins to read.
+    /// Reads the header and derives the file's key.
     ///
     /// # Errors
-    /// `NotABackup`, `Damaged`, `Key`; else the file system's.
+    /// `NotABackup`, `Damaged`, `Key`, or an I/O error.
     pub fn open(keyring: &Keyring, from: R) -> Result<Self, Error> {
         let records = Records::open(from)?;
         let lock = Lock::of(keyring, &records.header, &records.before)?;
@@ -375,7 +375,7 @@ impl<R: Read> Opener<R> {
         })
     }
 
-    /// What it is of. It is proved once something was read.
+    /// The backup's description. The first successful read authenticates it.
     #[must_use]
     pub fn backup(&self) -> &Backup {
         &self.records.header.backup

@@ -49,7 +49,7 @@ fn of(index: u64) -> Backup {
 
 const PIECES: [&[u8]; 4] = [b"one", b"", b"three is longer", b"four"];
 
-/// The file in its parts: the header, each piece, the end, the checksum.
+/// Returns a backup file in parts: the header, each piece, the last piece and the checksum.
 fn parts(keyring: &Keyring, index: u64, salt: u64) -> Vec<Vec<u8>> {
     let (mut sealer, header) =
         Sealer::begin(keyring, of(index), None, &SeededEntropy::new(salt)).unwrap();
@@ -61,7 +61,7 @@ fn parts(keyring: &Keyring, index: u64, salt: u64) -> Vec<Vec<u8>> {
     parts
 }
 
-/// With a checksum that fits: as somebody makes it who means harm.
+/// Joins the parts and appends a matching checksum, as a forger would.
 fn summed(parts: &[Vec<u8>]) -> Vec<u8> {
     let mut all = parts.concat();
     all.push(SUM);
@@ -78,7 +78,7 @@ fn open(keyring: &Keyring, file: &[u8]) -> Result<Vec<u8>, io::Error> {
 }
 
 #[test]
-fn a_backup_opens_with_its_key_and_is_checked_without() {
+fn backup_decrypts_with_its_key_and_checksum_verifies_without_one() {
     let file = parts(&keyring(1), 4, 1).concat();
     assert_eq!(open(&keyring(1), &file).unwrap(), PIECES.concat());
     assert_eq!(check(file.as_slice()).unwrap(), of(4));
@@ -90,7 +90,7 @@ fn a_backup_opens_with_its_key_and_is_checked_without() {
 }
 
 #[test]
-fn two_files_of_one_state_have_nothing_sealed_in_common() {
+fn two_backups_of_the_same_state_share_no_ciphertext() {
     let [one, other] = [1, 2].map(|salt| parts(&keyring(1), 4, salt));
     for (one, other) in one.iter().zip(&other) {
         assert_ne!(one, other);
@@ -98,7 +98,7 @@ fn two_files_of_one_state_have_nothing_sealed_in_common() {
 }
 
 #[test]
-fn any_altered_byte_is_found_without_a_key_and_with_it() {
+fn any_altered_byte_is_detected_with_or_without_the_key() {
     let keyring = keyring(1);
     let file = parts(&keyring, 4, 1).concat();
     for at in 0..file.len() {
@@ -110,7 +110,7 @@ fn any_altered_byte_is_found_without_a_key_and_with_it() {
 }
 
 #[test]
-fn a_file_that_ends_early_or_late_is_found() {
+fn truncated_or_extended_backup_is_rejected() {
     let keyring = keyring(1);
     let file = parts(&keyring, 4, 1).concat();
     for length in 0..file.len() {
@@ -123,7 +123,7 @@ fn a_file_that_ends_early_or_late_is_found() {
 }
 
 #[test]
-fn altered_moved_left_out_doubled_or_foreign_pieces_are_found_though_the_sum_fits() {
+fn tampered_pieces_are_detected_despite_a_valid_checksum() {
     let ours = keyring(1);
     let mut whole = parts(&ours, 4, 1);
     whole.pop();
@@ -149,7 +149,7 @@ fn altered_moved_left_out_doubled_or_foreign_pieces_are_found_though_the_sum_fit
             assert!(open(&ours, &summed(&parts)).is_err(), "{at} moved");
         }
     }
-    // Cut off after any piece, and an end put there that was sealed elsewhere.
+    // Truncate after each piece, then also append the original last piece.
     for length in 1..whole.len() - 1 {
         let mut parts = whole[..length].to_vec();
         assert!(open(&ours, &summed(&parts)).is_err(), "{length} pieces");
@@ -159,11 +159,11 @@ fn altered_moved_left_out_doubled_or_foreign_pieces_are_found_though_the_sum_fit
 }
 
 #[test]
-fn another_header_over_the_same_pieces_is_found() {
+fn replaced_header_fails_decryption() {
     let ours = keyring(1);
     let mut whole = parts(&ours, 4, 1);
     whole.pop();
-    // The same salt, and so the same key.
+    // The same salt gives the same file key.
     whole[0].clone_from(&parts(&ours, 5, 1)[0]);
     let file = summed(&whole);
     assert_eq!(check(file.as_slice()).unwrap(), of(5));
@@ -171,14 +171,14 @@ fn another_header_over_the_same_pieces_is_found() {
 }
 
 #[test]
-fn another_key_file_does_not_open_it() {
+fn backup_needs_the_matching_encryption_key() {
     let file = parts(&keyring(1), 4, 1).concat();
     assert!(open(&keyring(2), &file).is_err());
     let mut lacking = of(4);
     lacking.keys = vec![7];
     let refused = Sealer::begin(&keyring(1), lacking, None, &SeededEntropy::new(1));
     assert!(matches!(refused, Err(Error::Key { key: 7 })));
-    // A key that does not seal seals no backup either.
+    // Key 2 is not an encryption key, so it cannot encrypt a backup.
     let mut digest = of(4);
     digest.keys = vec![2];
     let refused = Sealer::begin(&keyring(1), digest, None, &SeededEntropy::new(1));
@@ -186,7 +186,7 @@ fn another_key_file_does_not_open_it() {
 }
 
 #[test]
-fn what_is_no_backup_is_told_so() {
+fn file_with_wrong_magic_is_reported_as_not_a_backup() {
     for file in [&b""[..], b"tidemark audit 1\n", b"tidemark backup 2\n...."] {
         assert!(matches!(check(file), Err(Error::NotABackup)));
     }

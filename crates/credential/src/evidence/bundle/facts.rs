@@ -10,7 +10,7 @@ use domain::topology::promotion::Terms;
 use domain::{CentreName, ClusterId, Digest, NodeId, ParticipantId, UnixMs};
 use serde::{Deserialize, Serialize};
 
-/// What the signing node read itself. The caller chooses only the subject and `run_digest`.
+/// Facts that the signing node read itself. The caller chooses only the subject and `run_digest`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterFacts {
     /// The cluster.
@@ -33,13 +33,13 @@ pub struct ClusterFacts {
     pub primary: CentreName,
     /// The secondary centre at the time of signing.
     pub secondary: Option<CentreName>,
-    /// What the bundle is about.
+    /// The event or period that the bundle documents.
     pub subject: BundleSubject,
     /// The policy's limit for a drill's outage.
     pub drill_rto_ms: Option<u64>,
     /// The policy's limit for a drill's data loss.
     pub drill_rpo_ms: Option<u64>,
-    /// The grants under which a script ran it.
+    /// The grants under which a script ran the drill.
     pub grants: Vec<Grant>,
     /// The participants that could take part, with their names.
     pub participants: BTreeMap<ParticipantId, String>,
@@ -47,7 +47,7 @@ pub struct ClusterFacts {
     pub gaps: Vec<String>,
 }
 
-/// What a bundle is about.
+/// The event or period that a bundle documents.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BundleSubject {
     /// A session at the secondary.

@@ -1,8 +1,8 @@
-//! The evidence bundle's file format, and the check of its signature.
+//! The evidence bundle's file format and signature verification.
 //!
 //! A file is [`BEGINNING`], the node's records, one signature over both, and the caller's run
 //! record. The first record holds the run record's hash, so the signature covers every byte. The
-//! signature has a purpose label of its own, and is valid as no other kind of statement.
+//! signature has its own purpose label, so it cannot be reused for another kind of statement.
 
 mod facts;
 
@@ -21,7 +21,7 @@ use crate::statement::Statement;
 
 /// The first bytes of every bundle. The number is the format's version.
 pub const BEGINNING: &[u8] = b"tidemark evidence 1\n";
-/// The most bytes of one record, and of the run record.
+/// The maximum size of one record, and of the run record.
 pub const RECORD_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 const PURPOSE: &str = "tidemark evidence bundle v1";
@@ -34,7 +34,7 @@ const SIGNATURE: u8 = b's';
 pub enum Extract {
     /// Single main-line rows: earlier 2FA set-ups, and later reinstatements.
     Selected = b'x',
-    /// An unbroken stretch of the main line.
+    /// A contiguous range of main-line rows.
     Main = b'm',
     /// The whole branch.
     Branch = b'b',
@@ -49,16 +49,16 @@ impl Extract {
     }
 }
 
-/// Why a file is not accepted as a bundle.
+/// An error from reading or verifying a bundle.
 #[derive(Debug, thiserror::Error)]
 pub enum BundleError {
     /// The file cannot be read.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// It does not start with [`BEGINNING`].
+    /// The file does not start with [`BEGINNING`].
     #[error("it is not an evidence bundle, or is from a newer tidemark version")]
     NotABundle,
-    /// It ends before its signature, or a record's length is wrong.
+    /// The file ends before its signature, or a record's length is wrong.
     #[error("it is truncated or damaged: the signature is missing")]
     Truncated,
     /// The signature is not valid for these bytes and keys.
@@ -67,7 +67,7 @@ pub enum BundleError {
     /// The run record differs from the one whose hash was signed.
     #[error("the run record was altered after it was signed")]
     RunRecord,
-    /// A signed record is not one that this version knows.
+    /// This version cannot decode one of the signed records.
     #[error("a signed record cannot be read; verify with the tidemark version that wrote it")]
     Unreadable,
 }
@@ -124,7 +124,7 @@ impl BundleWriter {
         std::mem::take(&mut self.pending)
     }
 
-    /// Signs the bundle and returns its remaining bytes; none without a signing key.
+    /// Signs the bundle and returns its remaining bytes, or `None` without a signing key.
     #[must_use]
     pub fn sign(mut self, keyring: &Keyring) -> Option<Vec<u8>> {
         let signature = keyring.sign_labelled(&statement(&self.hasher.digest()))?;
@@ -203,7 +203,7 @@ impl<R: Read + Seek> Bundle<R> {
     }
 }
 
-/// The end of the node's part.
+/// The signature and hashes that `scan` returns.
 struct ScanEnd {
     /// The hash of everything before the signature record.
     content: Digest,

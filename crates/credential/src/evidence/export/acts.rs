@@ -16,7 +16,7 @@ use domain::access::canary;
 use domain::audit::{Kind, Row, Verdict};
 use domain::{Digest, LogId, ParticipantId, UnixMs};
 
-/// What gives an account something, and stands beside the approval of its request.
+/// Record kinds that must directly follow the approval of a change request, in the same log entry.
 const GIVEN: [Kind; 8] = [
     Kind::AccountCreated,
     Kind::AccountResumed,
@@ -28,44 +28,44 @@ const GIVEN: [Kind; 8] = [
     Kind::ChannelReset,
 ];
 
-/// The least that an act of operators takes.
+/// The minimum number of operators who must approve an operation.
 const OPERATORS_MIN: usize = 2;
 
-/// An act that operators have approved.
+/// An operation that operators have approved.
 #[derive(Debug, Default)]
 struct ApprovedOperation {
     name: String,
-    /// By whom, and until when each approval counts.
+    /// Each approver, and the expiry of their approval.
     by: BTreeMap<String, UnixMs>,
 }
 
-/// The acts of a trail as far as it was read.
+/// The approvals, grants and change requests found in the trail so far.
 #[derive(Debug, Default)]
 pub(super) struct Acts {
     given: BTreeMap<Digest, ApprovedOperation>,
     granted: BTreeSet<Digest>,
     /// Whether operators have ever enabled canaries.
     canaries_enabled: bool,
-    /// Who asked for which change.
+    /// The maker of each change request, by request id.
     asked: BTreeMap<String, String>,
-    /// When it begins, if not with the first record of all.
+    /// The time of the first row or of the last restore, if earlier records may be missing.
     begins_late: Option<UnixMs>,
     last: Option<(LogId, Kind)>,
 }
 
 impl Acts {
-    /// Checks a record whose approvals were found good; `with` are those that came with it, and who
-    /// signed each.
+    /// Checks a row against the two-person rule. `with` holds the row's attached approvals and
+    /// their signers; the caller has already verified their signatures.
     ///
     /// # Errors
-    /// What is wrong.
+    /// A description of the violation.
     pub(super) fn follow(
         &mut self,
         row: &Row,
         with: &[(String, &Approval)],
     ) -> Result<(), &'static str> {
         let late = self.last.is_none() && row.sequence > 0;
-        // What was asked for or granted in another cluster is not in this one's trail.
+        // A restored cluster's trail lacks the old cluster's requests and grants.
         if late || row.kind == Kind::Restored {
             self.begins_late = Some(row.at);
         }
@@ -150,7 +150,7 @@ impl Acts {
         Ok(())
     }
 
-    /// Whether what a record rests on can stand before the first one that was read.
+    /// Whether the row's approvals or grant could precede the start of this export.
     fn may_stand_before(&self, row: &Row) -> bool {
         let by_script = row.actor.starts_with("script/");
         self.begins_late
@@ -170,7 +170,7 @@ fn is_script_on_canary(row: &Row) -> bool {
         && canary::account_ids().any(|id| row.account.as_ref() == Some(&id))
 }
 
-/// The id of the request that a record is about.
+/// Extracts the change request's id from a row's detail text.
 fn request_id(detail: &str) -> Option<&str> {
     let (_, rest) = detail.split_once(" (")?;
     rest.split_once("): ").map(|(id, _)| id)

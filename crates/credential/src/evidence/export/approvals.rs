@@ -18,7 +18,7 @@ use super::acts::Acts;
 use crate::evidence::approval;
 use crate::pki::certificate::{self, Holder};
 
-/// The approvals of a trail as far as it was read.
+/// Verifies the approvals in a trail, row by row.
 #[derive(Debug, Default)]
 pub(super) struct Approvals {
     /// The key that each operator signs with.
@@ -32,20 +32,20 @@ pub(super) struct Approvals {
 }
 
 impl Approvals {
-    /// How many there were, all good.
+    /// The number of approvals verified so far.
     pub(super) fn count(&self) -> u64 {
         self.count
     }
 
-    /// Whether all are of this cluster.
+    /// Whether all approvals so far are for this cluster.
     pub(super) fn are_of(&self, cluster: ClusterId) -> bool {
         self.cluster.is_none_or(|own| own == cluster)
     }
 
-    /// Checks the approvals of a row, if it has any or must have them.
+    /// Verifies a row's approvals, and that none that it needs is missing.
     ///
     /// # Errors
-    /// What is wrong.
+    /// A description of the violation.
     pub(super) fn follow(&mut self, row: &Row) -> Result<(), &'static str> {
         let came = row.approved.as_ref().map(|approved| approved.by.as_slice());
         let mut with = Vec::new();
@@ -64,7 +64,7 @@ impl Approvals {
         Ok(())
     }
 
-    /// Checks the row's own approval.
+    /// Verifies the approval that the row itself records, as opposed to attached ones.
     fn own(&mut self, row: &Row) -> Result<(), &'static str> {
         let counted = row.verdict == Verdict::Done && row.actor.starts_with("operator/");
         let Some(signed) = &row.approval else {
@@ -77,7 +77,7 @@ impl Approvals {
         let statement = &signed.statement;
         match is_recorded_as(row.kind, &statement.act) {
             Some(false) => return Err("its approval is for a different operation"),
-            // What was answered again was counted before.
+            // A repeated request: its approval was already counted.
             None => {}
             Some(true) => {
                 let left = statement.expires_at.since(row.at);
@@ -94,7 +94,7 @@ impl Approvals {
         Ok(())
     }
 
-    /// Whether the operator whom the row names signed it.
+    /// Verifies that the row's actor signed the approval.
     fn check(&mut self, row: &Row, signed: &Approval) -> Result<(), &'static str> {
         let signer = self.signer(signed)?;
         self.check_key(&signer, signed)?;
@@ -104,7 +104,7 @@ impl Approvals {
         }
     }
 
-    /// The operator whom its certificate names, if the signature is valid.
+    /// Verifies the signature, and returns the operator named in the approval's certificate.
     fn signer(&mut self, signed: &Approval) -> Result<String, &'static str> {
         approval::check(signed).map_err(|error| match error {
             approval::Error::OtherKey => "its approval's certificate has a different key",
@@ -131,7 +131,7 @@ impl Approvals {
         Ok(signer)
     }
 
-    /// Checks that it was signed with the operator's current key.
+    /// Checks that the approval was signed with the operator's current key.
     fn check_key(&mut self, signer: &str, signed: &Approval) -> Result<(), &'static str> {
         let known = self.keys.entry(signer.to_owned()).or_insert(signed.key);
         match *known == signed.key {
@@ -140,7 +140,7 @@ impl Approvals {
         }
     }
 
-    /// An operator who was registered anew signs with the key that was registered.
+    /// If the row registers an operator, expects the registered key in their later approvals.
     fn note_registration(&mut self, row: &Row) {
         let said = row.detail.as_deref().unwrap_or_default();
         if row.kind != Kind::CallerRegistered {

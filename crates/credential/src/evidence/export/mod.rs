@@ -18,64 +18,64 @@ use approvals::Approvals;
 
 use crate::keys::checkpoint::{Checkpoint, Claim, PublicKey, Trail};
 
-/// What every file begins with; its last number is the version of the form.
+/// The first bytes of an export. The number is the format's version.
 pub const BEGINNING: &[u8] = b"tidemark audit 1\n";
 /// The beginning of a file with several epochs of the main line. It is as long as [`BEGINNING`].
 pub const BEGINNING_WITH_EPOCHS: &[u8] = b"tidemark audit 2\n";
-/// Most bytes of a record's content.
+/// The maximum size of a record's content.
 pub const RECORD_BYTES_MAX: usize = 1024 * 1024;
 
 const ROW: u8 = b'r';
 const CHECKPOINT: u8 = b'c';
 const LENGTH_BYTES: usize = 4;
 
-/// Why a file is not the trail that was signed.
+/// An error from verifying an audit export.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// It does not begin as one.
+    /// The file does not start like an export.
     #[error("the file is not an audit export, or is from a newer version")]
     NotAnExport,
-    /// A record is not what is written in such a file.
+    /// A record cannot be decoded.
     #[error("record {number} cannot be read: {why}")]
     Unreadable {
-        /// Which, from 1, checkpoints counted too.
+        /// The record's position, from 1. Checkpoints count too.
         number: u64,
-        /// Why.
+        /// The decoding error.
         why: String,
     },
-    /// The row is not the one that belongs there.
+    /// A row breaks the chain or fails verification.
     #[error("row {sequence}: {why}")]
     Row {
-        /// Which.
+        /// The row's sequence number.
         sequence: u64,
-        /// What is wrong.
+        /// The check that failed.
         why: &'static str,
     },
-    /// A checkpoint is not of these rows, or not of a key that is believed.
+    /// A checkpoint does not match the rows, or is not signed by a trusted key.
     #[error("the checkpoint after row {sequence}: {why}")]
     Checkpoint {
-        /// Where the chain stood.
+        /// The sequence number of the preceding row.
         sequence: u64,
-        /// What is wrong.
+        /// The check that failed.
         why: &'static str,
     },
-    /// It ends before its end.
+    /// The file is truncated.
     #[error("the trail is truncated after {rows} rows: {why}")]
     CutShort {
-        /// Whole rows that were read.
+        /// The number of complete rows that were read.
         rows: u64,
-        /// How that is known.
+        /// The evidence of truncation.
         why: &'static str,
     },
 }
 
-/// A row as it stands in a file.
+/// Encodes a row as an export record.
 #[must_use]
 pub fn row(row: &Row) -> Vec<u8> {
     record(ROW, &encoding::encode(row))
 }
 
-/// A checkpoint as it stands in a file, after the last row that it is of.
+/// Encodes a checkpoint as an export record. It must follow the last row that it signs.
 #[must_use]
 pub fn checkpoint(checkpoint: &Checkpoint) -> Vec<u8> {
     record(CHECKPOINT, &encoding::encode(checkpoint))
@@ -90,7 +90,7 @@ fn record(kind: u8, content: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// What stands in a file.
+/// A decoded record of an export.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
     /// A row.
@@ -99,7 +99,7 @@ pub enum Record {
     Checkpoint(Box<Checkpoint>),
 }
 
-/// Takes a file apart, in whatever parts it comes.
+/// An incremental parser that splits an export into records.
 #[derive(Debug, Default)]
 pub struct Reader {
     pending: Vec<u8>,
@@ -110,7 +110,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// The records that are whole with this part.
+    /// Consumes the next chunk of the file, and returns the records that it completes.
     ///
     /// # Errors
     /// `NotAnExport` or `Unreadable`.
@@ -173,28 +173,27 @@ impl Reader {
             }
             other => return Err(unreadable(&format_args!("its kind is {other}"))),
         };
-        // What is hashed and signed is the content, not these bytes: they must be no others.
+        // Hashes and signatures cover the decoded content, so only its canonical encoding is valid.
         if again != content {
             return Err(unreadable(&"its encoding is not canonical"));
         }
         Ok(Some((record, 1 + LENGTH_BYTES + length)))
     }
 
-    /// Bytes of the file up to the end of its last whole record.
+    /// The file offset at which the last complete record ends.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether it ended within a record, or before the first.
+    /// Whether the input so far ends inside a record or inside the file's header.
     #[must_use]
     pub fn torn(&self) -> bool {
         !self.begun || !self.pending.is_empty()
     }
 }
 
-/// A trail as its file is read: each row follows on the one before, each operator's approval is
-/// the operator's, and each checkpoint is of the rows before it.
+/// Verifies an export incrementally: the hash chain, operators' approvals and checkpoints.
 #[derive(Debug, Default)]
 pub struct Chain {
     reader: Reader,
@@ -204,7 +203,7 @@ pub struct Chain {
     restored: bool,
     /// The epochs that checkpoints have named, in order.
     epochs: Vec<u64>,
-    /// Log ids have started again, so the next checkpoint must be of a later epoch.
+    /// Whether log ids have restarted. If so, the next checkpoint must name a later epoch.
     log_restarted: bool,
     last: Option<Last>,
     rows: u64,
@@ -219,7 +218,7 @@ struct Last {
     log: LogId,
     at: UnixMs,
     repairs_clock: bool,
-    /// Whether a checkpoint follows it.
+    /// Whether a checkpoint follows this row.
     signed: bool,
 }
 
@@ -227,7 +226,8 @@ fn repairs_clock(row: &Row) -> bool {
     row.kind == Kind::ClockRepaired && row.verdict == Verdict::Done
 }
 
-/// Whether the row is of a node's own trail. That follows a corrected clock without a record.
+/// Whether the row belongs to a node's read trail, where time may step back without a clock repair
+/// record.
 fn is_read(row: &Row) -> bool {
     let kinds = [
         Kind::Read,
@@ -246,31 +246,31 @@ fn main_epoch(trail: &Trail) -> Option<u64> {
     }
 }
 
-/// What a whole trail was found to be.
+/// The summary of a verified export.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Whole {
-    /// Whose; none if no checkpoint says so.
+    /// The trail that the checkpoints name, if any.
     pub trail: Option<Trail>,
-    /// Its rows.
+    /// The number of rows.
     pub rows: u64,
-    /// The sequence number of its first row.
+    /// The sequence number of the first row.
     pub first: u64,
-    /// Whether the first row is the restore of a backup. Earlier rows are the old cluster's then.
+    /// Whether the first row records a restore. If so, earlier rows belong to the old cluster.
     pub restored: bool,
-    /// The epochs of the main line that it covers; empty for other trails.
+    /// The main-line epochs that the export covers; empty for other trails.
     pub epochs: Vec<u64>,
-    /// Its end; none without rows.
+    /// The head of the chain; `None` if there are no rows.
     pub head: Option<Head>,
-    /// Checkpoints whose signatures were checked; none if no key was given.
+    /// The number of checkpoints with verified signatures; `None` if no key was given.
     pub checkpoints: Option<u64>,
-    /// Operators' signed approvals among its rows, each of which holds.
+    /// The number of verified operator approvals.
     pub approvals: u64,
-    /// When it was signed that the export ends there.
+    /// The time of the final checkpoint.
     pub ended_at: Option<UnixMs>,
 }
 
 impl Whole {
-    /// Whether it is a main line's trail that lacks the rows before `first`.
+    /// Whether this is a main-line export that lacks the rows before `first`.
     #[must_use]
     pub fn starts_late(&self) -> bool {
         self.first > 0 && !self.epochs.is_empty()
@@ -278,8 +278,8 @@ impl Whole {
 }
 
 impl Chain {
-    /// A chain whose checkpoints are believed by one of these keys; without any, the rows are
-    /// checked and the signatures are not.
+    /// Creates a verifier that trusts checkpoints signed by any of `keys`. With no keys, it checks
+    /// the rows but not the checkpoints' signatures.
     #[must_use]
     pub fn believing(keys: &[PublicKey]) -> Self {
         Self {
@@ -288,10 +288,10 @@ impl Chain {
         }
     }
 
-    /// Takes a part of the file; its records may begin and end anywhere.
+    /// Verifies the next chunk of the file. Records may span chunks.
     ///
     /// # Errors
-    /// [`Fault`], naming the first record that is not as it should be.
+    /// [`Fault`], naming the first invalid record.
     pub fn take(&mut self, part: &[u8]) -> Result<(), Fault> {
         for record in self.reader.take(part)? {
             match record {
@@ -326,11 +326,11 @@ impl Chain {
                 return wrong("its time is earlier than the previous row's");
             }
             Some(last) => self.log_restarted |= row.log < last.log,
-            // A main line's trail begins with nothing before it.
+            // The main line's first row has no predecessor.
             None if row.sequence == 0 && !row.follows(&Head::default()) => {
                 return wrong("it is the first row, but refers to a previous one");
             }
-            // A branch's own trail begins where it left the main line's.
+            // A branch's trail starts at its boundary, so the first sequence number can be above 0.
             None => {
                 self.first = Some(row.sequence);
                 self.restored = row.kind == Kind::Restored;
@@ -408,10 +408,10 @@ impl Chain {
             && epochs.is_some_and(|(before, now)| before < now)
     }
 
-    /// What was read, if it ends where it should.
+    /// Finishes verification and returns the summary.
     ///
     /// # Errors
-    /// `CutShort`.
+    /// `CutShort` if the file is truncated.
     pub fn end(self) -> Result<Whole, Fault> {
         let cut = |why| {
             Err(Fault::CutShort {

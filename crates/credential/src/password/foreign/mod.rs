@@ -1,7 +1,7 @@
 //! Password hashes made by other systems: bcrypt, PBKDF2, salted SHA and Argon2 variants.
 //!
-//! They are only verified, never created, and the first login replaces them (S21). Anyone can make
-//! a node verify one by naming its user id, so each kind has a cost limit.
+//! They are only verified, never created, and the first login replaces them (S21). Anyone who knows
+//! a user id can make a node verify that user's hash, so each kind has a cost limit.
 
 use std::num::NonZeroU32;
 
@@ -18,23 +18,23 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
-/// Highest bcrypt cost.
+/// The maximum bcrypt cost.
 pub const BCRYPT_COST_MAX: u32 = 14;
-/// Most PBKDF2 iterations.
+/// The maximum number of PBKDF2 iterations.
 pub const PBKDF2_ITERATIONS_MAX: u32 = 2_000_000;
-/// Most Argon2 memory, in KiB.
+/// The maximum Argon2 memory, in KiB.
 pub const ARGON2_MEMORY_KIB_MAX: u32 = 256 * 1024;
-/// Most Argon2 passes.
+/// The maximum number of Argon2 passes.
 pub const ARGON2_PASSES_MAX: u32 = 16;
-/// Most Argon2 lanes.
+/// The maximum number of Argon2 lanes.
 pub const ARGON2_LANES_MAX: u32 = 16;
-/// Most Argon2 memory times passes, in KiB.
+/// The maximum product of Argon2 memory and passes, in KiB.
 pub const ARGON2_WORK_KIB_MAX: u32 = 1024 * 1024;
 
 /// bcrypt ignores the rest of a longer password.
 const BCRYPT_KEY_BYTES: usize = 72;
 
-/// Why a password hash is refused. Never quotes the text, which may be a password in clear.
+/// An error from parsing a password hash. Never quotes the text, which may be a password in clear.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HashError {
     /// Longer than any supported hash.
@@ -80,7 +80,7 @@ enum Scheme {
 }
 
 impl ForeignHash {
-    /// The Argon2 work of one check, in KiB. Other schemes count as none: their speed relative to
+    /// The Argon2 work of one check, in KiB. Other schemes count as zero: their speed relative to
     /// Argon2 depends on the processor.
     pub(crate) fn argon2_work_kib(&self) -> u64 {
         match &self.scheme {
@@ -89,7 +89,7 @@ impl ForeignHash {
         }
     }
 
-    /// Compares in constant time.
+    /// Whether `password` matches this hash, compared in constant time.
     pub(crate) fn matches(
         &self,
         password: &[u8],
@@ -99,7 +99,7 @@ impl ForeignHash {
         match &self.scheme {
             Scheme::Argon2(algorithm, version, params) => {
                 let argon2 = Argon2::new(*algorithm, *version, params.clone());
-                // A thread keeps its own memory for good, so a large hash gets a temporary one.
+                // A thread never frees its Argon2 memory, so a large hash uses a temporary buffer.
                 let mut temporary = Memory::default();
                 let is_large = params.m_cost() > Params::STANDARD.memory_kib();
                 let memory = if is_large { &mut temporary } else { memory };

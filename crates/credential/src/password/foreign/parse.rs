@@ -48,7 +48,7 @@ impl ForeignHash {
     }
 }
 
-/// `{TAG}…`, as LDAP directories, Dovecot and Spring Security write it.
+/// Parses `{TAG}…`, as written by LDAP directories, Dovecot and Spring Security.
 fn tagged(tag: &str, rest: &str) -> Parsed {
     match tag {
         "ssha" => salted_digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, rest),
@@ -62,7 +62,7 @@ fn tagged(tag: &str, rest: &str) -> Parsed {
     }
 }
 
-/// The modular crypt and PHC forms, after their leading `$`.
+/// Parses the modular crypt and PHC forms, after their leading `$`.
 fn modular(text: &str) -> Parsed {
     let (id, rest) = text.split_once('$').unwrap_or((text, ""));
     match id {
@@ -74,7 +74,7 @@ fn modular(text: &str) -> Parsed {
     }
 }
 
-/// `v=19$m=65536,t=3,p=4$salt$hash`. Hashes of version 16 may lack the first field.
+/// Parses `v=19$m=65536,t=3,p=4$salt$hash`. Hashes of version 16 may lack the first field.
 fn argon2(algorithm: Algorithm, text: &str) -> Parsed {
     let (version, rest) = match text.split_once('$') {
         Some(("v=19", rest)) => (Version::V0x13, rest),
@@ -105,7 +105,7 @@ fn argon2(algorithm: Algorithm, text: &str) -> Parsed {
     Ok(ForeignHash::new(scheme, salt, hash))
 }
 
-/// `2b$10$`, then 22 characters of salt and 31 of hash.
+/// Parses `2b$10$`, followed by 22 characters of salt and 31 of hash.
 fn bcrypt(text: &str, prehashed: bool) -> Parsed {
     let Some(["2a" | "2b" | "2y", cost, rest]) = split(text, '$') else {
         return Err(BAD_BCRYPT);
@@ -126,7 +126,8 @@ fn bcrypt(text: &str, prehashed: bool) -> Parsed {
     Ok(ForeignHash::new(scheme, decode(salt)?, decode(hash)?))
 }
 
-/// PHC's `i=29000,l=32$salt$hash` and passlib's `29000$salt$hash`, under `pbkdf2-sha256`.
+/// Parses PHC's `i=29000,l=32$salt$hash` or passlib's `29000$salt$hash`. `id` names the algorithm,
+/// such as `pbkdf2-sha256`.
 fn pbkdf2_with_base64_salt(id: &str, text: &str) -> Parsed {
     let algorithm = match id {
         "pbkdf2" => pbkdf2::PBKDF2_HMAC_SHA1,
@@ -184,10 +185,10 @@ fn pbkdf2(algorithm: pbkdf2::Algorithm, iterations: &str, salt: Vec<u8>, hash: V
     Ok(ForeignHash::new(scheme, salt, hash))
 }
 
-/// Base64 of the digest of password and salt, followed by the salt.
+/// Parses base64 of `digest(password + salt)` followed by the salt.
 fn salted_digest(algorithm: &'static digest::Algorithm, text: &str) -> Parsed {
     let length = algorithm.output_len();
-    // A salt of unknown length comes last, so only strict decoding can detect a cut-off hash.
+    // The salt comes last and has no fixed length, so only strict decoding detects truncation.
     let mut hash = data_encoding::BASE64
         .decode(text.as_bytes())
         .ok()

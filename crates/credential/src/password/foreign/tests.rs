@@ -1,4 +1,4 @@
-//! Checks foreign hashes against output of the libraries that make them.
+//! Tests foreign hash verification against hashes made by the original libraries.
 #![allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 
 use super::HashError;

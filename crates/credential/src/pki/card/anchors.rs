@@ -25,10 +25,10 @@ impl Anchors {
         Self::from_certificates(&certificate::from_pem(pem)?)
     }
 
-    /// Takes certificates as anchors.
+    /// Builds the anchors from DER certificates.
     ///
     /// # Errors
-    /// [`Error`] if one cannot be read.
+    /// [`Error`] if a certificate cannot be parsed.
     pub fn from_certificates(certificates: &[CertificateDer<'_>]) -> Result<Self, Error> {
         let parsed = certificates.iter().map(|der| ParsedCertificate::parse(der));
         let certificates: Option<Vec<_>> = parsed.collect();
@@ -40,13 +40,13 @@ impl Anchors {
         })
     }
 
-    /// The authorities that they stand for.
+    /// The anchors, as issuers.
     #[must_use]
     pub fn issuers(&self) -> &[Issuer] {
         &self.issuers
     }
 
-    /// Whether this authority is one of them.
+    /// Whether `issuer` is one of the anchors.
     #[must_use]
     pub fn has(&self, issuer: IssuerId) -> bool {
         self.issuers.iter().any(|anchor| anchor.id == issuer)

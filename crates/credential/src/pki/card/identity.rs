@@ -1,4 +1,4 @@
-//! Where in a card's certificate its identity is: the `card_identity` config key.
+//! Extracts a card's identity from the certificate field that the `card_identity` config key names.
 
 use data_encoding::HEXUPPER;
 use ring::digest::{SHA256, digest};
@@ -11,7 +11,7 @@ use crate::pki::authority::SERIAL_NUMBER_OID;
 use crate::pki::x509::certificate::ParsedCertificate;
 use crate::pki::x509::name_constraints::upn_text;
 
-/// Bytes of the issuer name's SHA-256 that name the issuer.
+/// An issuer is identified by this many leading bytes of the SHA-256 of its name.
 const ISSUER_DIGEST_BYTES: usize = 16;
 
 /// The part of a certificate that is compared with an account's card number.
@@ -30,7 +30,7 @@ pub enum CardIdentity {
 }
 
 impl CardIdentity {
-    /// Every kind.
+    /// All variants.
     pub const ALL: [Self; 4] = [
         Self::SubjectSerialNumber,
         Self::Upn,
@@ -61,7 +61,8 @@ impl CardIdentity {
         let [text] = found.as_slice() else {
             return None;
         };
-        // One kind of field must not pass for another, whose issuance may be checked differently.
+        // Keep the formats distinct, so that a value in one field cannot impersonate another kind
+        // of field. A CA may check each field differently.
         let well_formed = match self {
             Self::SubjectSerialNumber => !text.contains(['@', ':']),
             Self::Upn => text.contains('@'),

@@ -27,7 +27,7 @@ struct Case {
     chain: Vec<String>,
     #[serde(default)]
     identity: CardIdentity,
-    /// A card's signature, or a list.
+    /// A card's signature or a revocation list, in base64.
     #[serde(rename = "signature", alias = "der")]
     signed: String,
 }
@@ -150,9 +150,9 @@ fn a_card_is_covered_by_the_partition_that_its_distribution_point_names() {
     }
 }
 
-/// Stored lists are keyed by the digest that release 0.1.0 made from webpki's trust anchor.
+/// Stored lists are keyed by issuer id, so ids must match those that release 0.1.0 computed.
 #[test]
-fn issuer_ids_are_those_of_release_0_1_0() {
+fn issuer_ids_match_release_0_1_0() {
     for case in fixtures().card {
         let der = CertificateDer::from(decoded(&case.anchor));
         let old = webpki::anchor_from_trusted_cert(&der).unwrap();

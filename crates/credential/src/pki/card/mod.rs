@@ -26,11 +26,11 @@ use crate::pki::x509::path::{CertificatePath, PathBuilder};
 use crate::pki::x509::signature::SignatureError;
 use crate::statement::Statement;
 
-/// Bytes of a challenge's nonce (S36 asks for 8 at least).
+/// The length of a challenge's nonce. S36 requires at least 8 bytes.
 pub const NONCE_BYTES: usize = 16;
-/// Most certificates in a chain, the card's own included.
+/// The maximum number of certificates in a chain, including the card's own.
 pub const CHAIN_MAX: usize = 8;
-/// Most bytes of a signature.
+/// The maximum size of a signature.
 pub const SIGNATURE_BYTES_MAX: usize = 1024;
 
 const PURPOSE: &str = "tidemark card login v1";
@@ -39,27 +39,27 @@ const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.
 const SMARTCARD_LOGON: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.4.1.311.20.2.2");
 const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
 
-/// What a card signs.
+/// The login challenge that a card signs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Challenge {
     /// Cluster, line and epoch of the login.
     pub line: LineRef,
     /// The portal.
     pub portal: Portal,
-    /// The landing option's id, or the act that a step-up is for.
+    /// The landing option's id, or the operation that a step-up authorises.
     pub option: String,
     /// The user id, normalised.
     pub user_id: String,
-    /// Random, and good for one login.
+    /// A random value that is valid for one login.
     pub nonce: [u8; NONCE_BYTES],
-    /// When it ends.
+    /// The challenge's expiry time.
     pub expires_at: UnixMs,
 }
 
 impl Challenge {
-    /// The bytes to sign: `tidemark card login v1`, a zero byte, then each field with its length
-    /// as eight bytes, big endian, before it. Numbers are eight bytes, big endian. The line is
-    /// `main`, or `branch`, session and genesis.
+    /// Encodes the challenge for signing: `tidemark card login v1`, a zero byte, then each field
+    /// prefixed with its length. Lengths and numbers are eight bytes, big-endian. The line is
+    /// `main`, or `branch` followed by the session and genesis.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let statement = Statement::new(PURPOSE).bytes(&self.line.cluster.0);
@@ -85,10 +85,10 @@ impl Challenge {
     }
 }
 
-/// Why a card was rejected. Only the audit gets the reason; the caller never does.
+/// The reason for rejecting a card. It is audited, but never returned to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// No certificates, or more than a chain has.
+    /// The chain is empty or too long.
     #[error("the chain must have 1 to {CHAIN_MAX} certificates")]
     ChainLength,
     /// A certificate cannot be read.
@@ -97,19 +97,19 @@ pub enum Error {
     /// There is no valid path from a configured anchor.
     #[error(transparent)]
     Chain(CardRejection),
-    /// The certificate may not sign.
+    /// The certificate's key usage does not allow signatures.
     #[error("the card's certificate is not for digital signatures")]
     KeyUsage,
-    /// The certificate is not a card's.
+    /// The certificate's extended key usage does not allow logins.
     #[error("the card's certificate is neither for client authentication nor smartcard logon")]
     ExtendedKeyUsage,
     /// The certificate has no identity of the configured kind, or several.
     #[error("the certificate does not contain exactly one valid card identity")]
     Number,
-    /// The challenge has ended.
+    /// The challenge has expired.
     #[error("the challenge has expired")]
     Expired,
-    /// The signature is not over this challenge by this card.
+    /// The signature does not match the challenge and the card's key.
     #[error("the signature does not match the challenge and the card's key")]
     Signature,
 }
@@ -131,15 +131,14 @@ impl Error {
     }
 }
 
-/// A card that proved itself.
+/// A card that has passed verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proved {
     /// The identity in its certificate.
     pub number: CardNumber,
-    /// Its certificate, and those of the authorities between it and the anchor: whoever relies on
-    /// the card looks them up on revocation lists.
+    /// The card's certificate and the intermediates. The caller must check them for revocation.
     pub chain: Vec<Certificate>,
-    /// The SHA-256 of its certificate, for the audit.
+    /// The SHA-256 of the card's certificate, for the audit trail.
     pub certificate: Digest,
 }
 
@@ -255,7 +254,7 @@ fn check_usage(card: &ParsedCertificate) -> Result<(), Error> {
     Ok(())
 }
 
-/// An intermediate need not state an extended key usage. One that does must permit logins.
+/// Checks that each intermediate with an extended key usage permits logins.
 fn check_issuer_usage(path: &CertificatePath<'_>) -> Result<(), CardRejection> {
     let purposes = [CLIENT_AUTH, SMARTCARD_LOGON, ANY_PURPOSE];
     let mut intermediates = path.certificates.iter().skip(1);

@@ -5,10 +5,10 @@ use domain::{AccountId, ParticipantId};
 
 use super::*;
 
-/// What a promotion is named by here: other than what was approved before it.
+/// An arguments digest that differs from the one in the earlier approvals.
 const OF_ANOTHER_ACT: domain::Digest = domain::Digest([5; 32]);
 
-/// Two operators approve an act, which is then carried out.
+/// Returns a trail in which two operators approve an operation, which is then executed.
 fn agreed(act: &str, kind: Kind) -> (Vec<Row>, [Issued; 2]) {
     let by = [operator("li.wei"), operator("chan.mei")];
     let mut rows = rows(Head::default(), 6);
@@ -28,7 +28,7 @@ fn found(rows: Vec<Row>, at: u64, words: &str) {
 }
 
 #[test]
-fn s34_an_act_without_the_approvals_of_two_operators_is_found_whoever_signed_the_trail() {
+fn s34_operation_without_two_approvals_is_detected_in_a_validly_signed_trail() {
     for (act, kind) in [
         ("policy.set", Kind::PolicySet),
         ("account.import", Kind::AccountsImported),
@@ -66,7 +66,7 @@ fn s34_an_act_without_the_approvals_of_two_operators_is_found_whoever_signed_the
             row.at = UnixMs(row.sequence);
         }
         found(late, 3, "two operators");
-        // What two operators approved is another act of the same digest.
+        // The two approvals have the same arguments digest, but name a different operation.
         let (mut another, _) = agreed("script.grant", kind);
         another[3].kind = kind;
         let of_session = kind == Kind::SessionOpened;
@@ -78,7 +78,7 @@ fn s34_an_act_without_the_approvals_of_two_operators_is_found_whoever_signed_the
 }
 
 #[test]
-fn s34_what_comes_with_its_approvals_has_two_that_are_good() {
+fn s34_row_with_attached_approvals_needs_two_valid_ones() {
     let (mut rows, [li, chan]) = agreed("policy.set", Kind::PolicySet);
     let with = |by: Vec<Option<Box<Approval>>>| {
         let by = by.into_iter().map(|approval| *approval.unwrap());
@@ -124,7 +124,7 @@ fn s34_what_comes_with_its_approvals_has_two_that_are_good() {
 }
 
 #[test]
-fn s34_a_script_opens_what_two_operators_granted() {
+fn s34_script_opens_a_session_only_with_a_grant_from_two_operators() {
     let (mut rows, _) = agreed("script.grant", Kind::ScriptGranted);
     carried_out(&mut rows[4], Kind::SessionOpened);
     rows[4].actor = "script/nightly".to_owned();
@@ -189,7 +189,7 @@ fn s34_a_grant_opens_a_session_after_its_approver_got_a_new_key() {
         rows
     };
     made_anew(&keyring(1), adopted(statement("").arguments)).unwrap();
-    // The old key approves nothing that it had not approved before.
+    // The old key is accepted only for approvals that the trail has already recorded.
     found(
         adopted(OF_ANOTHER_ACT),
         8,
@@ -197,7 +197,7 @@ fn s34_a_grant_opens_a_session_after_its_approver_got_a_new_key() {
     );
 }
 
-/// One administrator asks for a change, and another one approves it.
+/// Returns a trail in which one administrator requests a change and another approves it.
 fn requested() -> Vec<Row> {
     let mut rows = rows(Head::default(), 6);
     for (at, kind, by) in [
@@ -213,7 +213,7 @@ fn requested() -> Vec<Row> {
 }
 
 #[test]
-fn s34_a_change_that_its_maker_approved_or_nobody_asked_for_is_found() {
+fn s34_self_approved_or_unrequested_change_is_detected() {
     let whole = requested();
     made_anew(&keyring(1), whole.clone()).unwrap();
     let mut own = whole.clone();
@@ -231,7 +231,7 @@ fn s34_a_change_that_its_maker_approved_or_nobody_asked_for_is_found() {
 }
 
 #[test]
-fn an_export_that_begins_later_is_not_blamed_for_what_stands_before_it() {
+fn partial_export_verifies_without_the_approvals_that_precede_it() {
     let (all, _) = agreed("policy.set", Kind::PolicySet);
     let ours = keyring(1);
     let mut own = all[2..].to_vec();

@@ -16,7 +16,7 @@ fn epoch_checkpoint(by: &Keyring, epoch: u64, last: &Row, claim: Claim) -> Vec<u
     checkpoint(&by.sign_checkpoint(seen).unwrap())
 }
 
-/// Six rows whose log ids start again at the fourth.
+/// Six rows whose log ids restart at the fourth.
 fn promoted_rows() -> Vec<Row> {
     let mut rows = rows(Head::default(), 6);
     let mut head = Head::default();
@@ -28,7 +28,7 @@ fn promoted_rows() -> Vec<Row> {
     rows
 }
 
-/// The records of their export, with the epochs that its two checkpoints name.
+/// Exports `promoted_rows`, with a checkpoint for each of the two given epochs.
 fn records(by: &Keyring, (earlier, later): (u64, u64)) -> Vec<Vec<u8>> {
     let rows = promoted_rows();
     let mut records: Vec<_> = rows.iter().map(row).collect();
@@ -55,7 +55,7 @@ fn export_across_a_promotion_verifies_as_one_chain() {
 }
 
 #[test]
-fn log_ids_start_again_only_at_the_signed_end_of_an_earlier_epoch() {
+fn log_ids_restart_only_after_the_checkpoint_of_an_earlier_epoch() {
     let ours = keyring(1);
     let good = records(&ours, (1, 2));
     assert!(verify(BEGINNING, &good, &ours).is_err());
@@ -87,7 +87,7 @@ fn export_of_a_later_epoch_alone_verifies_and_starts_late() {
 #[test]
 fn time_steps_back_only_at_a_clock_repair() {
     let ours = keyring(1);
-    // The repair's own record may carry the wrong time or the right one.
+    // The repair's own record may carry either the wrong time or the corrected time.
     for (repair, is_valid) in [(0, false), (1, true), (2, true), (3, false)] {
         let mut rows = rows(Head::default(), 6);
         rows[0].at = AT;

@@ -86,7 +86,7 @@ fn approved(by: &Issued, statement: Statement) -> Option<Box<Approval>> {
     Some(Box::new(signed.unwrap()))
 }
 
-/// The row is an operator's approval of an act.
+/// Turns `row` into the record of an operator's approval of `act`.
 fn approves(row: &mut Row, by: &Issued, act: &str) {
     row.kind = match act {
         "registration.register" => Kind::RegistrationApproved,
@@ -103,7 +103,7 @@ fn approves(row: &mut Row, by: &Issued, act: &str) {
     row.actor = format!("operator/{id}");
 }
 
-/// The row is of the carrying out of what `statement` approves.
+/// Turns `row` into the record of executing the operation that `statement` describes.
 fn carried_out(row: &mut Row, kind: Kind) {
     row.kind = kind;
     row.actor = "operator/chan.mei".to_owned();
@@ -111,7 +111,7 @@ fn carried_out(row: &mut Row, kind: Kind) {
     row.approved = Some(Box::new(domain::audit::Approved { act, by }));
 }
 
-/// Two operators approve a plan, and what else there is.
+/// Returns six rows, two of which are approvals of `session.open`.
 fn with_approvals(li: &Issued, chan: &Issued) -> Vec<Row> {
     let mut rows = rows(Head::default(), 6);
     for (at, who, by) in [(1, "li.wei", li), (4, "chan.mei", chan)] {
@@ -122,7 +122,7 @@ fn with_approvals(li: &Issued, chan: &Issued) -> Vec<Row> {
     rows
 }
 
-/// The trail as whoever holds the nodes and their keys could make it anew.
+/// Re-hashes and re-signs the rows, as a forger with the cluster's keys could, then verifies them.
 fn made_anew(by: &Keyring, mut rows: Vec<Row>) -> Result<Whole, Fault> {
     let mut head = Head::default();
     for (sequence, row) in (0..).zip(&mut rows) {
@@ -134,14 +134,14 @@ fn made_anew(by: &Keyring, mut rows: Vec<Row>) -> Result<Whole, Fault> {
 }
 
 #[test]
-fn s34_operators_approvals_are_found_good() {
+fn s34_valid_operator_approvals_verify() {
     let rows = with_approvals(&operator("li.wei"), &operator("chan.mei"));
     let whole = made_anew(&keyring(1), rows).unwrap();
     assert_eq!((whole.rows, whole.approvals), (6, 2));
 }
 
 #[test]
-fn s34_an_altered_missing_or_wrongly_signed_approval_is_found_whoever_signed_the_trail() {
+fn s34_altered_missing_or_forged_approval_is_detected_in_a_validly_signed_trail() {
     let (li, chan) = (operator("li.wei"), operator("chan.mei"));
     let ours = keyring(1);
     let other = |act: &str| {
@@ -207,7 +207,7 @@ fn s34_an_altered_missing_or_wrongly_signed_approval_is_found_whoever_signed_the
     ];
     for (words, change) in tampered {
         let mut rows = with_approvals(&li, &chan);
-        // The same operator's good one before it.
+        // Row 1 has a valid approval by the same operator, so that operator's key is known.
         rows[3].kind = Kind::ActApproved;
         rows[3].actor = "operator/li.wei".to_owned();
         rows[3].approval = approved(&li, statement("session.open"));
@@ -220,7 +220,7 @@ fn s34_an_altered_missing_or_wrongly_signed_approval_is_found_whoever_signed_the
 }
 
 #[test]
-fn s34_an_operator_who_was_registered_anew_signs_with_that_key_alone() {
+fn s34_reregistered_operator_must_sign_with_the_new_key() {
     let (li, chan) = (operator("li.wei"), operator("chan.mei"));
     let again = operator("li.wei");
     let mut rows = with_approvals(&li, &chan);
@@ -243,7 +243,7 @@ fn s34_an_operator_who_was_registered_anew_signs_with_that_key_alone() {
 }
 
 #[test]
-fn approvals_of_another_cluster_than_the_trails_are_found() {
+fn approval_for_a_different_cluster_is_detected() {
     let stranger = Authority::create("test operator CA", VALID).unwrap();
     let identity = Identity {
         cluster: ClusterId([8; 16]),
@@ -292,7 +292,7 @@ fn exported(by: &Keyring, rows: &[Row]) -> Vec<Vec<u8>> {
 fn read(records: &[Vec<u8>], key: PublicKey) -> Result<Whole, Fault> {
     let mut chain = Chain::believing(&[key]);
     chain.take(BEGINNING)?;
-    // In small parts, as a stream may come.
+    // Feed small chunks, as a stream might.
     for part in records.concat().chunks(7) {
         chain.take(part)?;
     }
@@ -300,7 +300,7 @@ fn read(records: &[Vec<u8>], key: PublicKey) -> Result<Whole, Fault> {
 }
 
 #[test]
-fn a_whole_trail_is_found_whole() {
+fn unmodified_export_verifies() {
     let ours = keyring(1);
     let rows = rows(Head::default(), 6);
     let whole = read(&exported(&ours, &rows), key(&ours)).unwrap();
@@ -312,14 +312,14 @@ fn a_whole_trail_is_found_whole() {
 }
 
 #[test]
-fn an_altered_removed_reordered_or_added_record_is_found() {
+fn altered_removed_reordered_or_added_record_is_detected() {
     let ours = keyring(1);
     let rows = rows(Head::default(), 6);
     let whole = exported(&ours, &rows);
     for at in 0..whole.len() {
         let mut removed = whole.clone();
         removed.remove(at);
-        // Without one checkpoint among them, the rows are still all there.
+        // Record 3 is the intermediate checkpoint. Removing it leaves all rows intact.
         assert_eq!(read(&removed, key(&ours)).is_ok(), at == 3, "{at} removed");
         let mut doubled = whole.clone();
         doubled.insert(at, whole[at].clone());
@@ -339,19 +339,19 @@ fn an_altered_removed_reordered_or_added_record_is_found() {
 }
 
 #[test]
-fn a_trail_that_was_cut_off_anywhere_is_found() {
+fn export_truncated_at_any_byte_is_rejected() {
     let ours = keyring(1);
     let rows = rows(Head::default(), 6);
     let all = exported(&ours, &rows).concat();
     for length in 0..all.len() {
-        // The end of the third row's checkpoint is among these.
+        // One of these lengths ends exactly after the intermediate checkpoint.
         assert!(read(&[all[..length].to_vec()], key(&ours)).is_err());
     }
     assert!(read(&exported(&ours, &rows)[1..], key(&ours)).is_err());
 }
 
 #[test]
-fn a_chain_that_was_made_anew_fits_no_signature() {
+fn rehashed_chain_fails_checkpoint_verification() {
     let (ours, theirs) = (keyring(1), keyring(2));
     let mut forged = rows(Head::default(), 3);
     forged[1].by = "C2".to_owned();
@@ -375,7 +375,7 @@ fn a_chain_that_was_made_anew_fits_no_signature() {
 }
 
 #[test]
-fn a_branchs_trail_begins_where_its_signature_says() {
+fn branch_export_must_start_at_the_signed_first_row() {
     let ours = keyring(1);
     let all = rows(Head::default(), 6);
     let line = LineId::Branch {
