@@ -28,9 +28,9 @@ pub const TOLERANCE_MS: u64 = totp::STEP_MS;
 /// The command that repairs a line's clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClockRepair {
-    /// The right time, from a node whose peers confirm its clock.
+    /// The correct time, from a node whose peers confirm its clock.
     pub to: UnixMs,
-    /// The earliest time after `to` at which an authenticator code can have been accepted.
+    /// The earliest time after `to` at which an authenticator code may have been accepted.
     pub wrong_from: UnixMs,
     /// The operator's reason, for the audit.
     pub reason: String,
@@ -49,7 +49,7 @@ impl ClockRepair {
         let from = header.clock;
         header.clock_repaired_from = header.clock_repaired_from.max(Some(from));
         header.clock = self.to;
-        // The records of earlier requests may have expired by the wrong time.
+        // Records of earlier requests may have expired while the clock was wrong.
         header.requests_from = self.to;
         header.line_since = self.to;
         header.totp_floor = 0;
@@ -66,7 +66,7 @@ impl ClockRepair {
         Effect::done(Answer::Nothing, event.detail(detail))
     }
 
-    /// Reads every account once, and writes only those that were used at the wrong time.
+    /// Scans all accounts, and rewrites only those that were used while the clock was wrong.
     fn repair_accounts(&self, state: &mut State, ahead_ms: u64) {
         let floor = state.header.totp_floor;
         let first = state.steps(self.wrong_from).first.max(floor + 1);
@@ -105,7 +105,7 @@ impl ClockRepair {
     }
 
     /// Undoes the openings and closings at the primary that the wrong time triggered. The leader
-    /// then starts whichever session the timetable has now. A closed branch stays closed.
+    /// then starts the session that is due. A closed branch stays closed.
     fn repair_plans(&self, state: &mut State) {
         let now = self.to;
         for mut plan in state.plans().cloned().collect::<Vec<Plan>>() {
@@ -130,7 +130,7 @@ impl ClockRepair {
     }
 }
 
-/// Widens `spent` to include an earlier repair's steps, if those are still to come.
+/// Extends `spent` to include an earlier repair's TOTP steps, if those are still in the future.
 fn merged(
     spent: RangeInclusive<u64>,
     earlier: Option<RangeInclusive<u64>>,

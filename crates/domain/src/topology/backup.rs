@@ -21,7 +21,7 @@ use crate::state::{Digests, State};
 use crate::topology::cluster::{Founding, KeyProof};
 use crate::topology::protection::Protection;
 
-/// A backup's name: 16 bytes that were drawn for it, written as a uuid.
+/// A backup's id: 16 random bytes, written as a UUID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BackupId(#[serde(with = "serde_bytes")] pub [u8; 16]);
 
@@ -31,40 +31,40 @@ impl std::fmt::Display for BackupId {
     }
 }
 
-/// What a backup is of.
+/// A backup's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backup {
-    /// Its name, as the audit has it.
+    /// The backup's id, as recorded in the audit trail.
     pub id: BackupId,
     /// The cluster.
     pub cluster: ClusterId,
-    /// The cluster's name, for people.
+    /// The cluster's display name.
     pub title: String,
-    /// The epoch of its main line.
+    /// The main line's epoch.
     pub epoch: u64,
-    /// The last entry that it includes.
+    /// The last log entry in the backup.
     pub log: LogId,
     /// The line's clock after that entry.
     pub clock: UnixMs,
-    /// The state's digests after it.
+    /// The state's digests after that entry.
     pub digests: Digests,
-    /// The end of the audit chain after it.
+    /// The head of the audit chain after that entry.
     pub audit: audit::Head,
-    /// How many accounts are in it.
+    /// The number of accounts.
     pub accounts: u64,
-    /// When it was taken, by the clock of the node.
+    /// The time of the backup, by the node's clock.
     pub taken_at: UnixMs,
-    /// The node that it was taken at.
+    /// The node that took the backup.
     pub node: NodeId,
-    /// Who took it.
+    /// The operator who requested it.
     pub by: OperatorId,
-    /// The keys of the key file that it takes to use it; the first one seals the file.
+    /// The ids of the keys needed to restore. The first encrypts the backup file.
     pub keys: Vec<u32>,
 }
 
 impl Backup {
-    /// What a backup of this main line is of; none before the cluster is founded. `seal` is the
-    /// key that seals its file.
+    /// Builds the metadata for a backup of `state`, encrypted with `encryption_key`. Returns `None`
+    /// before the cluster is initialised.
     #[must_use]
     pub fn of(state: &State, taken: Taken, seal: u32) -> Option<Self> {
         let founding = state.founding()?;
@@ -89,37 +89,38 @@ impl Backup {
     }
 }
 
-/// When, where and by whom a backup is taken.
+/// The id, time, node and operator of a new backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Taken {
-    /// Its name.
+    /// The backup's id.
     pub id: BackupId,
-    /// When.
+    /// The time of the backup.
     pub at: UnixMs,
-    /// The node.
+    /// The node that takes the backup.
     pub node: NodeId,
-    /// Who.
+    /// The operator who requested it.
     pub by: OperatorId,
 }
 
-/// That a cluster begins with a backup.
+/// Records that a cluster was restored from a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restored {
-    /// Which.
+    /// The backup's metadata.
     pub backup: Backup,
-    /// The full digest of the state that the main line begins with.
+    /// The full digest of the main line's first state.
     pub base: Digest,
-    /// When the founding record was made.
+    /// The time at which the bootstrap record was created.
     pub at: UnixMs,
-    /// Who restored.
+    /// The operator who restored the backup.
     pub by: OperatorId,
-    /// Why.
+    /// The operator's reason.
     pub reason: String,
 }
 
-/// The state that a restored main line begins with: the backup's without its founding, its centres
-/// and the certificate of its epoch, so that nothing can be asked of it before the new founding. Its
-/// epoch is the first, as its line's is: a line takes no founding for a state of another one.
+/// Returns the first state of a restored main line: the backup without its bootstrap record,
+/// centres and promotion order, so that it accepts only a new bootstrap entry.
+///
+/// The epoch is reset to 1 to match the new line, which would otherwise reject that entry.
 #[must_use]
 pub fn base(backup: &State) -> State {
     let mut base = backup.clone();
@@ -130,11 +131,11 @@ pub fn base(backup: &State) -> State {
     base
 }
 
-/// An operator takes a backup: the entry is the record of it, and the file includes it.
+/// Records a backup in the audit trail. The backup file includes this entry.
 pub(crate) fn note(state: &State, context: &Context<'_>, id: BackupId, reason: &str) -> Effect {
     let event = Event::new(Kind::BackupTaken).detail(format!("{id}: {reason}"));
     let allowed = session::operator(context).and_then(|_| {
-        // A branch is gone tomorrow; what is asked for is the main line's.
+        // Only the main line is backed up: a branch is temporary.
         if state.header.line == LineId::Main {
             reason_fits(reason)
         } else {
@@ -147,14 +148,14 @@ pub(crate) fn note(state: &State, context: &Context<'_>, id: BackupId, reason: &
     }
 }
 
-/// Checks that this is the state that the founding record names, and that its keys are there.
+/// Checks that the state matches the bootstrap record, and that the record has every needed key.
 pub(crate) fn check(
     state: &State,
     context: &Context<'_>,
     founding: &Founding,
 ) -> Result<(), Rejection> {
     let Some(restored) = &founding.restored else {
-        // A state with a past is not founded as a new one.
+        // Without a backup, the state must be empty.
         let is_new = state.accounts_count() == 0 && state.keys().next().is_none();
         return is_new.then_some(()).ok_or(Rejection::EvidenceDiffers);
     };
@@ -179,9 +180,9 @@ fn proof(founding: &Founding, id: u32) -> Option<&KeyProof> {
     founding.keys.iter().find(|proof| proof.id == id)
 }
 
-/// Makes the backup's state the new cluster's own, with its first entry. What counts once ends, and
-/// so does what names the old cluster: who could call, what operators had signed, which keys its
-/// nodes had proved, and a session at its secondary.
+/// Applies a restored cluster's first entry. Ends tokens and short-lived codes, and clears what
+/// belongs to the old cluster: registered callers, approvals, key proofs and any session at its
+/// secondary.
 pub(crate) fn begin(
     state: &mut State,
     context: &Context<'_>,
@@ -221,13 +222,13 @@ pub(crate) fn begin(
     registration::forget(state);
     registration::found(state, founding, context.now);
     prove_anew(state, founding);
-    // Entries count from 0 again: a notice that waits must not stand where a new one will.
+    // The log restarts at 0, so queued notices need ids that cannot collide with new ones.
     state.outbox.rename(context.at);
     effect
 }
 
-/// Ends the session that was open in the backup, unless it is the primary's and its time has not
-/// passed: that one goes on.
+/// Ends the sessions that were open in the backup. A session at the primary continues if it is
+/// still within its hours.
 fn end_sessions(state: &mut State, context: &Context<'_>) -> Vec<Event> {
     let open: Vec<_> = state
         .plans()
@@ -258,7 +259,7 @@ fn end_sessions(state: &mut State, context: &Context<'_>) -> Vec<Event> {
     events
 }
 
-/// The keys are the same, and what proves that a node holds them names the new cluster.
+/// Replaces the key proofs, which are bound to the cluster's id. The keys stay the same.
 fn prove_anew(state: &mut State, founding: &Founding) {
     let known: Vec<u32> = state.keys().map(|key| key.id).collect();
     for id in known {

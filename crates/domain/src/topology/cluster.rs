@@ -28,43 +28,43 @@ use crate::topology::backup::{self, BackupId, Restored};
 use crate::topology::centre::Centres;
 use crate::topology::protection;
 
-/// The SHA-256 of a certificate's public key, pinned.
+/// A pin of a certificate's public key: its SHA-256 hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyPin(#[serde(with = "serde_bytes")] pub [u8; 32]);
 
 /// A centre and its nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Centre {
-    /// Its name.
+    /// The centre's name.
     pub name: CentreName,
-    /// Its nodes.
+    /// The centre's nodes.
     pub nodes: Vec<Node>,
 }
 
-/// A node, and where its peers reach it.
+/// A node and its peer address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// Host and port of its peer listener.
+    /// The host and port of the node's peer listener.
     pub address: String,
 }
 
 /// A registered operator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operator {
-    /// Its id.
+    /// The operator's id.
     pub id: OperatorId,
-    /// Its certificate's key.
+    /// The pin of the operator's certificate key.
     pub key: KeyPin,
 }
 
 /// A registered front end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrontEnd {
-    /// Its id.
+    /// The front end's id.
     pub id: FrontEndId,
-    /// Its certificate's key.
+    /// The pin of the front end's certificate key.
     pub key: KeyPin,
     /// The portals that it serves.
     pub portals: Vec<Portal>,
@@ -73,36 +73,36 @@ pub struct FrontEnd {
 /// A registered back end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackEnd {
-    /// Its id.
+    /// The back end's id.
     pub id: BackEndId,
-    /// Its certificate's key.
+    /// The pin of the back end's certificate key.
     pub key: KeyPin,
 }
 
-/// That whoever made it holds a key, without telling the key (accounts.md, "Keys").
+/// Proves possession of a key without revealing it (accounts.md, "Keys").
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyProof {
-    /// Which key.
+    /// The key's id.
     pub id: u32,
-    /// What it is for.
+    /// The key's purpose.
     pub purpose: Purpose,
-    /// A code over the cluster, by a key derived from it.
+    /// A MAC over the cluster's id, under a key derived from this one.
     pub code: Digest,
-    /// The public half of its signatures; none of a key that signs nothing.
+    /// The public key that verifies this key's signatures, or `None` if it does not sign.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public: Option<CheckpointKey>,
 }
 
-/// How a cluster begins: the main line's first entry.
+/// The bootstrap record: the cluster's initial configuration, and the main line's first entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Founding {
     /// The cluster.
     pub cluster: ClusterId,
-    /// Its name, for people.
+    /// The cluster's display name.
     pub title: String,
     /// The primary centre.
     pub primary: Centre,
-    /// The secondary centre; none in a cluster of one.
+    /// The secondary centre, or `None` in a single-centre cluster.
     pub secondary: Option<Centre>,
     /// The first operators (S27: there is no other account).
     pub operators: Vec<Operator>,
@@ -114,15 +114,15 @@ pub struct Founding {
     pub policy: Policy,
     /// The first calendar.
     pub calendar: Calendar,
-    /// Whether operators may set the clock: in drills on a cluster of their own, never in service.
+    /// Whether operators may set the clock. For test clusters only, never for production.
     pub simulated_clock: bool,
-    /// How far the simulated clock is ahead of the machine's, in milliseconds; 0 without.
+    /// The simulated clock's lead over the machine's, in milliseconds. 0 for a real clock.
     pub clock_offset_ms: i64,
-    /// Proofs of the keys that the cluster was founded with: a node with another key file does not
-    /// start. None in a record from before they were kept.
+    /// Proofs of the initial keys. A node with a different key file refuses to start. Empty in
+    /// records written by older versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<KeyProof>,
-    /// The backup that the cluster begins with, if it is restored.
+    /// The backup that the cluster is restored from, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Box<Restored>>,
     /// The rules version that the cluster starts with; version 1 if absent.
@@ -145,7 +145,7 @@ impl Founding {
             .find(|centre| centre.name == *name)
     }
 
-    /// What is wrong with this record; nothing when a cluster may be founded from it.
+    /// Returns the errors that prevent a cluster from being initialised from this record.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
         let mut problems = self.problems_of(&self.calendar);
@@ -172,7 +172,7 @@ impl Founding {
         }
         let ids: BTreeSet<_> = self.operators.iter().map(|operator| &operator.id).collect();
         let keys: BTreeSet<_> = self.operators.iter().map(|operator| operator.key).collect();
-        // Two names with one key are one person (accounts.md, "Who calls").
+        // Two ids with the same key are one person (accounts.md, "Who calls").
         if ids.len() != self.operators.len() || keys.len() != self.operators.len() {
             problems.push("two operators have one id or one key".to_owned());
         }
@@ -189,7 +189,7 @@ impl Founding {
         problems
     }
 
-    /// What is wrong with a calendar for this cluster.
+    /// Returns the calendar's errors, including references to unknown centres.
     pub(crate) fn problems_of(&self, calendar: &Calendar) -> Vec<String> {
         let unknown = |centre: &CentreName| self.centre(centre).is_none();
         let sessions = calendar
@@ -221,30 +221,30 @@ impl Founding {
     }
 }
 
-/// What is asked about the cluster.
+/// A cluster-wide command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// The first entry.
+    /// Initialises the cluster. This is the main line's first entry.
     Found(Box<Founding>),
-    /// Moves the line's clock further than a jump allows: at idle times by a leader whose clock
-    /// its peers confirm, or in a cluster with a simulated clock by an operator.
+    /// Advances the line's clock beyond the usual jump limit. Sent after an idle period by a leader
+    /// whose peers confirm its clock, or by an operator if the clock is simulated.
     AdvanceClock {
-        /// The time that the line's clock gets; never an earlier one than it has.
+        /// The new time. The clock is never set back.
         to: UnixMs,
-        /// The simulated clock's new offset, if it is one.
+        /// The new offset, if the clock is simulated.
         offset_ms: Option<i64>,
     },
-    /// An operator takes a backup of the main line: the record of it.
+    /// Records that an operator takes a backup of the main line.
     BackUp {
-        /// Its name.
+        /// The backup's id.
         id: BackupId,
-        /// Why, for the record.
+        /// The reason, for the audit trail.
         reason: String,
     },
-    /// The leader raises the rules that entries are applied by, once every node of both centres
-    /// runs a program that knows them. There is no way back.
+    /// Raises the rules version by which entries are applied. The leader sends this once every node
+    /// in both centres runs a binary that supports it. It cannot be undone.
     RaiseRules {
-        /// The rules from now on.
+        /// The new rules version.
         to: u32,
     },
     /// An operator sets back a line's clock that wrong machine clocks have moved ahead.
@@ -298,7 +298,7 @@ fn found(state: &mut State, context: &Context<'_>, founding: &Founding) -> Effec
     state.header.clock_offset_ms = founding.clock_offset_ms;
     state.centres = Some(Digested::new(Centres::founded(founding)));
     state.founding = Some(Digested::new(founding.clone()));
-    // What else there is came with the backup.
+    // The rest of the state comes from the backup.
     if let Some(restored) = &founding.restored {
         return backup::begin(state, context, founding, restored);
     }
@@ -314,7 +314,7 @@ fn advance(state: &mut State, context: &Context<'_>, to: UnixMs, offset_ms: Opti
     if let Err(rejection) = may_advance(state, context.actor, offset_ms) {
         return Effect::rejected(rejection, event);
     }
-    // A leader's own time is what its peers confirmed; it has no other to offer.
+    // A leader may advance only to its own time, which its peers have confirmed.
     let latest = context.now.plus(state.policy.clock_skew_ms);
     if offset_ms.is_none() && to > latest {
         return Effect::rejected(Rejection::ClockJump, event);
@@ -327,7 +327,7 @@ fn advance(state: &mut State, context: &Context<'_>, to: UnixMs, offset_ms: Opti
     Effect::done(Answer::ClockAdvanced, event.detail(format!("to {to}")))
 }
 
-/// Whether the actor may move the clock.
+/// Checks that the actor may advance the clock.
 pub(crate) fn may_advance(
     state: &State,
     actor: &Actor,
@@ -362,7 +362,7 @@ pub(crate) fn set_policy(
     if let Err(rejection) = institution::check_not_dropped(state, policy) {
         return Effect::rejected(rejection, event);
     }
-    // Judged here, where changes stand in a row: at the edge two callers could both be right.
+    // Check in log order: before the proposal, two concurrent callers could both pass.
     if seen.is_some_and(|seen| *seen != state.policy.digest()) {
         return Effect::rejected(Rejection::ChangedSince, event);
     }
@@ -387,7 +387,7 @@ pub(crate) fn set_policy(
     effect
 }
 
-/// Whether the actor may make an operator's change now: on the main line, with no branch open.
+/// Checks that the actor is an operator, and that this is the main line and is not paused.
 pub(crate) fn may_set(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     if !matches!(context.actor, Actor::Operator(_)) {
         return Err(Rejection::NotAllowed);

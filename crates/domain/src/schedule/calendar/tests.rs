@@ -63,7 +63,7 @@ fn east() -> CentreName {
 }
 
 #[test]
-fn a_calendar_s_timetable_file_yields_the_same_calendar() {
+fn calendar_round_trips_through_its_timetable_file() {
     let quoted = TIMETABLE.replace("Ordinary business day", r#"\"Ordinary\" day \\ 平日"#);
     let open = TIMETABLE.replace(
         "initiation = \"deny\"",
@@ -119,7 +119,7 @@ fn a_link_is_released_from_midnight_of_its_day_in_hong_kong_r7() {
 }
 
 #[test]
-fn a_link_that_no_page_can_show_is_refused_with_its_place_r7() {
+fn invalid_link_is_rejected_with_its_position_in_the_file_r7() {
     for url in [
         "http://www.example.com/guide",
         "www.example.com/guide",
@@ -159,7 +159,7 @@ fn a_link_that_no_page_can_show_is_refused_with_its_place_r7() {
 }
 
 #[test]
-fn links_have_ids_of_their_own_and_a_bounded_number_r7() {
+fn duplicate_link_ids_and_too_many_links_are_rejected_r7() {
     let found = problems(&LINKS.replace("\"guide\"", "\"pack\""));
     assert_eq!(found, ["link pack: another link has this id"]);
     let many = |count: usize| {
@@ -176,7 +176,7 @@ fn links_have_ids_of_their_own_and_a_bounded_number_r7() {
 }
 
 #[test]
-fn after_saturday_10_june_2023_comes_monday_12_june_r49() {
+fn next_business_day_skips_weekends_and_holidays_r49() {
     let calendar = circular();
     let next = calendar.next_business_day(day("2023-06-10")).unwrap();
     assert_eq!(next.to_string(), "2023-06-12");
@@ -187,7 +187,7 @@ fn after_saturday_10_june_2023_comes_monday_12_june_r49() {
 }
 
 #[test]
-fn session_1_holds_from_18_00_until_just_before_20_00_r15() {
+fn session_includes_its_opening_time_and_excludes_its_closing_time_r15() {
     let calendar = circular();
     let opens = at("2023-06-10", "18:00");
     let closes = at("2023-06-10", "20:00");
@@ -209,7 +209,7 @@ fn session_1_holds_from_18_00_until_just_before_20_00_r15() {
 }
 
 #[test]
-fn the_session_before_s2_is_s1_and_the_one_after_is_monday_s() {
+fn s2_follows_s1_and_precedes_the_monday_session() {
     let calendar = circular();
     let s2 = calendar
         .session(&SessionId::parse("S2-2023-06-10").unwrap(), &east())
@@ -228,7 +228,7 @@ fn the_session_before_s2_is_s1_and_the_one_after_is_monday_s() {
 }
 
 #[test]
-fn the_weekly_rule_does_not_hold_on_holidays_and_named_days() {
+fn weekly_rule_does_not_apply_on_holidays_or_overridden_days() {
     let mut calendar = circular();
     assert!(calendar.sessions_on(day("2023-06-22"), &east()).is_empty());
     assert_eq!(calendar.sessions_on(day("2023-06-13"), &east()).len(), 1);
@@ -237,7 +237,7 @@ fn the_weekly_rule_does_not_hold_on_holidays_and_named_days() {
 }
 
 #[test]
-fn an_ordinary_session_is_at_the_centre_that_is_primary() {
+fn weekly_session_defaults_to_the_current_primary() {
     let west = CentreName::parse("west").unwrap();
     let session = circular()
         .session_at(at("2023-06-13", "09:00"), &west)
@@ -264,7 +264,7 @@ fn a_session_is_shown_in_local_time_and_utc_r14() {
 }
 
 #[test]
-fn a_timetable_with_the_annex_s_own_heading_is_refused_r13() {
+fn timetable_heading_with_wrong_weekday_is_rejected_r13() {
     let wrong = TIMETABLE.replace("10 June 2023", "10 June 2022");
     let found = problems(&wrong);
     assert_eq!(found.len(), 1, "{found:?}");
@@ -334,7 +334,7 @@ fn a_syntax_error_names_its_line() {
 }
 
 #[test]
-fn sessions_that_touch_do_not_overlap() {
+fn back_to_back_sessions_do_not_overlap() {
     let touching = TIMETABLE.replace("\"22:00\"", "\"20:00\"");
     assert!(Timetable::parse(&touching).is_ok());
     let overlapping = TIMETABLE.replace("\"22:00\"", "\"19:59\"");
@@ -342,7 +342,7 @@ fn sessions_that_touch_do_not_overlap() {
 }
 
 #[test]
-fn wrong_lines_of_a_holidays_file_are_all_listed() {
+fn all_invalid_lines_of_a_holidays_file_are_reported() {
     let found =
         parse_holidays("2023-01-02\n# note\ntomorrow\n2023-01-02 again\n2023-02-30\n").unwrap_err();
     let lines: Vec<&str> = found.iter().map(|problem| problem.at.as_str()).collect();
@@ -367,7 +367,7 @@ fn no_session_for_the_next_business_day_is_an_error() {
 }
 
 #[test]
-fn the_calendar_survives_its_own_encoding() {
+fn calendar_round_trips_through_messagepack() {
     let calendar = circular();
     let bytes = rmp_serde::to_vec_named(&calendar).unwrap();
     assert_eq!(rmp_serde::from_slice::<Calendar>(&bytes).unwrap(), calendar);
@@ -387,7 +387,7 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn the_next_business_day_is_the_first_one_after(calendar in any_calendar(), day in any_day()) {
+    fn next_business_day_skips_no_business_day(calendar in any_calendar(), day in any_day()) {
         let next = calendar.next_business_day(day).unwrap();
         prop_assert!(next > day);
         prop_assert!(calendar.is_business_day(next));
@@ -399,14 +399,14 @@ proptest! {
     }
 
     #[test]
-    fn previous_undoes_next_on_business_days(calendar in any_calendar(), day in any_day()) {
+    fn previous_business_day_is_the_inverse_of_next_business_day(calendar in any_calendar(), day in any_day()) {
         prop_assume!(calendar.is_business_day(day));
         let next = calendar.next_business_day(day).unwrap();
         prop_assert_eq!(calendar.previous_business_day(next), Some(day));
     }
 
     #[test]
-    fn at_most_one_session_holds_at_any_time(calendar in any_calendar(), day in any_day(), minute in 0_u64..1440) {
+    fn at_most_one_session_is_scheduled_at_any_time(calendar in any_calendar(), day in any_day(), minute in 0_u64..1440) {
         let time = day.start().unwrap().plus(minute * 60_000);
         let holding = calendar
             .sessions_on(day, &east())
@@ -418,7 +418,7 @@ proptest! {
     }
 
     #[test]
-    fn next_and_previous_session_are_neighbours(calendar in any_calendar(), day in any_day(), minute in 0_u64..1440) {
+    fn no_session_opens_between_previous_and_next_session(calendar in any_calendar(), day in any_day(), minute in 0_u64..1440) {
         let time = day.start().unwrap().plus(minute * 60_000);
         let next = calendar.next_session(time, &east()).unwrap();
         prop_assert!(next.opens > time);
@@ -429,7 +429,7 @@ proptest! {
     }
 
     #[test]
-    fn a_day_survives_its_text_and_its_moment(day in any_day()) {
+    fn day_round_trips_through_text_and_timestamp(day in any_day()) {
         prop_assert_eq!(day.to_string().parse::<Day>().unwrap(), day);
         prop_assert_eq!(Day::of(day.start().unwrap()), Some(day));
         prop_assert_eq!(day.tomorrow().unwrap().yesterday(), Some(day));

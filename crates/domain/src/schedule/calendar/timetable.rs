@@ -48,15 +48,15 @@ use super::weekly::WeeklyRule;
 use super::{Calendar, SESSIONS_MAX, Zone};
 use crate::UnixMs;
 
-/// Longest text that people are told, in bytes: it may go into a status.
+/// Maximum length of a user-facing text, in bytes. It may be sent in a gRPC status.
 const TOLD_BYTES_MAX: usize = 512;
 
-/// What is wrong with a file, and where.
+/// An error in a timetable or holidays file, with its location.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
-    /// Where: `day 1, session S1-2023-06-10`.
+    /// The location, such as `day 1, session S1-2023-06-10`.
     pub at: String,
-    /// What is wrong there.
+    /// The description of the error.
     pub what: String,
 }
 
@@ -72,7 +72,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// What a timetable file says.
+/// A parsed timetable file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Timetable {
     /// The time zone, if the file names one.
@@ -81,22 +81,22 @@ pub struct Timetable {
     pub weekend: Option<BTreeSet<Weekday>>,
     /// Whether the primary serves whenever no listed session does.
     pub always_open: bool,
-    /// Sessions of ordinary days.
+    /// The rules that generate sessions on ordinary business days.
     pub weekly: Vec<WeeklyRule>,
     /// The days on which no weekly rule applies.
     pub days_named: BTreeSet<Day>,
-    /// The sessions of those days, in the order of the file.
+    /// The explicitly listed sessions, in file order.
     pub sessions: Vec<Session>,
-    /// What landing pages link to, in the order of the file (R7).
+    /// The landing pages' help links, in file order (R7).
     pub links: Vec<Link>,
 }
 
 impl Timetable {
-    /// Reads the text of a timetable file.
+    /// Parses a timetable file.
     ///
     /// # Errors
-    /// Every problem found: headings whose weekday is not the date's (R13), unknown fields,
-    /// missing ones, sessions that overlap or close before they open, ids used twice.
+    /// Every problem found: a heading with the wrong weekday (R13), unknown or missing fields,
+    /// sessions that overlap or close before they open, and duplicate ids.
     pub fn parse(text: &str) -> Result<Self, Vec<Problem>> {
         let text = text.trim_start_matches('\u{feff}');
         let table: Table = text
@@ -169,8 +169,8 @@ impl Timetable {
     }
 }
 
-/// Whether a `[[day]]` without a `business` key keeps its weekly sessions: it does if it has any,
-/// and lists only tests and drills. A business session replaces them, and an empty day is closed.
+/// The default of a `[[day]]`'s `business` key: true if a weekly rule covers the day and it lists
+/// only tests and drills. A business session replaces the weekly ones, and an empty day is closed.
 pub(super) fn keeps_weekly_by_default<'a>(
     weekly: &[WeeklyRule],
     day: Day,
@@ -212,7 +212,7 @@ fn date_and_title(fields: &mut Fields<'_, '_>) -> Option<(Day, Option<String>)> 
     None
 }
 
-/// Reads one `[[day.session]]`; none if anything in it is wrong, or its day is.
+/// Parses one `[[day.session]]`. Returns `None` if the table or its day is invalid.
 fn session(
     at: String,
     table: &Table,
@@ -300,7 +300,7 @@ fn overnight(
     overnight
 }
 
-/// The moment of a listed session's local time, which the clocks must not skip.
+/// Converts a session's local time to a timestamp. Reports a time that a clock change skips.
 fn moment(
     fields: &mut Fields<'_, '_>,
     field: &str,
@@ -317,7 +317,7 @@ fn moment(
     Some(at)
 }
 
-/// A text that people are told.
+/// Reads a user-facing text and checks its length.
 pub(super) fn told(
     fields: &mut Fields<'_, '_>,
     name: &'static str,
@@ -332,7 +332,7 @@ pub(super) fn told(
     text
 }
 
-/// Reads one `[[weekly]]`; none if anything in it is wrong.
+/// Parses one `[[weekly]]`. Returns `None` if the table is invalid.
 fn weekly_rule(at: String, table: &Table, problems: &mut Vec<Problem>) -> Option<WeeklyRule> {
     let mut fields = Fields::new(at, table, problems);
     let id = fields.parsed("id", Presence::Required);
@@ -356,7 +356,7 @@ fn weekly_rule(at: String, table: &Table, problems: &mut Vec<Problem>) -> Option
     })
 }
 
-/// A syntax error with its line.
+/// Converts a TOML syntax error to a problem with a line number.
 fn syntax(text: &str, error: &toml::de::Error) -> Problem {
     let line = error.span().map_or(1, |span| {
         text.get(..span.start)
@@ -371,7 +371,7 @@ pub(super) enum Presence {
     Optional,
 }
 
-/// The fields of one table, each read once; what stays unread is an unknown field.
+/// Reads the fields of a TOML table and collects problems. Unread fields are reported as unknown.
 pub(super) struct Fields<'t, 'p> {
     at: String,
     table: &'t Table,
@@ -382,7 +382,7 @@ pub(super) struct Fields<'t, 'p> {
 
 impl<'t, 'p> Fields<'t, 'p> {
     pub(super) fn new(at: String, table: &'t Table, problems: &'p mut Vec<Problem>) -> Self {
-        // A session is better known by its id than by its number.
+        // An id is easier to find in the file than a position.
         let at = match table.get("id").and_then(Value::as_str) {
             Some(id) => format!("{at} ({id})"),
             None => at,
@@ -502,7 +502,7 @@ impl<'t, 'p> Fields<'t, 'p> {
         tables
     }
 
-    /// Reports the fields that nobody asked for; true if the whole table was right.
+    /// Reports unknown fields, and returns whether the whole table was valid.
     pub(super) fn finish(mut self) -> bool {
         let unknown: Vec<String> = self
             .table

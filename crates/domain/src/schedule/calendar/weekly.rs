@@ -1,4 +1,4 @@
-//! The weekly rule: ordinary business days need no entry in the timetable.
+//! Weekly rules, which generate the sessions of ordinary business days.
 
 use std::collections::BTreeSet;
 
@@ -9,22 +9,22 @@ use crate::primitives::id::{CentreName, SessionId};
 
 const DAY_MINUTES: i32 = 24 * 60;
 
-/// One session on each business day of the named weekdays.
+/// Generates one session on each business day that falls on one of `weekdays`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WeeklyRule {
-    /// First part of the session ids: `day` yields `day-2023-06-12`.
+    /// The prefix of the session ids: `day` yields `day-2023-06-12`.
     pub id: SessionId,
-    /// What the sessions are called, for people.
+    /// The sessions' display name.
     #[serde(default)]
     pub label: Option<String>,
-    /// The weekdays it holds on, holidays apart.
+    /// The weekdays on which the rule applies, except on holidays.
     pub weekdays: BTreeSet<Weekday>,
-    /// Local time at which they open.
+    /// The local opening time.
     pub opens: TimeOfDay,
-    /// Local time at which they close.
+    /// The local closing time.
     pub closes: TimeOfDay,
-    /// The centre that serves; none for the one that is primary at the time.
+    /// The serving centre, or `None` for the current primary.
     #[serde(default)]
     pub centre: Option<CentreName>,
     /// Whether `closes` is on the day after `opens`.
@@ -33,8 +33,8 @@ pub struct WeeklyRule {
 }
 
 impl WeeklyRule {
-    /// The session of `day`, whether or not the rule names its weekday. None if the times have
-    /// no moment (before 1970) or the id would be too long; `Calendar::problems` finds those.
+    /// Returns the session for `day`, without checking the weekday. Returns `None` before 1970, or
+    /// if the id would be too long, which `Calendar::problems` reports.
     #[must_use]
     pub fn session_on(&self, day: Day, zone: &Zone, primary: &CentreName) -> Option<Session> {
         let id = SessionId::parse(&format!("{}-{day}", self.id)).ok()?;
@@ -47,7 +47,7 @@ impl WeeklyRule {
         })
     }
 
-    /// Whether the two rules would ask for overlapping sessions.
+    /// Whether the two rules generate overlapping sessions.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         // Sunday night's session reaches into the next week's Monday.

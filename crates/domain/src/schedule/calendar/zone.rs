@@ -20,7 +20,7 @@ const HONG_KONG_OFFSET: i32 = 8 * 3_600;
 const STORED_SECONDS: std::ops::Range<i64> = 946_684_800..4_102_444_800;
 /// Twice the number that a zone with two daylight saving periods a year needs.
 const TRANSITIONS_MAX: usize = 800;
-/// The text of a displayed [`UnixMs`], and the offset at its end.
+/// A sample of how [`UnixMs`] is displayed, and the offset suffix that marks it in a text.
 const DISPLAYED: (&str, &str) = ("2023-06-10 18:00:00+08:00", "+08:00");
 
 /// The time zone in which days begin and the timetable's times are read (R14).
@@ -101,7 +101,7 @@ impl Zone {
             && offsets.all(|offset| Offset::from_seconds(offset).is_ok())
     }
 
-    /// The first moment from `now` on at which the two zones' clocks differ.
+    /// Returns the first time, from `now` on, at which the two zones' offsets differ.
     #[must_use]
     pub fn differs_from(&self, other: &Self, now: UnixMs) -> Option<UnixMs> {
         let now = i64::try_from(now.0 / 1_000).ok()?;
@@ -118,30 +118,31 @@ impl Zone {
         Some((offset.to_datetime(stamp), offset))
     }
 
-    /// The local day and time at a moment; none past the year 9999.
+    /// Returns the local day and time, or `None` past the year 9999.
     #[must_use]
     pub fn local(&self, at: UnixMs) -> Option<(Day, TimeOfDay)> {
         let (civil, _) = self.civil(at)?;
         Some((Day(civil.date()), TimeOfDay(civil.time())))
     }
 
-    /// The local day at a moment; none past the year 9999.
+    /// Returns the local day, or `None` past the year 9999.
     #[must_use]
     pub fn day_of(&self, at: UnixMs) -> Option<Day> {
         self.local(at).map(|(day, _)| day)
     }
 
-    /// The local time at a moment, as `18:00`.
+    /// Formats the local time of day as `18:00`.
     #[must_use]
     pub fn time_of(&self, at: UnixMs) -> String {
         let local = self.local(at);
         local.map_or_else(|| "?".to_owned(), |(_, time)| time.to_string())
     }
 
-    /// The first moment at which the local clock shows this time or a later one; none before 1970.
+    /// Returns the first instant at which the local clock shows this time or later. `None` before
+    /// 1970.
     ///
-    /// A repeated time is therefore its first occurrence, and a skipped time is the moment of the
-    /// clock change. Later times never give earlier moments, so sessions cannot come to overlap.
+    /// A repeated time maps to its first occurrence, and a skipped time to the clock change. The
+    /// mapping is monotonic, so it cannot make sessions overlap.
     #[must_use]
     pub fn at(&self, day: Day, time: TimeOfDay) -> Option<UnixMs> {
         let local = Offset::UTC.to_timestamp(day.0.to_datetime(time.0)).ok()?;
@@ -157,13 +158,13 @@ impl Zone {
         from_seconds(since.max(local - i64::from(offset)))
     }
 
-    /// The moment at which a day begins; none before 1970.
+    /// Returns the start of a local day, or `None` before 1970.
     #[must_use]
     pub fn start_of(&self, day: Day) -> Option<UnixMs> {
         self.at(day, TimeOfDay::MIDNIGHT)
     }
 
-    /// Formats a moment with its offset: `2023-06-10 18:00:00+08:00`.
+    /// Formats a time with its offset: `2023-06-10 18:00:00+08:00`.
     #[must_use]
     pub fn format(&self, at: UnixMs) -> String {
         let Some((civil, offset)) = self.civil(at) else {

@@ -29,8 +29,8 @@ pub(super) fn operator_or_node(context: &Context<'_>) -> Result<(), Rejection> {
     }
 }
 
-/// Whether the actor may do it: an operator, a node that follows the timetable, or a script to
-/// which it is granted.
+/// Allows operators, nodes (which follow the timetable), and scripts that have a grant for this
+/// step.
 pub(super) fn may(
     state: &State,
     context: &Context<'_>,
@@ -59,7 +59,7 @@ pub(super) fn approve(
     if Plan::digest_of(&session) != digest {
         return Err(Rejection::PlanDiffers);
     }
-    // Approvals of a plan that has changed since, and old ones, count no longer.
+    // Discard expired approvals, and approvals of an earlier version of the plan.
     let mut approvals = Approvals {
         act: act.clone(),
         plan: digest,
@@ -76,7 +76,7 @@ pub(super) fn approve(
     })
 }
 
-/// Who has approved the act on this plan by a statement that counts now.
+/// Returns the approvals of this operation and plan digest that are valid at `now`.
 fn approved_lately(state: &State, now: UnixMs, act: &Act, plan: Digest) -> approval::By {
     state
         .approvals
@@ -86,7 +86,7 @@ fn approved_lately(state: &State, now: UnixMs, act: &Act, plan: Digest) -> appro
         .unwrap_or_default()
 }
 
-/// The operators who approved the act on this very plan: enough of them.
+/// Returns the approvals of this operation on this exact plan, or a rejection if there are too few.
 pub(super) fn approved(
     state: &State,
     context: &Context<'_>,
@@ -96,7 +96,7 @@ pub(super) fn approved(
     approved_at(state, context.now, act, session)
 }
 
-/// As `approved`, by the statements that counted then.
+/// Like `approved`, but counts the approvals that were valid at the given time.
 pub(super) fn approved_at(
     state: &State,
     now: UnixMs,

@@ -9,11 +9,11 @@ use super::{MustRepeat, Whose};
 use crate::audit::Repeat;
 use crate::primitives::id::ParticipantId;
 
-/// Most items that are listed one by one. Beyond it, those of the firms that have most of them
-/// become one item a firm, until no more are left than this: none is left out.
+/// Maximum length of the must-repeat list. Beyond it, the participants with the most items get one
+/// combined item each, until the list fits. No change is omitted.
 pub const MUST_REPEAT_MAX: usize = 1_000;
 
-/// The items as they are listed, each given with the firm of its account.
+/// Builds the bounded list from items paired with their participants.
 pub(super) fn listed(items: Vec<(Option<ParticipantId>, MustRepeat)>) -> Vec<MustRepeat> {
     let mut count = items.len();
     let mut listed = Vec::new();
@@ -38,8 +38,8 @@ pub(super) fn listed(items: Vec<(Option<ParticipantId>, MustRepeat)>) -> Vec<Mus
     listed
 }
 
-/// What stands for a firm's items: to repeat it takes the access of all its people away, and as
-/// long as nobody answers, none of them logs in.
+/// Combines a participant's items into one. Repeating it suspends the participant, and until it is
+/// answered, none of the participant's accounts can log in.
 fn as_one(firm: ParticipantId, items: Vec<MustRepeat>) -> Option<MustRepeat> {
     let changes = items.len() as u64;
     let latest = items.into_iter().max_by_key(|item| item.sequence)?;

@@ -34,57 +34,57 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::calendar;
 use crate::state::State;
 
-/// Most finished plans that are kept; the oldest goes.
+/// Maximum plans kept. The oldest finished plan is evicted first.
 pub const PLANS_MAX: usize = 400;
-/// Longest reason, in bytes.
+/// Maximum length of a reason, in bytes.
 pub const REASON_BYTES_MAX: usize = 256;
 
-/// Where a plan is.
+/// The stage of a plan's life cycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Phase {
-    /// The boundary stands; the branch is being started. Only for the secondary.
+    /// The boundary is committed and the branch is starting. Only for the secondary.
     Opening,
-    /// It is open: at the primary it serves; at the secondary its branch runs.
+    /// The primary is serving the session, or the secondary is running its branch.
     Open,
-    /// It has closed.
+    /// The session has closed.
     Closed,
     /// The branch was discarded. Only for the secondary.
     RolledOver,
-    /// The branch is given up. Only for the secondary.
+    /// The branch was abandoned or dropped. Only for the secondary.
     Abandoned,
 }
 
 /// The boundary of a secondary session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Boundary {
-    /// The entry.
+    /// The main-line entry at which the branch forks.
     pub at: LogId,
     /// The main line's epoch.
     pub epoch: u64,
-    /// The full digest of the state after it; known once a node that verified it says so.
+    /// The full digest of the state after that entry. `None` until the secondary confirms it.
     pub digest: Option<Digest>,
 }
 
-/// A session's plan.
+/// The replicated record of a session that has been opened.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The session as it stood in the calendar when it was opened.
+    /// A copy of the session's calendar entry, taken at opening.
     pub session: calendar::Session,
-    /// Where the plan is.
+    /// The current phase.
     pub phase: Phase,
-    /// When it opened, by the line's clock.
+    /// The time of opening, by the line's clock.
     pub opened_at: UnixMs,
-    /// When it began to serve on this line, if it did.
+    /// The time at which the session began to serve on this line, if it did.
     pub started_at: Option<UnixMs>,
-    /// When it closed; none while it is open, and where a promotion dropped its branch before that.
+    /// The time of closing. `None` while open, even if a promotion has dropped the branch.
     pub closed_at: Option<UnixMs>,
-    /// Who approved, each with the signed statement, if it is a secondary session.
+    /// The approvers and their signed statements, for a secondary session.
     pub approved_by: approval::By,
-    /// The boundary, if it is a secondary session.
+    /// The boundary, for a secondary session.
     pub boundary: Option<Boundary>,
-    /// What was sealed at rollover.
+    /// The final record of the branch, written at rollover or abandonment.
     pub sealed: Option<Sealing>,
-    /// That it was opened without the primary, if it was.
+    /// Set if the session was opened without the primary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unplanned: Option<Box<unplanned::Unplanned>>,
 }
@@ -98,15 +98,16 @@ impl Record for Plan {
 }
 
 impl Plan {
-    /// The digest that approvals name.
+    /// Returns the session's digest, which operators sign in their approvals.
     #[must_use]
     pub fn digest_of(session: &calendar::Session) -> Digest {
         Digest::of("tidemark plan", &[&encoding::encode(session)])
     }
 
-    /// Whether the branch was given up or dropped, and what it did can still be sealed on this main
-    /// line. It may have served though nobody confirmed it; not where a majority refused to start it,
-    /// which alone lets a planned one be given up before its end.
+    /// Whether the branch was abandoned or dropped, and its evidence can still be recorded.
+    ///
+    /// An unconfirmed branch may still have served. The exception is a planned session that was
+    /// abandoned before its end, because that requires a majority to have refused to start it.
     #[must_use]
     pub fn awaits_evidence(&self, main: &State) -> bool {
         let ends = self.session.closes.plus(main.policy().clock_skew_ms);
@@ -115,8 +116,8 @@ impl Plan {
             || self.ended_without_evidence().is_some_and(may_have_served)
     }
 
-    /// Whether nothing of the branch is sealed yet, and the primary's role has moved since it began:
-    /// by a promotion, or to the branch's own centre.
+    /// Whether the branch ended without evidence, and the primary role has moved since it began: by
+    /// a promotion, or by a switchover to the branch's centre.
     #[must_use]
     pub fn awaits_evidence_of_dropped(&self, main: &State) -> bool {
         let is_at_primary = main
@@ -131,8 +132,8 @@ impl Plan {
         sealed.filter(|sealed| self.phase == Phase::Abandoned && sealed.evidence.is_none())
     }
 
-    /// Whether the main line has sealed the session's branch, or given it up: what is left of it is
-    /// kept for its evidence and its mail alone.
+    /// Whether the main line has rolled over or abandoned the branch. Its remaining data is kept
+    /// only for evidence and unsent mail.
     #[must_use]
     pub fn branch_is_over(&self) -> bool {
         match self.phase {
@@ -141,14 +142,14 @@ impl Plan {
         }
     }
 
-    /// How far people have been told what the branch's end made forgotten, while that goes on.
+    /// Returns the progress of the notices about discarded changes, while some remain to be queued.
     #[must_use]
     pub fn telling(&self) -> Option<&forgotten::Telling> {
         self.sealed.as_ref()?.telling.as_ref()
     }
 
-    /// Whether a promotion dropped the branch before its session had closed: that goes on, on the
-    /// main line, where it stands in the timetable.
+    /// Whether a promotion dropped the branch before the session closed. The session then continues
+    /// on the main line, according to the timetable.
     #[must_use]
     pub fn goes_on_without_its_branch(&self) -> bool {
         self.phase == Phase::Abandoned && self.closed_at.is_none()
@@ -162,23 +163,23 @@ impl Plan {
     }
 }
 
-/// What operators approve (S34).
+/// A session operation that operators approve (S34).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Act {
     /// Opening a secondary session.
     Open(SessionId),
-    /// Giving one up.
+    /// Abandoning a secondary session.
     Abandon(SessionId),
 }
 
-/// The approvals of an act.
+/// The approvals collected for a session operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approvals {
-    /// The act.
+    /// The operation.
     pub act: Act,
-    /// The digest of the plan that they approve.
+    /// The digest of the approved plan.
     pub plan: Digest,
-    /// Who, each with the signed statement.
+    /// The approvers and their signed statements.
     pub by: approval::By,
 }
 
@@ -190,19 +191,19 @@ impl Record for Approvals {
     }
 }
 
-/// Whose access a change of the branch took away.
+/// The target of a change on the branch that removed access.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Whose {
-    /// One account's.
+    /// One account.
     Account(AccountId),
-    /// All of a firm's people's.
+    /// All accounts of a participant.
     Participant(ParticipantId),
-    /// That of the smartcards which revocation lists name.
+    /// The smartcards on the revocation lists.
     Cards,
 }
 
 impl Whose {
-    /// Whose access the audited change is about.
+    /// Returns the target of an audited change, if it has one.
     #[must_use]
     pub fn of(row: &audit::Row) -> Option<Self> {
         match (&row.account, &row.participant) {
@@ -217,7 +218,7 @@ impl Whose {
 }
 
 impl fmt::Display for Whose {
-    /// An account's user id, a firm's resource name, or `smartcards`.
+    /// Writes an account's user id, a participant's resource name, or `smartcards`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Account(id) => write!(f, "{id}"),
@@ -227,12 +228,13 @@ impl fmt::Display for Whose {
     }
 }
 
-/// An account or firm that waits for an operator: a rollover that ran by itself found no answer.
+/// A block on an account or participant whose must-repeat items an automatic rollover left
+/// unanswered. An operator must answer them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hold {
-    /// Whose.
+    /// The blocked target.
     pub of: Whose,
-    /// The items without an answer, each of its session.
+    /// The unanswered items, as session and sequence number.
     pub items: BTreeSet<(SessionId, u64)>,
 }
 
@@ -244,51 +246,51 @@ impl Record for Hold {
     }
 }
 
-/// A change of the branch that must be repeated on the main line, or waived.
+/// A change on the branch that must be repeated on the main line, or waived.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MustRepeat {
     /// The audit record's sequence number on the branch.
     pub sequence: u64,
-    /// Whose.
+    /// The target of the change.
     pub of: Whose,
-    /// What was done.
+    /// The kind of change.
     pub kind: audit::Repeat,
-    /// Of which method, where the change was of one.
+    /// The login method, if the change concerned one.
     pub method: Option<Method>,
-    /// When.
+    /// The time of the change.
     pub at: UnixMs,
-    /// Who did it.
+    /// The person who made the change.
     pub by: String,
-    /// How many changes of the access of the firm's people it stands for, where they were too many
-    /// to be listed (`MUST_REPEAT_MAX`); `at` and `by` are the latest's.
+    /// For a participant's combined item (see `MUST_REPEAT_MAX`), the number of items that it
+    /// replaces. `at` and `by` come from the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stands_for: Option<u64>,
 }
 
-/// An operator's answer to an item.
+/// An operator's answer to a must-repeat item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// It has been repeated on the main line: true of its state, or the rollover is refused.
+    /// The change has been repeated on the main line. The rollover is rejected if that is untrue.
     Repeated,
-    /// It is not to be repeated.
+    /// The change will not be repeated.
     Waived {
-        /// Why.
+        /// The operator's reason.
         reason: String,
     },
 }
 
-/// What a closed branch leaves behind.
+/// The summary of a closed branch that the main line records at rollover.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
     /// The session.
     pub session: SessionId,
-    /// What it started from.
+    /// The main-line entry at which the branch forked.
     pub boundary: LogId,
-    /// The digest that it started from.
+    /// The digest of the branch's first state.
     pub genesis: Digest,
     /// The branch's closing entry.
     pub closed: LogId,
-    /// The branch's clock then.
+    /// The branch's clock at that entry.
     pub closed_at: UnixMs,
     /// The head of the branch's audit chain.
     pub audit: audit::Head,
@@ -298,12 +300,12 @@ pub struct Evidence {
     pub account: Digest,
     /// The branch's full digest at its close.
     pub full: Digest,
-    /// The changes of accounts that are forgotten, by kind.
+    /// The number of discarded account changes, by kind.
     pub forgotten: BTreeMap<audit::Kind, u64>,
-    /// How many accounts they touched.
+    /// The number of accounts that those changes affected.
     pub accounts: u64,
-    /// What must be repeated: the latest of each kind for each account or firm; where that is more
-    /// than `MUST_REPEAT_MAX`, one item for all of a firm's people.
+    /// The must-repeat list: the latest change of each kind per target. Beyond `MUST_REPEAT_MAX`, a
+    /// participant's items are combined into one.
     pub must_repeat: Vec<MustRepeat>,
     /// The revocation lists that were set on the branch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -311,7 +313,7 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    /// Sums the branch's audit records up: `forgotten`, `accounts` and `must_repeat`.
+    /// Computes `forgotten`, `accounts` and `must_repeat` from the branch's audit records.
     pub fn count<'a>(&mut self, rows: impl Iterator<Item = &'a audit::Row>) {
         let mut accounts = BTreeSet::new();
         let mut items = BTreeMap::new();
@@ -319,7 +321,7 @@ impl Evidence {
             *self.forgotten.entry(row.kind).or_insert(0) += 1;
             accounts.extend(&row.account);
             if let (Some(kind), Some(of)) = (row.repeat, Whose::of(row)) {
-                // Who did it ten thousand times left one thing to repeat.
+                // Repeated changes of one kind produce a single item.
                 let item = MustRepeat {
                     sequence: row.sequence,
                     of: of.clone(),
@@ -338,104 +340,104 @@ impl Evidence {
     }
 }
 
-/// The evidence as the main line sealed it, with the answers.
+/// The main line's final record of a branch: its evidence and the must-repeat answers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sealing {
-    /// The evidence; none when the session was abandoned without.
+    /// The evidence, or `None` if the session was abandoned without any.
     pub evidence: Option<Evidence>,
-    /// The answers, by item.
+    /// The answers, by item sequence number.
     pub replies: BTreeMap<u64, Reply>,
-    /// Items without an answer: their accounts are held.
+    /// The unanswered items, whose targets have a hold.
     pub held: BTreeSet<u64>,
-    /// When, by the main line's clock.
+    /// The time of this record, by the main line's clock.
     pub at: UnixMs,
-    /// The entry.
+    /// The main-line entry that wrote this record.
     pub log: LogId,
-    /// The gap in the branch's audit records that was accepted by name.
+    /// The explicitly accepted gap in the branch's audit records, or the reason for abandonment.
     pub gap_accepted: Option<String>,
-    /// How far people have been told what was forgotten; none when that is done.
+    /// The progress of the notices about discarded changes. `None` once all are queued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub telling: Option<forgotten::Telling>,
 }
 
-/// What is asked about sessions.
+/// A command that advances a session's plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// An operator approves an act on the plan as it stands.
+    /// Records an operator's approval of an operation on the current plan.
     Approve {
-        /// The act.
+        /// The operation.
         act: Act,
-        /// The digest of the plan that the operator saw.
+        /// The digest of the plan that the operator reviewed.
         plan: Digest,
     },
     /// Opens a session at the secondary: this entry is the boundary.
     Open {
-        /// Which.
+        /// The session's id.
         session: SessionId,
     },
-    /// Nodes of the secondary have verified the genesis: the branch runs.
+    /// Confirms that the secondary's nodes have verified the genesis and run the branch.
     ConfirmOpen {
-        /// Which.
+        /// The session's id.
         session: SessionId,
-        /// The digest that they verified.
+        /// The verified genesis digest.
         digest: Digest,
-        /// Who did: at least a majority of the centre.
+        /// The nodes that verified it: at least a majority of the centre.
         verified: Vec<NodeId>,
     },
-    /// The branch's first entry: turns its own fence off.
+    /// The branch's first entry. Clears the pause (`fence`) that the genesis inherited.
     BranchStart {
-        /// Which.
+        /// The session's id.
         session: SessionId,
-        /// The digest that it starts from.
+        /// The digest of the branch's first state.
         genesis: Digest,
     },
     /// The first entry of a branch that was opened without the primary.
     BeginUnplanned {
-        /// The order.
+        /// The order that opened the session.
         order: Box<unplanned::Order>,
     },
-    /// The main line takes over what was opened without the primary. By the node that leads.
+    /// Records on the main line a session that was opened without the primary. Sent by the leader.
     Adopt {
-        /// The order.
+        /// The order that opened the session.
         order: Box<unplanned::Order>,
-        /// What became of the entries that it used.
+        /// Whether the entries that the branch started from are on the main line.
         found: unplanned::BoundaryOutcome,
     },
-    /// The session begins to serve on this line; the timetable triggers it.
+    /// Starts serving logins on this line. Triggered by the timetable.
     Start {
-        /// Which.
+        /// The session's id.
         session: SessionId,
     },
     /// Closes the session on this line.
     Close {
-        /// Which.
+        /// The session's id.
         session: SessionId,
     },
-    /// Discards the branch.
+    /// Discards the branch and records its evidence.
     RollOver {
-        /// Which.
+        /// The session's id.
         session: SessionId,
-        /// What it leaves behind.
+        /// The branch's evidence.
         evidence: Box<Evidence>,
-        /// The answers, by item.
+        /// The must-repeat answers, by item sequence number.
         replies: BTreeMap<u64, Reply>,
-        /// The gap in the branch's audit records that is accepted, if there is one.
+        /// The accepted gap in the branch's audit records, if any.
         gap_accepted: Option<String>,
     },
-    /// Gives a session up whose branch is lost.
+    /// Abandons a session whose branch is lost.
     Abandon {
-        /// Which.
+        /// The session's id.
         session: SessionId,
         /// Nodes that durably refused to start the branch.
         refused: Vec<NodeId>,
-        /// Why.
+        /// The operator's reason.
         reason: String,
     },
-    /// Answers items that a rollover had to hold.
+    /// Answers the must-repeat items for which a rollover placed holds.
     AnswerHolds {
-        /// Which session.
+        /// The session's id.
         session: SessionId,
-        /// The answers, by item.
+        /// The answers, by item sequence number.
         replies: BTreeMap<u64, Reply>,
     },
 }

@@ -80,11 +80,11 @@ pub(crate) fn apply(
     }
 }
 
-/// The record of what was done, with what operators had approved for it.
+/// Links the audit event to the approvals that authorised the command.
 fn named(state: &State, command: &Command, event: Event) -> Event {
     let plan = state.plan(command.session());
     match command {
-        // Of a script's opening it is the grant.
+        // If a script opened the session, these are the approvals of its grant.
         Command::Open { .. } => {
             let by = plan.and_then(|plan| plan.approved_by.values().next());
             match by {
@@ -116,7 +116,7 @@ fn named(state: &State, command: &Command, event: Event) -> Event {
     }
 }
 
-/// What of it a script can be granted.
+/// Returns the script permission that covers this command, if there is one.
 fn deed_of(command: &Command) -> Option<Deed> {
     match command {
         Command::Open { .. } => Some(Deed::Open),
@@ -133,7 +133,8 @@ fn deed_of(command: &Command) -> Option<Deed> {
     }
 }
 
-/// What the audit says: of a rollover, the seal itself, so that it outlives the plan.
+/// Builds the audit detail. For a rollover it includes the evidence's digests, so that they outlive
+/// the plan.
 fn detail(command: &Command) -> String {
     let session = command.session();
     match command {
@@ -187,7 +188,8 @@ impl Command {
 
 pub(super) type Moved = Result<Answer, Rejection>;
 
-/// A branch takes its own start, service and close, and nothing else of plans.
+/// Checks that the line accepts this command. A branch accepts only its first entry, `Start` and
+/// `Close`.
 fn on_its_line(line: &LineId, command: &Command) -> Result<(), Rejection> {
     match (line, command) {
         (_, Command::Start { .. } | Command::Close { .. })
@@ -235,7 +237,7 @@ pub(super) fn moved(session: &SessionId, phase: Phase) -> Moved {
     })
 }
 
-/// The session as the calendar has it, if it is one that can be opened or approved.
+/// Returns the session's calendar entry, if the session can be opened or approved.
 pub(super) fn may_open(
     state: &State,
     context: &Context<'_>,
@@ -259,7 +261,7 @@ pub(super) fn may_open(
             closes: session.closes,
         });
     }
-    // Every token would end, and nobody could log in before the session's own end.
+    // Opening would end every token, and nobody could log in until the session ended.
     if state.nodes_of(&session.centre).next().is_none() {
         return Err(Rejection::CentreWithoutNodes {
             centre: session.centre,
@@ -293,7 +295,7 @@ fn open(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
             session: open.clone(),
         });
     }
-    // A session that the timetable says is on, or yet to come before this one, has not closed.
+    // The previous session in the timetable must have closed.
     let earlier = state.calendar.previous_session(session.opens, &primary);
     if let Some(earlier) = earlier.filter(|earlier| !has_closed(state, earlier, context.now)) {
         return Err(Rejection::EarlierSessionOpen {
@@ -302,7 +304,7 @@ fn open(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
     }
     let act = Act::Open(id.clone());
     let approved_by = match context.actor {
-        // Those who granted it approved this very plan.
+        // The operators who signed the grant approved this exact plan.
         Actor::Script(script) => {
             let grant = script::granted(state, context.now, script, Some(id), Deed::Open)?;
             grant.approvals.clone()
@@ -342,7 +344,7 @@ fn has_closed(state: &State, session: &calendar::Session, now: UnixMs) -> bool {
     }
 }
 
-/// Finished plans beyond the limit go, the oldest first.
+/// Evicts the oldest finished plans until there is room for a new one.
 pub(super) fn make_room(state: &mut State) {
     while state.plans.len() >= PLANS_MAX {
         let oldest = state
@@ -373,7 +375,7 @@ fn confirm_open(
     if known.is_some() {
         return Err(Rejection::AlreadySo);
     }
-    // A branch may be confirmed late, when its plan has closed already or has ended without it.
+    // Confirmation may come late, after the plan has closed or been abandoned.
     if !plan.awaits_evidence(state) {
         need(&plan, &[Phase::Opening, Phase::Closed])?;
     }
@@ -391,7 +393,7 @@ fn confirm_open(
     moved(id, phase)
 }
 
-/// Whether these are at least a majority of the centre's nodes.
+/// Whether `nodes` includes a majority of the centre's nodes.
 pub(super) fn is_majority(state: &State, centre: &CentreName, nodes: &[NodeId]) -> bool {
     let named: BTreeSet<NodeId> = nodes.iter().copied().collect();
     let registered: Vec<NodeId> = state.nodes_of(centre).collect();
@@ -410,7 +412,7 @@ fn branch_start(
     if state.header.line != LineId::Main || state.header.fence.as_ref() != Some(id) {
         return Err(Rejection::AlreadySo);
     }
-    // I1: the branch is what its name says, and starts from what its name says.
+    // I1: the line's id must match both the session and the actual genesis digest.
     let own = LineId::Branch {
         session: id.clone(),
         genesis,
@@ -423,7 +425,7 @@ fn branch_start(
     moved(id, Phase::Opening)
 }
 
-/// The session begins to serve on this line.
+/// Starts serving the session on this line.
 fn start(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
     operator_or_node(context)?;
     let now = context.now;
@@ -461,7 +463,7 @@ fn start(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
             closes: plan.session.closes,
         });
     }
-    // What became of its branch is not forgotten.
+    // Keep `Abandoned`, which records that the branch was dropped.
     if plan.phase != Phase::Abandoned {
         plan.phase = Phase::Open;
     }
@@ -524,7 +526,7 @@ fn close(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
     if !planted::is(Fault::ClosedBranchServes) {
         line::end_short_lived(state, context.now);
     }
-    // A branch's close is its last entry: the evidence is taken here.
+    // The close is a branch's last entry. The evidence is taken from this state.
     state.header.ended = matches!(state.header.line, LineId::Branch { .. });
     moved(id, phase)
 }

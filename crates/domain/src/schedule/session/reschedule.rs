@@ -1,7 +1,7 @@
-//! Applies a new timetable to sessions that have already opened, or refuses it.
+//! Applies a new timetable to sessions that have already opened, or rejects it.
 //!
-//! A plan holds its own copy of the session. Under rules version 1 that copy never changed, so a
-//! new closing time was accepted and ignored.
+//! A plan holds its own copy of the session. Under rules version 1, that copy never changes, so a
+//! new closing time is accepted but has no effect.
 
 use super::{Phase, Plan};
 use crate::primitives::id::CentreName;
@@ -9,7 +9,7 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Calendar, Purpose, Session};
 use crate::state::State;
 
-/// Brings the plans in line with `calendar`, which is about to replace the state's.
+/// Updates the plans to match `calendar`, which is about to replace the current one.
 ///
 /// # Errors
 /// The changes that cannot apply. The state is then unchanged.
@@ -44,7 +44,7 @@ pub(crate) fn reschedule(
     if !problems.is_empty() {
         return Err(problems);
     }
-    // A plan is removed before the open session can take its id.
+    // Remove plans first, so that the open session can take over one of their ids.
     updates.sort_by_key(|(_, update)| matches!(update, PlanUpdate::Continue(_)));
     for (plan, update) in updates {
         update.apply(state, plan, now);
@@ -93,7 +93,7 @@ struct TimetableChange<'a> {
 }
 
 impl TimetableChange<'_> {
-    /// The plan's session in the old timetable and in the new one.
+    /// Returns the plan's session in the old timetable and in the new one.
     fn versions(&self, plan: &Plan) -> [Option<Session>; 2] {
         [&*self.state.calendar, self.calendar]
             .map(|calendar| calendar.session(&plan.session.id, &self.primary))
@@ -108,7 +108,7 @@ impl TimetableChange<'_> {
             Some(new) => new,
             None => match self.successor(plan) {
                 Some(successor) => successor,
-                // It is about to close anyway, or an earlier version removed it.
+                // The session is about to close anyway, or an older tidemark version removed it.
                 None if plan.session.closes <= self.now || old.is_none() => return Ok(None),
                 None => {
                     return Err("it is open, and the new timetable removes it; give it an \
@@ -133,8 +133,9 @@ impl TimetableChange<'_> {
         Ok((new != plan.session).then(|| PlanUpdate::Continue(Box::new(new))))
     }
 
-    /// How an open business session goes on under an always-open timetable. Adding or removing
-    /// other sessions can change a continuous session's id, but must not log anybody out.
+    /// Returns the continuation of an open business session under an always-open timetable. Adding
+    /// or removing other sessions can change a continuous session's id, but must not log anybody
+    /// out.
     fn continuous(&self, plan: &Plan) -> Option<Session> {
         let (open, calendar, now) = (&plan.session, self.calendar, self.now);
         let is_business = plan.boundary.is_none() && open.purpose == Purpose::Business;
@@ -142,7 +143,7 @@ impl TimetableChange<'_> {
             return None;
         }
         let was_continuous = self.state.calendar.is_continuous(&open.id);
-        // After a drill that finished early, it is open before its planned time.
+        // After a drill that finished early, this session is open before its planned time.
         let same = calendar.session(&open.id, &self.primary);
         if let Some(same) = same.filter(|same| was_continuous && same.closes > now) {
             return calendar.started_at(same, open.opens);
@@ -158,8 +159,8 @@ impl TimetableChange<'_> {
         })
     }
 
-    /// The session that takes the place of an open one under another id, as a `[[day]]` entry does
-    /// for a weekly rule's.
+    /// Returns the session that replaces an open one under another id, as when a `[[day]]` entry
+    /// overrides a weekly rule.
     fn successor(&self, plan: &Plan) -> Option<Session> {
         plan.boundary.is_none().then_some(())?;
         let mut sessions = self.calendar.sessions_on(plan.session.day, &self.primary);
@@ -193,7 +194,7 @@ impl TimetableChange<'_> {
         } else if same_times(&plan.session)
             || (plan.boundary.is_none() && new.closes <= plan.session.closes)
         {
-            // Nothing asks for more service than the session had when it was closed.
+            // The new times add no service beyond the session that was closed.
             Ok(None)
         } else if plan.boundary.is_some() {
             Err(

@@ -22,7 +22,7 @@ use crate::primitives::id::{NodeId, SessionId};
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// Why a session has no branch any more after a promotion.
+/// The recorded reason for a branch that a promotion dropped.
 pub(crate) const DROPPED: &str = "dropped by a promotion";
 
 pub(super) fn roll_over(
@@ -42,7 +42,7 @@ pub(super) fn roll_over(
     if plan.phase == Phase::RolledOver || sealed == Some(true) {
         return Err(Rejection::AlreadySo);
     }
-    // Evidence of a session that was given up may be found later, and is attached.
+    // An abandoned session's evidence may be found later, and is then attached.
     need(&plan, &[Phase::Closed, Phase::Abandoned])?;
     check_evidence(state, context, &plan, evidence)?;
     check_answers(&evidence.must_repeat, replies)?;
@@ -59,7 +59,7 @@ pub(super) fn roll_over(
     {
         hold(state, id, &item.of, item.sequence);
     }
-    // Why it was given up is kept.
+    // Keep the reason for the abandonment.
     let before = plan.sealed.as_ref();
     let before = before.and_then(|sealing| sealing.gap_accepted.clone());
     let sealing = Sealing {
@@ -72,7 +72,7 @@ pub(super) fn roll_over(
         telling: (evidence.accounts > 0).then(Telling::default),
     };
     if plan.phase == Phase::Abandoned {
-        // A branch may have served for a moment after it was dropped, and never past its times.
+        // A dropped branch may have served briefly afterwards, but never past its closing time.
         let served_until = closing_time(state, context, evidence).min(plan.session.closes);
         line::raise_totp_floor(state, served_until);
         state.plans.set(Plan {
@@ -93,8 +93,8 @@ pub(super) fn roll_over(
     moved(id, Phase::RolledOver)
 }
 
-/// When the branch closed. If it closed at a wrong time that the main line has since been repaired
-/// from, that time must not raise the TOTP floor again.
+/// Returns the branch's closing time. If that time came from a wrong clock that has since been
+/// repaired, it is capped, so that it cannot raise the TOTP floor again.
 fn closing_time(state: &State, context: &Context<'_>, evidence: &Evidence) -> UnixMs {
     let wrong_until = state.header.clock_repaired_from;
     let wrong_until = wrong_until.map(|from| from.plus(state.policy.clock_jump_ms));
@@ -105,7 +105,7 @@ fn closing_time(state: &State, context: &Context<'_>, evidence: &Evidence) -> Un
     }
 }
 
-/// Whether the evidence is of the plan's own branch.
+/// Checks that the evidence belongs to the plan's branch.
 fn check_evidence(
     state: &State,
     context: &Context<'_>,
@@ -115,7 +115,7 @@ fn check_evidence(
     let fits = plan.boundary.as_ref().is_some_and(|boundary| {
         boundary.at == evidence.boundary && boundary.digest == Some(evidence.genesis)
     });
-    // Its time raises the floor under codes: one far ahead would shut everybody out.
+    // The closing time raises the TOTP floor, so a time far ahead would lock everybody out.
     let latest = context.now.plus(state.policy.clock_jump_ms);
     let closed_at = closing_time(state, context, evidence);
     if !fits || evidence.session != plan.session.id || closed_at > latest {
@@ -124,8 +124,8 @@ fn check_evidence(
     Ok(())
 }
 
-/// Whether each answer is to an item, and has a reason of a length that is kept. It does not look
-/// at what was repeated: a bad answer is told before anything is done for a good one.
+/// Checks that each answer names an item and that waivers have a reason of valid length. Runs
+/// before `check_replies`, so a malformed answer is reported before any change is repeated.
 fn check_answers(items: &[MustRepeat], replies: &BTreeMap<u64, Reply>) -> Result<(), Rejection> {
     let known: BTreeSet<u64> = items.iter().map(|item| item.sequence).collect();
     for (item, reply) in replies {
@@ -145,8 +145,8 @@ fn check_answers(items: &[MustRepeat], replies: &BTreeMap<u64, Reply>) -> Result
     Ok(())
 }
 
-/// The items that nobody answered: an operator must answer all, a rollover that runs by itself
-/// holds them. That something was not repeated is said last, when nothing else is wrong.
+/// Returns the unanswered items, which only an automatic rollover may leave. Then checks that items
+/// marked as repeated really were; that error is reported last.
 fn check_replies(
     state: &State,
     context: &Context<'_>,
@@ -182,8 +182,8 @@ fn check_replies(
     }
 }
 
-/// Whether what the item took away on the branch is taken away on this line too, or was replaced
-/// here since the branch began. The evidence comes with the time at which its session was opened.
+/// Whether the item has been repeated: the access is also removed on this line, or the credential
+/// was replaced here after `since`, the time at which the session opened.
 #[must_use]
 pub fn stands(state: &State, (evidence, since): (&Evidence, UnixMs), item: &MustRepeat) -> bool {
     let account = match &item.of {
@@ -205,7 +205,7 @@ pub fn stands(state: &State, (evidence, since): (&Evidence, UnixMs), item: &Must
     let set_since = |password: &Password| password.set_at > since;
     let initiated_since = |otp: &Otp| otp.initiated_at > since;
     match item.kind {
-        // Of an account that is neither suspended nor gone; the others were judged above.
+        // The account is active here. Participant and revocation list items were handled above.
         Repeat::Suspension
         | Repeat::Deletion
         | Repeat::ParticipantSuspension
@@ -216,7 +216,7 @@ pub fn stands(state: &State, (evidence, since): (&Evidence, UnixMs), item: &Must
             .as_ref()
             .is_none_or(|card| card.password.set_at > since),
         Repeat::OtpRevocation => account.otp.as_deref().is_none_or(initiated_since),
-        // One that was reset lets nobody in.
+        // A channel that has been reset cannot be used to log in.
         Repeat::ChannelCompromised | Repeat::ChannelReset => account
             .otp
             .as_ref()
@@ -240,7 +240,7 @@ fn hold(state: &mut State, session: &SessionId, of: &Whose, item: u64) {
     state.holds.set(hold);
 }
 
-/// Ends the plan of a secondary session: its fence goes, and the next business day is set.
+/// Ends a secondary session's plan, resumes the main line and sets the next business day.
 fn end_plan(
     state: &mut State,
     context: &Context<'_>,
@@ -262,7 +262,8 @@ fn end_plan(
     plan.phase = phase;
     plan.sealed = Some(sealing);
     state.plans.set(plan);
-    // One that was opened without the primary may not fence it: then its own session goes on.
+    // A session opened without the primary may not have paused the main line, whose own session
+    // then continues.
     if state.header.fence.as_ref() == Some(&id) {
         state.header.fence = None;
         state.header.current = None;
@@ -272,14 +273,14 @@ fn end_plan(
     line::end_short_lived(state, latest);
 }
 
-/// Ends the plan of a secondary session whose branch is not there, and cannot be.
+/// Closes and abandons a secondary session whose branch is permanently unavailable.
 pub(crate) fn give_up(state: &mut State, context: &Context<'_>, mut plan: Plan, why: &str) {
     plan.closed_at = plan.closed_at.or(Some(context.now));
     end_without_evidence(state, context, plan, why);
 }
 
-/// Ends the plan of a secondary session; what the branch did is attached once it is found. A session
-/// that had not closed is not closed by this.
+/// Marks a secondary session's branch as abandoned, without closing the session. Evidence can be
+/// attached later.
 pub(crate) fn end_without_evidence(
     state: &mut State,
     context: &Context<'_>,

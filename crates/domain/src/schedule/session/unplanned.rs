@@ -25,53 +25,53 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::calendar;
 use crate::state::State;
 
-/// Most entries beyond what is known to be committed that an order names one by one.
+/// Maximum possibly uncommitted changes that an order lists individually.
 pub const USED_MAX: usize = 200;
 
-/// A session at the secondary that is opened without the primary.
+/// An order to open a session at the secondary without the primary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// The session as it stands in the calendar at the boundary.
+    /// The session's calendar entry at the boundary.
     pub session: calendar::Session,
-    /// The last entry of the main line that is used.
+    /// The last main-line entry that the branch includes.
     pub boundary: LogId,
     /// The main line's epoch.
     pub epoch: u64,
-    /// The full digest of the state there, which the branch starts from.
+    /// The full digest of the state at the boundary, from which the branch starts.
     pub genesis: Digest,
-    /// The main line's clock there: what it has done since is not in the branch.
+    /// The main line's clock at the boundary. Later changes are not in the branch.
     pub clock: UnixMs,
     /// The last entry that the secondary knows to be committed.
     pub committed: LogId,
-    /// What was used beyond it, the oldest first: at most `USED_MAX`.
+    /// The included changes after `committed`, oldest first. At most `UNCOMMITTED_LISTED_MAX`.
     pub used: Vec<Used>,
-    /// How many there were.
+    /// The total number of included changes after `committed`.
     pub used_count: u64,
-    /// Since when the main line had given the secondary up by then, if it had: what it answered
-    /// since is missing here.
+    /// The time at which replication had degraded, if it had. Writes acknowledged after that may be
+    /// missing from the branch.
     pub degraded_since: Option<UnixMs>,
-    /// Who approved that the session opens, each with the signed statement.
+    /// The operators who approved the opening, and their signed statements.
     pub approved_by: approval::By,
-    /// Who ordered it: an operator, or a script to which it was granted.
+    /// The operator or authorised script that gave the order.
     pub by: Actor,
-    /// Why.
+    /// The stated reason.
     pub reason: String,
-    /// When.
+    /// The time of the order.
     pub at: UnixMs,
 }
 
-/// What an entry did that is used and not known to be committed. No secrets.
+/// A change that the branch includes but that may not be committed. Contains no secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Used {
-    /// The entry.
+    /// The log entry.
     pub at: LogId,
-    /// What happened.
+    /// The kind of change.
     pub kind: audit::Kind,
-    /// The account that was acted on.
+    /// The affected account.
     pub account: Option<AccountId>,
-    /// Its firm.
+    /// The affected participant.
     pub participant: Option<ParticipantId>,
-    /// When, by the line's clock.
+    /// The time of the change, by the line's clock.
     pub time: UnixMs,
     /// The person or operator who acted.
     pub by: String,
@@ -91,7 +91,7 @@ impl From<&audit::Row> for Used {
 }
 
 impl Order {
-    /// The order as a plan: what the nodes of the secondary follow before the main line knows.
+    /// Returns the plan that the secondary's nodes follow until the main line adopts the order.
     #[must_use]
     pub fn plan(&self) -> Plan {
         Plan {
@@ -116,7 +116,7 @@ impl Order {
 }
 
 impl fmt::Display for Order {
-    /// What the audit says of it.
+    /// Writes the order's audit detail.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             session,
@@ -136,24 +136,25 @@ impl fmt::Display for Order {
     }
 }
 
-/// What became on the main line of the entries that an order used.
+/// Whether the entries that a branch started from turned out to be on the main line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BoundaryOutcome {
-    /// All of them are there, and the state was the same.
+    /// All are on the main line, and the state at the boundary matches.
     OnMainLine,
-    /// The boundary is not on the main line: what was used from this entry on is not.
+    /// The boundary is not on the main line.
     NotOnMainLine {
-        /// The first index.
+        /// The index of the first entry that is not on the main line.
         from: u64,
     },
 }
 
-/// That a plan was opened without the primary.
+/// The record of a session that was opened without the primary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unplanned {
     /// The order.
     pub order: Order,
-    /// What the main line found as it took the plan over; none before, and on the branch.
+    /// The outcome found when the main line adopted the plan. `None` before that, and on the
+    /// branch.
     pub found: Option<BoundaryOutcome>,
 }
 
@@ -167,7 +168,7 @@ impl Unplanned {
         }
     }
 
-    /// What was used and is not on the main line, as far as the order names it.
+    /// Returns the order's listed changes that are not on the main line.
     pub fn lost(&self) -> impl Iterator<Item = &Used> {
         let from = match self.found {
             Some(BoundaryOutcome::NotOnMainLine { from }) => Some(from),
@@ -179,8 +180,8 @@ impl Unplanned {
 }
 
 impl Plan {
-    /// Whether the plan stands and was opened without the primary: it is followed to its rollover
-    /// even where it does not fence the main line.
+    /// Whether the session was opened without the primary and is unfinished. Such a plan must reach
+    /// rollover even if it has not paused the main line.
     #[must_use]
     pub fn is_unplanned_and_stands(&self) -> bool {
         self.unplanned.is_some()
@@ -190,8 +191,8 @@ impl Plan {
             }
     }
 
-    /// Whether an order can take this plan over: the primary had begun to open the session, and no
-    /// majority of the secondary was heard to have its genesis.
+    /// Whether an order may replace this plan: the primary began to open the session, but has no
+    /// confirmation that a majority of the secondary has the genesis.
     #[must_use]
     pub fn gives_way(&self) -> bool {
         self.unplanned.is_none()
@@ -201,12 +202,12 @@ impl Plan {
     }
 }
 
-/// The session, and who approved it, if it could be opened now from this state without the
-/// primary. Approvals count that counted when the main line was last heard: nobody can give it
-/// new ones.
+/// Checks that the session can be opened without the primary, and returns it with its approvals.
+/// These count if they were valid at the main line's last known time, since no new ones can be
+/// given.
 ///
 /// # Errors
-/// Why not.
+/// The reason why the session cannot be opened.
 pub fn may_open_unplanned(
     state: &State,
     now: UnixMs,
@@ -216,7 +217,7 @@ pub fn may_open_unplanned(
     may_open_from(state, state.header.clock, now, by, id)
 }
 
-/// As `may_open_unplanned`, with the main line's clock at the boundary.
+/// Like `may_open_unplanned`, with `clock` as the main line's clock at the boundary.
 fn may_open_from(
     state: &State,
     clock: UnixMs,
@@ -228,7 +229,7 @@ fn may_open_from(
         return Err(Rejection::MainLineOnly);
     }
     let (session, approved_by) = match state.plan(id) {
-        // An opening that the secondary never heard to be committed.
+        // The primary began this opening, but the secondary never learnt that it was committed.
         Some(plan) if plan.phase == Phase::Opening && plan.gives_way() => {
             (plan.session.clone(), Some(plan.approved_by.clone()))
         }
@@ -261,7 +262,7 @@ fn may_open_from(
             to: switch.to.clone(),
         });
     }
-    // One that the timetable has ended is over, whether its close was heard of or not.
+    // A session past its closing time is over, even if its `Close` entry never arrived.
     let earlier = [
         state
             .header
@@ -283,7 +284,7 @@ fn may_open_from(
         });
     }
     let approvals = match (by, approved_by) {
-        // Those who granted it approved this very plan.
+        // The operators who signed the grant approved this exact plan.
         (Actor::Script(script), known) => {
             let grant = script::granted(state, now, script, Some(id), Deed::OpenUnplanned)?;
             known.unwrap_or_else(|| grant.approvals.clone())
@@ -304,8 +305,8 @@ fn has_closed_plan(state: &State, id: &SessionId) -> bool {
     })
 }
 
-/// The branch's first entry. It is not in the genesis that the session is open, so this says it:
-/// the plan, and the end of everything short-lived, as an opening on the main line does.
+/// Applies the branch's first entry. The genesis does not contain the opening, so this adds the
+/// plan and ends tokens and short-lived codes, as an opening on the main line does.
 pub(super) fn begin(
     state: &mut State,
     line: &LineId,
@@ -317,7 +318,7 @@ pub(super) fn begin(
     if state.header.line != LineId::Main {
         return Err(Rejection::AlreadySo);
     }
-    // I1: the branch is what its name says, and starts from what its name says.
+    // I1: the line's id must match both the session and the actual genesis digest.
     let own = LineId::Branch {
         session: id.clone(),
         genesis: order.genesis,
@@ -345,8 +346,8 @@ pub(super) fn begin(
     moved(id, Phase::Opening)
 }
 
-/// The main line takes the plan over. Nothing of the branch's state comes with it. What a script
-/// did is counted here, for the main line could not be asked when it was done.
+/// Records the plan on the main line, without any of the branch's state. A script's use of its
+/// grant is counted here, because the main line was unreachable at the time.
 pub(super) fn adopt(
     state: &mut State,
     context: &Context<'_>,
@@ -384,7 +385,7 @@ fn take_over(
         None => {}
         Some(known) if known.unplanned.is_some() => return Err(Rejection::AlreadySo),
         Some(known) if known.gives_way() && known.phase == Phase::Abandoned => {
-            // What the branch did can still be attached.
+            // Stay abandoned, but record the order so that evidence can still be attached.
             state.plans.set(Plan {
                 phase: known.phase,
                 started_at: known.started_at,
@@ -395,7 +396,7 @@ fn take_over(
             return moved(&id, Phase::Abandoned);
         }
         Some(known) if known.gives_way() => {}
-        // The new primary had begun it by the timetable before it heard of the order.
+        // The new primary started the session by the timetable before it learnt of the order.
         Some(known) if known.boundary.is_none() => {
             plan.started_at = known.started_at;
             plan.closed_at = known.closed_at;
@@ -408,7 +409,7 @@ fn take_over(
         end_without_evidence(state, context, plan, why);
         return moved(&id, Phase::Abandoned);
     }
-    // The main line's own session is history as good as any: it goes on, and is not fenced.
+    // If the main line is serving its own session, that session continues and is not paused.
     let stands_alone = state.header.current.is_none() && state.header.fence.is_none();
     if stands_alone {
         state.header.fence = Some(id.clone());
@@ -420,14 +421,14 @@ fn take_over(
     moved(&id, Phase::Open)
 }
 
-/// Why the order's branch cannot go on: the primary's role moved, or began to, before the main line
-/// heard of it.
+/// Returns the reason to drop the order's branch, if the primary role moved, or began to move,
+/// before the main line learnt of the order.
 fn why_dropped(state: &State, order: &Order) -> Option<&'static str> {
     if order.epoch < state.header.epoch {
         return Some(DROPPED);
     }
     let centres = state.centres()?;
-    // The role may have come back since.
+    // The primary role may have moved there and back since.
     let was_held_on_main = state
         .plan(&order.session.id)
         .is_some_and(|plan| plan.boundary.is_none());

@@ -47,7 +47,7 @@ fn can_be_dialled(address: &str) -> bool {
         })
 }
 
-/// The centres after the move. Voters and protecting nodes are the same, so nothing has to settle.
+/// Returns the centres after the move. No node id changes, so no transition period is needed.
 pub(super) fn apply(centres: &Centres, moved: &Node) -> Centres {
     let mut centres = centres.clone();
     let all = std::iter::once(&mut centres.primary).chain(&mut centres.secondary);

@@ -24,47 +24,47 @@ pub mod nodes;
 
 pub use nodes::may_change_nodes;
 
-/// The centres of a cluster, by their roles.
+/// A cluster's centres, by role.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Centres {
     /// The primary centre.
     pub primary: Centre,
-    /// The secondary centre; none in a cluster of one.
+    /// The secondary centre, or `None` in a single-centre cluster.
     pub secondary: Option<Centre>,
-    /// The switchover under way.
+    /// The switchover in progress, if any.
     pub switch: Option<Switch>,
-    /// The nodes that are gone; their ids are never given again.
+    /// The removed nodes. Their ids are never reused.
     pub retired: BTreeMap<NodeId, Retired>,
-    /// Who protected the primary's answers before, while that is not settled.
+    /// The secondary's previous members, while a membership change is in transition.
     pub former: Option<nodes::Former>,
-    /// The entry that changed the nodes last.
+    /// The log index of the last membership change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<u64>,
-    /// The centre that was the primary when the timetable was set, if another one is now.
+    /// The centre that was primary when the timetable was set, if the role has moved since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timetable_of: Option<CentreName>,
 }
 
-/// A node that is gone, as it was last known.
+/// The last known details of a removed node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retired {
-    /// Its centre.
+    /// The node's centre.
     pub centre: CentreName,
-    /// Host and port of its peer listener.
+    /// The host and port of the node's peer listener.
     pub address: String,
 }
 
-/// A switchover under way: nobody serves.
+/// A switchover in progress. Neither centre serves logins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Switch {
     /// The centre that becomes the primary.
     pub to: CentreName,
-    /// Since when.
+    /// The start time.
     pub since: UnixMs,
 }
 
 impl Centres {
-    /// As a cluster is founded.
+    /// Returns the initial centres from the bootstrap record.
     #[must_use]
     pub fn founded(founding: &Founding) -> Self {
         Self {
@@ -78,7 +78,7 @@ impl Centres {
         }
     }
 
-    /// The primary's role has come from this centre to the one that has it now.
+    /// Updates `timetable_of` after the primary role has moved away from `from`.
     pub(crate) fn role_came_from(&mut self, from: &CentreName) {
         let of = self.timetable_of.take().unwrap_or_else(|| from.clone());
         self.timetable_of = Some(of).filter(|of| *of != self.primary.name);
@@ -112,10 +112,10 @@ impl Centres {
     }
 }
 
-/// Whether a switchover to this centre could begin.
+/// Checks that a switchover to this centre can start.
 ///
 /// # Errors
-/// Why not.
+/// The reason why it cannot.
 pub fn may_switch(state: &State, to: &CentreName) -> Result<(), Rejection> {
     let centres = state.centres().ok_or(Rejection::NotFounded)?;
     if state.header.line != LineId::Main {
@@ -147,43 +147,43 @@ pub fn may_switch(state: &State, to: &CentreName) -> Result<(), Rejection> {
     {
         return Err(Rejection::NoSuchCentre);
     }
-    // What the other centre lacks would have to reach it first.
+    // While replication is degraded, the target may be missing entries.
     match state.header.protection.degraded_since {
         Some(since) => Err(Rejection::Degraded { since }),
         None => Ok(()),
     }
 }
 
-/// What is asked of the centres.
+/// A switchover or membership command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Begins a switchover, by an operator, or a script to which it is granted.
+    /// Starts a switchover. Sent by an operator or an authorised script.
     SwitchStart {
         /// The centre that becomes the primary.
         to: CentreName,
-        /// Why, in the operator's words.
+        /// The operator's reason.
         reason: String,
     },
-    /// The voters are the other centre's: the role moves. By the node that leads.
+    /// Moves the primary role, once the target's nodes are the voters. Sent by the leader.
     SwitchDone {
         /// The centre that becomes the primary.
         to: CentreName,
     },
-    /// Other nodes belong to a centre. By operators, as one act that two of them sign (S34).
+    /// Records an operator's approval of a membership change. Two must approve (S34).
     ChangeNodes {
-        /// What changes.
+        /// The change.
         change: Box<nodes::Change>,
-        /// Why, in the operator's words.
+        /// The operator's reason.
         reason: String,
     },
-    /// Enough of the secondary's former and present nodes have the entry that changed them. By the
-    /// node that leads.
+    /// Ends a membership transition, once enough of the secondary's old and new members have the
+    /// entry that began it. Sent by the leader.
     NodesSettled {
-        /// That entry.
+        /// The log index of the membership change.
         until: u64,
     },
-    /// The other centre does not keep pace, and no voter was changed yet: all stays as it was. By
-    /// the node that leads.
+    /// Cancels a switchover because the target is lagging, before any voter has changed. Sent by
+    /// the leader.
     SwitchGivenUp {
         /// The centre that stays the secondary.
         to: CentreName,
@@ -191,7 +191,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// The method's name in request records.
+    /// Returns the method name that is stored in request records.
     #[must_use]
     pub fn method(&self) -> &'static str {
         match self {
@@ -258,14 +258,14 @@ fn start(
     Ok(format!("to {to}: {reason}"))
 }
 
-/// How a switchover ends.
+/// The outcome of a switchover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Ending {
     Done,
     GivenUp,
 }
 
-/// Ends the switchover, and says how long nobody served.
+/// Ends the switchover. Returns the audit detail, which includes the downtime.
 fn finish(
     state: &mut State,
     context: &Context<'_>,
@@ -296,8 +296,8 @@ fn finish(
     Ok(told)
 }
 
-/// Ordinary business is held at the primary, whichever centre that is: what the timetable has of it
-/// at the former one goes with the role, or Monday would not open. Says so, if there was any.
+/// Moves the old primary's business sessions to the new primary, so that the next business day
+/// still opens. Returns a suffix for the audit detail, empty if nothing moved.
 pub(crate) fn business_follows(
     state: &mut State,
     from: &CentreName,

@@ -19,53 +19,53 @@ use crate::primitives::id::{CentreName, NodeId};
 use crate::state::{Digested, State};
 use crate::topology::cluster::{self, Node};
 
-/// Most nodes of one centre.
+/// Maximum nodes per centre.
 pub const NODES_MAX: usize = 9;
-/// Longest address of a node, in bytes.
+/// Maximum length of a node's address, in bytes.
 pub const ADDRESS_BYTES_MAX: usize = 256;
 
-/// What an old primary answered that the main line does not have, as it was read and kept before
+/// Describes an old primary's entries that the new main line lacks. They are read and saved before
 /// its nodes are wiped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tail {
-    /// The epoch of its main line.
+    /// The old main line's epoch.
     pub epoch: u64,
-    /// The node that it was read from: the one with the greatest last log id.
+    /// The source node: the one with the greatest last log id.
     pub node: NodeId,
-    /// The nodes that were asked and answered.
+    /// The nodes that responded.
     pub read: BTreeSet<NodeId>,
     /// The last entry that this node knew to be committed.
     pub applied: LogId,
-    /// The last entry in its log.
+    /// The last entry in this node's log.
     pub last: LogId,
     /// The sequence number of the first audit record that the main line does not have.
     pub from: u64,
-    /// The end of that chain of audit records.
+    /// The head of the old primary's audit chain.
     pub head: Head,
-    /// The nodes that are lost, where those that were read are half of all or fewer: what only these
-    /// had answered is on no list.
+    /// The lost nodes, if no majority responded. Acknowledged writes that only they held are not
+    /// listed.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub lost: BTreeSet<NodeId>,
 }
 
-/// A change of one centre's nodes, as two operators agree on it.
+/// A membership change for one centre. Two operators must approve it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     /// The centre.
     pub centre: CentreName,
-    /// The nodes that come.
+    /// The nodes to add.
     pub add: Vec<Node>,
-    /// The nodes that go, for good.
+    /// The nodes to remove permanently.
     pub remove: BTreeSet<NodeId>,
-    /// What is given up of an old primary whose nodes come back.
+    /// The entries that are dropped, if the change reinstates an old primary.
     pub tail: Option<Box<Tail>>,
-    /// A node and its new address. Such a change does nothing else.
+    /// A node and its new address. A move cannot be combined with other changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved: Option<Node>,
 }
 
 impl Change {
-    /// What a person is shown is what is signed.
+    /// Returns the arguments that are displayed to an operator for signing.
     #[must_use]
     pub fn arguments(&self) -> Vec<(&'static str, String)> {
         if let Some(movement) = self.movement() {
@@ -96,7 +96,7 @@ impl Change {
 }
 
 impl Tail {
-    /// How many audit records are only there.
+    /// Returns the number of audit records that only the old primary has.
     #[must_use]
     pub fn records(&self) -> u64 {
         self.head.sequence.saturating_sub(self.from)
@@ -124,26 +124,27 @@ fn listed<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> String {
     nodes.join(", ")
 }
 
-/// Who protected the primary's answers before its nodes changed: both sets have to, until both have
-/// the entry that changed them. Else a promotion that knows the former set alone could claim that
-/// nothing is lost.
+/// The secondary's members before a membership change.
+///
+/// Writes must be protected by both the old and the new members until both sets have the change.
+/// Otherwise a promotion that knows only the old set could wrongly report no data loss.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Former {
-    /// The nodes.
+    /// The previous members.
     pub nodes: BTreeSet<NodeId>,
-    /// The entry that changed them.
+    /// The log index of the membership change.
     pub until: u64,
 }
 
 impl Centres {
-    /// The node that has this place now.
+    /// Returns the node that currently occupies this slot.
     #[must_use]
     pub fn at_place(&self, place: NodeId) -> Option<&Node> {
         let mut nodes = self.all().flat_map(|centre| &centre.nodes);
         nodes.find(|node| node.id.place() == place.place())
     }
 
-    /// The id that the next node at this place gets.
+    /// Returns the id of this slot's next incarnation.
     #[must_use]
     pub fn next_at(&self, place: NodeId) -> NodeId {
         let used = self.all().flat_map(|centre| &centre.nodes);
@@ -152,7 +153,7 @@ impl Centres {
         last.map_or(place.place(), NodeId::next_life)
     }
 
-    /// Why the nodes cannot be changed so; nothing where they can.
+    /// Returns the reasons why the change is invalid, if any.
     fn problems(&self, change: &Change) -> Vec<String> {
         let mut problems = Vec::new();
         let Some(centre) = self.named(&change.centre) else {
@@ -187,7 +188,7 @@ impl Centres {
         }
         let stay = centre.nodes.len().saturating_sub(change.remove.len());
         let reuses = |id: &NodeId| change.add.iter().any(|node| node.id.place() == id.place());
-        // A node whose place is taken gives its disk up, and its vote with it.
+        // Reusing a slot wipes the old node's disk, so that node can no longer vote.
         if *centre == self.primary
             && change.remove.iter().any(reuses)
             && stay <= centre.nodes.len() / 2
@@ -245,10 +246,10 @@ impl Centres {
     }
 }
 
-/// Whether the nodes could be changed so.
+/// Checks that the membership change is possible.
 ///
 /// # Errors
-/// Why not.
+/// The reason why it is not.
 pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection> {
     let centres = state.centres().ok_or(Rejection::NotFounded)?;
     if let Some(switch) = &centres.switch {
@@ -256,7 +257,7 @@ pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection>
             to: switch.to.clone(),
         });
     }
-    // One after the other: what protects an answer is clear for two sets at a time.
+    // One change at a time: protection tracks at most two member sets.
     if centres.former.is_some() {
         return Err(Rejection::TooMany);
     }
@@ -275,9 +276,10 @@ pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection>
     }
 }
 
-/// Whether the approval that came is of the nodes as they are. That the voters go on through a change
-/// is judged by the edge, before the entry: of two that were judged at one moment, the second was by
-/// voters of whom some may have given up their disks since.
+/// Rejects an approval that was signed before the last membership change.
+///
+/// The server checks that a quorum survives before it proposes the entry. With two concurrent
+/// changes, the second check may have counted voters whose disks have since been wiped.
 fn is_of_these(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     let changed_at = state.centres().and_then(|centres| centres.changed_at);
     let seen = context.approval.map(|approval| approval.statement.index);
@@ -287,7 +289,7 @@ fn is_of_these(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     }
 }
 
-/// Notes an operator's approval of a change; carries it out with the last one that it takes.
+/// Records an operator's approval, and applies the change once there are enough.
 pub(super) fn change(
     state: &mut State,
     context: &Context<'_>,
@@ -337,7 +339,7 @@ pub(super) fn change(
     effect
 }
 
-/// Both sets of nodes have the entry that changed them: from here on the new one protects alone.
+/// Ends the transition once both member sets have the change. Only the new set protects afterwards.
 pub(super) fn settle(state: &mut State, context: &Context<'_>, until: u64) -> Effect {
     let event = Event::new(Kind::NodesSettled);
     if !matches!(context.actor, Actor::Node(_)) {
