@@ -1,7 +1,8 @@
 //! Promotion (failover): the secondary starts a new main line without the old primary.
 //!
-//! Two operators sign the terms. The signed promotion order (`Certificate`) starts the new line and
-//! fences any old node that receives it. This module also assesses the data loss.
+//! Two operators sign the terms. The signed `PromotionOrder` starts the new line and fences any old
+//! node that receives it. This module also assesses the data loss. Stored names call the order a
+//! "certificate", and a node's freeze a "seal".
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -25,7 +26,7 @@ use crate::topology::centre::{self, Centres, Retired};
 use crate::topology::cluster::Centre;
 use crate::topology::protection::{self, Mode, Protection};
 
-/// Names one promise of a node: one that was released and given again is another.
+/// Identifies one freeze of a node. A node that is released and frozen again gets a new id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SealId(#[serde(with = "serde_bytes")] pub [u8; 16]);
 
@@ -56,20 +57,20 @@ impl std::str::FromStr for SealId {
 #[error("a freeze id is 32 hexadecimal digits")]
 pub struct NotASeal;
 
-/// What is lost of what the old main line answered.
+/// The acknowledged writes of the old main line that a promotion loses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Loss {
-    /// Nothing.
+    /// No loss.
     None,
-    /// No more entries than these; which, nobody here can know.
+    /// At most this many log entries. The new primary cannot know which.
     AtMost(u64),
-    /// What nobody here can know.
+    /// The loss cannot be bounded.
     Unknown,
 }
 
 impl Loss {
-    /// Whether who accepts this accepts what was found.
+    /// Whether accepting this loss also accepts the loss that was `found`.
     #[must_use]
     pub fn covers(self, found: Self) -> bool {
         match (self, found) {
@@ -90,48 +91,48 @@ impl fmt::Display for Loss {
     }
 }
 
-/// What two operators agree on.
+/// The terms of a promotion, which two operators sign.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
     /// The centre that becomes the primary.
     pub centre: CentreName,
     /// The epoch of the new main line: one more than the old one's.
     pub epoch: u64,
-    /// The last entry of the old line that the new one goes on from.
+    /// The last entry of the old line that the new line includes.
     pub boundary: LogId,
-    /// The full digest of the state there, which the new line begins with.
+    /// The full digest of the state at the boundary, from which the new line starts.
     pub genesis: Digest,
-    /// The nodes that form the new line's group, each with the promise that it gave.
+    /// The new line's voters, each with the id of its freeze.
     pub voters: BTreeMap<NodeId, SealId>,
-    /// The centre's nodes that gave none.
+    /// The centre's nodes that were not frozen.
     pub left_out: BTreeSet<NodeId>,
-    /// The loss that is accepted.
+    /// The data loss that the operators accept.
     pub accepted_loss: Loss,
-    /// Whether the new line begins even if the old primary cannot be shown to have stopped.
+    /// Whether to start the new line even if the old primary is not known to be fenced.
     pub accepts_split_brain: bool,
-    /// Names the old line, where others of its epoch may have begun: none in the first epoch.
+    /// Identifies the old line, since its epoch may have had several. `None` for the first epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old: Option<Digest>,
-    /// Why.
+    /// The operators' reason.
     pub reason: String,
 }
 
 impl Terms {
-    /// Names the line that begins with these terms: two of one epoch are told apart by it, whatever
-    /// they begin with.
+    /// Returns the id of the line that these terms start. It distinguishes two lines of one epoch,
+    /// even if they have the same genesis.
     #[must_use]
     pub fn line(&self) -> Digest {
         Digest::of("main line", &[&encoding::encode(self)])
     }
 
-    /// Whether this is a node of the centre that goes on, sealed or left out.
+    /// Whether the node belongs to the promoted centre, as a voter or left out.
     #[must_use]
     pub fn names(&self, id: NodeId) -> bool {
         self.voters.contains_key(&id) || self.left_out.contains(&id)
     }
 
-    /// Whether, once a line has begun with these terms, none can ever begin with the others: a node
-    /// accepts one of them, and too few are left for the others' majority.
+    /// Whether starting a line with these terms rules out ever starting one with `others`. A node
+    /// accepts only one order, and too few nodes would remain for a majority of `others`.
     #[must_use]
     pub fn excludes(&self, others: &Self) -> bool {
         let only_here = self.voters.keys();
@@ -142,9 +143,10 @@ impl Terms {
         left < majority(others.voters.len())
     }
 
-    /// Whether no line can ever begin with the others, since the promises that they name were taken
-    /// back: a majority of their voters is not left that has not given these another one. A node has
-    /// one promise at a time, and gives none once it has accepted a certificate.
+    /// Whether `others` can never start a line, because these terms show that too many of its
+    /// voters have been released and frozen again.
+    ///
+    /// A node has one freeze at a time, and cannot be frozen again once it has accepted an order.
     #[must_use]
     pub fn replaces(&self, others: &Self) -> bool {
         let voters = others.voters.iter();
@@ -152,7 +154,7 @@ impl Terms {
         left.count() <= others.voters.len() / 2
     }
 
-    /// What a person is shown is what is signed.
+    /// Returns the arguments that are displayed to an operator for signing.
     #[must_use]
     pub fn arguments(&self) -> Vec<(&'static str, String)> {
         let voters: Vec<String> = self
@@ -181,44 +183,44 @@ impl Terms {
     }
 }
 
-/// Terms that operators have signed.
+/// A promotion's terms with the operators' signatures.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
     /// The terms.
     pub terms: Terms,
-    /// Who signed.
+    /// The operators' signed approvals.
     pub by: By,
 }
 
-/// What was found at the centre that is to become the primary.
+/// The facts from which a promotion's data loss is assessed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LossEvidence {
-    /// How many nodes the centre has.
+    /// The number of nodes at the centre being promoted.
     pub nodes: usize,
-    /// How many of them are sealed.
+    /// The number of those nodes that are frozen.
     pub sealed: usize,
-    /// The protection that policy asked for, in the best node's state.
+    /// The replication mode, according to the most advanced node's state.
     pub mode: Mode,
-    /// Whether that state says that the secondary had been given up.
+    /// Whether replication is degraded in that state.
     pub degraded: bool,
-    /// What the old primary's nodes said; none unless a majority of them has stopped.
+    /// The old primary's report, or `None` unless a majority of its nodes is fenced.
     pub stopped: Option<Stopped>,
-    /// Whether two lines began in the old one's epoch: what the other answered is not here.
+    /// Whether two lines started in the old epoch. The other line's writes are missing here.
     pub contested: bool,
 }
 
-/// What a majority of the old primary's nodes said after they had stopped.
+/// The report from a fenced majority of the old primary's nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stopped {
-    /// Whether they had given the secondary up since its last entry.
+    /// Whether replication degraded after the secondary's last entry.
     pub gave_up: bool,
-    /// How many entries they have at most that the new line does not; none where the two logs
-    /// cannot be compared.
+    /// The maximum number of their entries that the new line lacks, or `None` if the logs cannot be
+    /// compared.
     pub beyond: Option<u64>,
 }
 
 impl LossEvidence {
-    /// What can be claimed of the loss, and why (replication.md, Promotion 4).
+    /// Returns the provable bound on the loss, with an explanation (replication.md, Promotion 4).
     #[must_use]
     pub fn claim(&self) -> (Loss, &'static str) {
         if self.contested {
@@ -228,7 +230,7 @@ impl LossEvidence {
             );
         }
         let (loss, why) = self.nothing_or_unknown();
-        // A majority of the old primary's nodes has all that was ever committed.
+        // Any majority of the old primary's nodes has every committed entry.
         match (loss, self.stopped.and_then(|stopped| stopped.beyond)) {
             (Loss::Unknown, Some(entries)) => (Loss::AtMost(entries), why),
             (loss, _) => (loss, why),
@@ -236,7 +238,7 @@ impl LossEvidence {
     }
 
     fn nothing_or_unknown(&self) -> (Loss, &'static str) {
-        // Fewer than these, and w others may hold an answered change that no sealed one has.
+        // With fewer frozen nodes, a quorum of the others may hold a write that no frozen node has.
         let enough = self
             .nodes
             .saturating_sub(protection::quorum(self.nodes))
@@ -282,11 +284,10 @@ impl LossEvidence {
     }
 }
 
-/// Whether terms can be those of the line after this one, and name all nodes that the centre
-/// has here.
+/// Checks that the terms are valid for the next epoch, and list exactly the centre's nodes.
 ///
 /// # Errors
-/// `BadValues`, saying what is wrong with them.
+/// `BadValues`, with the problems found.
 pub fn may_promote(state: &State, terms: &Terms) -> Result<(), Rejection> {
     may_follow(state, terms)?;
     let known: BTreeSet<NodeId> = state.nodes_of(&terms.centre).collect();
@@ -322,9 +323,8 @@ fn may_follow(state: &State, terms: &Terms) -> Result<(), Rejection> {
     }
 }
 
-/// Whether enough operators have signed these terms, as far as that can be judged without
-/// their signatures. Which nodes the centre has is not judged: a state that lags behind the
-/// boundary may know others.
+/// Checks that the order is for the next epoch and has enough approvals. Does not verify
+/// signatures, nor the node list: a state that lags behind the boundary may know other nodes.
 ///
 /// # Errors
 /// `BadValues`, `ApprovalDiffers`, `ApprovalOtherKey`, `NotApproved`.
@@ -333,11 +333,11 @@ pub fn is_certified(state: &State, certificate: &Certificate) -> Result<(), Reje
     is_signed(state, certificate, state.header.epoch)
 }
 
-/// Whether enough operators whom this state knows have signed that a line goes on, more than one
-/// epoch later than this one: its nodes slept through what was between, and can only stop.
+/// Checks that enough known operators approved an order that is more than one epoch ahead. A node
+/// with this state has missed a promotion, and can only stop.
 ///
 /// # Errors
-/// As `is_certified`.
+/// As `check_order`.
 pub fn is_overtaken(state: &State, certificate: &Certificate) -> Result<(), Rejection> {
     let epoch = certificate.terms.epoch;
     let Some(before) = epoch.checked_sub(1).filter(|at| *at > state.header.epoch) else {
@@ -347,7 +347,7 @@ pub fn is_overtaken(state: &State, certificate: &Certificate) -> Result<(), Reje
     is_signed(state, certificate, before)
 }
 
-/// Whether enough operators have signed the certificate in this epoch.
+/// Checks that enough operators approved the order during `epoch`.
 fn is_signed(state: &State, certificate: &Certificate, epoch: u64) -> Result<(), Rejection> {
     let act = Act::Promotion(Box::new(certificate.terms.clone()));
     for (operator, approval) in &certificate.by {
@@ -361,14 +361,14 @@ fn is_signed(state: &State, certificate: &Certificate, epoch: u64) -> Result<(),
     Ok(())
 }
 
-/// The first entry of a new main line, by the node that leads it.
+/// The first entry of a new main line, proposed by its leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Begin {
-    /// The certificate.
+    /// The promotion order.
     pub certificate: Certificate,
 }
 
-/// Makes the old line's state the new line's own.
+/// Applies the new line's first entry to the state inherited from the old line.
 pub(crate) fn begin(state: &mut State, context: &Context<'_>, begin: &Begin) -> Effect {
     let event = Event::new(Kind::Promoted);
     match may_begin(state, context, &begin.certificate) {
@@ -400,8 +400,9 @@ fn may_begin(
     after(centres, &certificate.terms).ok_or(Rejection::NoSuchCentre)
 }
 
-/// The centres after the promotion. The old primary has no nodes any more: they come back under
-/// fresh ids. Nor has the new one those that were left out, where the others are no majority.
+/// Returns the centres after the promotion. The old primary's nodes are retired, to return under
+/// new ids. Nodes that were left out are retired too, unless the voters are a majority of the
+/// centre.
 fn after(centres: &Centres, terms: &Terms) -> Option<Centres> {
     let mut primary = centres.named(&terms.centre)?.clone();
     if terms.voters.len() <= primary.nodes.len() / 2 {
@@ -433,7 +434,7 @@ fn after(centres: &Centres, terms: &Terms) -> Option<Centres> {
         primary,
         switch: None,
         former: None,
-        // Entries count from the start again.
+        // The new line's log restarts at 0.
         changed_at: None,
         timetable_of: centres.timetable_of.clone(),
     };
@@ -443,7 +444,7 @@ fn after(centres: &Centres, terms: &Terms) -> Option<Centres> {
     Some(after)
 }
 
-/// The plan of a branch that stands, if one does.
+/// Returns the plan of the unfinished branch, if there is one.
 fn standing(state: &State) -> Option<Plan> {
     let session = state.standing_branch()?;
     state.plan(session).cloned()
@@ -490,7 +491,7 @@ fn carry_out(
     state.header.line_since = context.now;
     let has_other = centres.secondary.is_some();
     state.header.protection = Protection {
-        // Until the other centre is back, nobody protects what is answered.
+        // Replication is degraded until the other centre is reinstated.
         degraded_since: has_other.then_some(context.now),
         degraded_count: state
             .header
@@ -503,12 +504,12 @@ fn carry_out(
     };
     state.centres = Some(Digested::new(centres));
     state.certificate = Some(Digested::new(certificate.clone()));
-    // Entries count from the start again: a notice that waits must not stand where a new one will.
+    // The log restarts at 0, so queued notices need ids that cannot collide with new ones.
     state.outbox.rename(context.at);
     effect
 }
 
-/// Until when a certificate can be accepted: the earliest end of its approvals.
+/// Returns the order's expiry time: the earliest expiry of its approvals.
 #[must_use]
 pub fn ends_at(certificate: &Certificate) -> UnixMs {
     let ends = certificate.by.values().map(|one| one.statement.expires_at);

@@ -14,21 +14,22 @@ use crate::line::LineId;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// What an answer waits for.
+/// The replication mode, which decides what a response waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
-    /// The primary's quorum.
+    /// Waits only for the primary's quorum.
     Async,
-    /// That the change is protected; without the secondary the line degrades and goes on.
+    /// Also waits for the secondary. If that is unreachable, replication degrades and service
+    /// continues.
     #[default]
     Sync,
-    /// That the change is protected; without the secondary nothing is answered.
+    /// Also waits for the secondary. If that is unreachable, the line stops responding.
     Strict,
 }
 
 impl Mode {
-    /// Its name.
+    /// Returns the mode's name as written in the policy.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -39,25 +40,26 @@ impl Mode {
     }
 }
 
-/// What the main line promises of its answers.
+/// The main line's replication status.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Protection {
-    /// Since when the secondary has been given up; none while it is relied on.
+    /// The time at which replication degraded, or `None` if it is not degraded.
     pub degraded_since: Option<UnixMs>,
-    /// How often it was given up.
+    /// The number of times that replication has degraded.
     pub degraded_count: u64,
-    /// For how long in all, spells that have ended.
+    /// The total length of the degraded periods that have ended.
     pub degraded_ms: u64,
-    /// The entry that ended `strict`, or 0. The secondary believes in `strict` until it has it, so
-    /// that no answer goes out before.
+    /// The index of the entry that ended `strict`, or 0. The secondary assumes `strict` until it
+    /// has this entry, so responses wait for it.
     pub strict_until: u64,
-    /// The entry that ended `sync` for `async`, or 0. The same, unless the line is degraded.
+    /// The index of the entry that switched to `async`, or 0. Responses wait for it too, unless
+    /// replication is degraded.
     pub sync_until: u64,
 }
 
 impl Protection {
-    /// The index that w nodes of the secondary must have persisted before an answer that depends
-    /// on the entry at `index` may go out; 0 for none.
+    /// Returns the index that the secondary's quorum must have persisted before a response that
+    /// depends on entry `index` is sent. 0 means no wait.
     #[must_use]
     pub fn needed(&self, mode: Mode, index: u64) -> u64 {
         match (mode, self.degraded_since) {
@@ -67,21 +69,21 @@ impl Protection {
         }
     }
 
-    /// Whether the secondary may be given up, once it has persisted up to `persisted`: not while
-    /// it may still believe in `strict`.
+    /// Whether replication may degrade, given that the secondary has persisted up to `persisted`.
+    /// It may not while the secondary could still assume `strict`.
     #[must_use]
     pub fn may_degrade(&self, mode: Mode, persisted: u64) -> bool {
         mode != Mode::Strict && self.degraded_since.is_none() && persisted >= self.strict_until
     }
 
-    /// How long the line has been degraded in all, a spell that goes on included.
+    /// Returns the total degraded time, including the current period.
     #[must_use]
     pub fn degraded_ms_at(&self, now: UnixMs) -> u64 {
         let spell = self.degraded_since.map_or(0, |since| now.since(since));
         self.degraded_ms.saturating_add(spell)
     }
 
-    /// Notes that the policy's mode becomes another with the entry at `index`.
+    /// Records that the entry at `index` changes the replication mode.
     pub(crate) fn note_mode(&mut self, from: Mode, to: Mode, index: u64) {
         if from == Mode::Strict && to < from {
             self.strict_until = index;
@@ -92,23 +94,23 @@ impl Protection {
     }
 }
 
-/// How many of n nodes make a change protected: more than half of them; none where there are none.
+/// Returns the number of the secondary's nodes needed to protect a write: a majority, or 0 of 0.
 #[must_use]
 pub fn quorum(nodes: usize) -> usize {
     if nodes == 0 { 0 } else { nodes / 2 + 1 }
 }
 
-/// What the leader says on the line.
+/// A change of replication status, proposed by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// The secondary is given up: answers go out without it from here on.
+    /// Degrades to asynchronous replication: responses stop waiting for the secondary.
     Degrade,
-    /// The secondary has caught up: answers wait for it again.
+    /// The secondary has caught up: responses wait for it again.
     Recover,
 }
 
 impl Command {
-    /// The method's name in request records.
+    /// Returns the method name that is stored in request records.
     #[must_use]
     pub fn method(&self) -> &'static str {
         match self {
@@ -160,8 +162,8 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: Command) 
     }
 }
 
-/// The policy is replaced: what its mode promised stands until the secondary knows of the change.
-/// A degraded line that becomes `strict` relies on the secondary again at once.
+/// Applies a new policy's mode. The old mode's guarantee holds until the secondary has the change.
+/// Switching to `strict` ends a degraded period at once.
 pub(crate) fn policy_changes(state: &mut State, context: &Context<'_>, to: &Policy) {
     let from = state.policy.protection;
     let protection = &mut state.header.protection;
@@ -178,13 +180,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_than_half_of_the_secondary_makes_a_change_protected() {
+    fn protection_quorum_is_a_majority_of_the_secondary() {
         let needed: Vec<usize> = (0..=6).map(quorum).collect();
         assert_eq!(needed, [0, 1, 2, 2, 3, 3, 4]);
     }
 
     #[test]
-    fn a_weaker_mode_holds_only_once_the_secondary_knows_of_it() {
+    fn weaker_mode_applies_only_after_the_secondary_has_the_change() {
         let mut protection = Protection::default();
         protection.note_mode(Mode::Strict, Mode::Async, 40);
         assert_eq!(protection.needed(Mode::Async, 90), 40);
@@ -204,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_waits_for_its_own_entry_unless_the_line_is_degraded() {
+    fn response_waits_for_its_entry_in_strict_and_healthy_sync_mode() {
         let mut protection = Protection::default();
         assert_eq!(protection.needed(Mode::Sync, 90), 90);
         assert_eq!(protection.needed(Mode::Strict, 90), 90);
