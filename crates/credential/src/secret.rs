@@ -25,41 +25,42 @@ use domain::Digest;
 
 use crate::entropy::Entropy;
 
-/// The most code points a password may have (S15 asks that at least 64 be allowed).
+/// The maximum length of a password, in code points. S15 requires at least 64.
 pub const PASSWORD_LENGTH_MAX: usize = 256;
-/// The most bytes read of a password on the wire; four for each code point, four times over,
-/// because normalising may compose several into one.
+/// The maximum input size of a password: four bytes per code point, times four because
+/// normalisation may compose several code points into one.
 pub const PASSWORD_WIRE_BYTES_MAX: usize = 4 * 4 * PASSWORD_LENGTH_MAX;
-/// Bytes in a token (S30 asks for 16 at least).
+/// The length of a token. S30 requires at least 16 bytes.
 pub const TOKEN_BYTES: usize = 32;
-/// Bytes in a seed that we make: 160 bits (S7).
+/// The length of a new TOTP seed: 160 bits (S7).
 pub const SEED_BYTES: usize = 20;
-/// The fewest bytes in a seed that we import: 128 bits (S7).
+/// The minimum length of an imported seed: 128 bits (S7).
 pub const SEED_BYTES_MIN: usize = 16;
-/// The most bytes in a seed: the block of HMAC-SHA-1 and SHA-256, the output of SHA-512.
+/// The maximum length of a seed: the block size of SHA-1 and SHA-256, and the output size of
+/// SHA-512.
 pub const SEED_BYTES_MAX: usize = 64;
 
 const TOKEN_DOMAIN: &[u8] = b"tidemark token v1\0";
 
-/// Why bytes from outside are no secret of the kind asked for. Never says what they were.
+/// An error from parsing a secret. Never includes the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// There was nothing.
+    /// The input is empty.
     #[error("is empty")]
     Empty,
-    /// More code points or bytes than the type's limit.
+    /// The input has too many code points or bytes.
     #[error("is longer than {max} characters")]
     TooLong {
-        /// The limit.
+        /// The maximum length.
         max: usize,
     },
-    /// Fewer bytes than are safe.
+    /// The input is too short to be safe.
     #[error("is shorter than {min} bytes")]
     TooShort {
-        /// The limit.
+        /// The minimum length.
         min: usize,
     },
-    /// Characters that the type cannot have.
+    /// The input contains invalid characters.
     #[error("contains invalid characters")]
     Alphabet,
 }
@@ -67,7 +68,7 @@ pub enum Malformed {
 /// A password in its normalised form (NFKC), never truncated (S16).
 pub struct Password {
     normal: Zeroizing<String>,
-    /// The form that was typed, if it differs. Other systems hash this one.
+    /// The password as typed, if it differs from the normalised form. Other systems hash this form.
     typed: Option<Zeroizing<String>>,
 }
 
@@ -100,7 +101,7 @@ impl Password {
                 max: PASSWORD_WIRE_BYTES_MAX,
             });
         }
-        // Measured first: a string that grows leaves copies of the secret in freed memory.
+        // Allocate the exact size: a reallocation would leave copies of the secret in freed memory.
         let bytes = wire.nfkc().map(char::len_utf8).sum();
         let mut normal = Zeroizing::new(String::with_capacity(bytes));
         normal.extend(wire.nfkc());
@@ -120,13 +121,13 @@ impl Password {
         self.normal.chars().count()
     }
 
-    /// Whether both are the same password, in constant time for one length.
+    /// Whether both passwords are equal. Takes constant time for passwords of equal length.
     #[must_use]
     pub fn matches(&self, other: &Self) -> bool {
         self.normal.as_bytes().ct_eq(other.normal.as_bytes()).into()
     }
 
-    /// A password that nobody knows: 256 random bits.
+    /// Generates an unguessable password from 256 random bits.
     pub(crate) fn nobodys(entropy: &dyn Entropy) -> Self {
         Self {
             normal: Token::random(entropy).text(),
@@ -139,11 +140,11 @@ impl Password {
     }
 }
 
-/// What a login yields: 256 random bits, which the service keeps only hashed (S30).
+/// A login token: 256 random bits. The service stores only its hash (S30).
 pub struct Token(Zeroizing<[u8; TOKEN_BYTES]>);
 
 impl Token {
-    /// A new token.
+    /// Generates a random token.
     #[must_use]
     pub fn random(entropy: &dyn Entropy) -> Self {
         let mut bytes = Zeroizing::new([0; TOKEN_BYTES]);
@@ -151,12 +152,12 @@ impl Token {
         Self(bytes)
     }
 
-    /// Reads a token as [`Token::text`] writes it.
+    /// Parses the output of [`Token::text`].
     ///
     /// # Errors
     /// [`Malformed`] if it is not 43 characters of base64url.
     pub fn parse(wire: &str) -> Result<Self, Malformed> {
-        // Checked first: whatever is decoded has exactly the right size.
+        // Check the length first: `decode_mut` needs a buffer of exactly `decode_len` bytes.
         if BASE64URL_NOPAD.decode_len(wire.len()) != Ok(TOKEN_BYTES) {
             return Err(Malformed::Alphabet);
         }
@@ -167,13 +168,13 @@ impl Token {
         Ok(Self(bytes))
     }
 
-    /// The text that the front end is given: base64url, 43 characters.
+    /// The token as sent to the front end: 43 characters of base64url.
     #[must_use]
     pub fn text(&self) -> Zeroizing<String> {
         Zeroizing::new(BASE64URL_NOPAD.encode(self.0.as_ref()))
     }
 
-    /// What the state knows the token by (S30): SHA-256, domain-separated. A plain hash is
+    /// The token's key in the state (S30): a domain-separated SHA-256. A fast, unsalted hash is
     /// enough for 256 random bits.
     #[must_use]
     pub fn digest(&self) -> Digest {
@@ -184,7 +185,7 @@ impl Token {
     }
 }
 
-/// The key that an authenticator app and the service share.
+/// A TOTP seed: the key that an authenticator app and the service share.
 pub struct Seed(Zeroizing<Vec<u8>>);
 
 impl Seed {
@@ -196,7 +197,7 @@ impl Seed {
         Self(bytes)
     }
 
-    /// Takes a seed as raw bytes: what was unsealed, or what is imported.
+    /// Wraps the raw bytes of a decrypted or imported seed.
     ///
     /// # Errors
     /// [`Malformed`] if it has fewer than [`SEED_BYTES_MIN`] or more than [`SEED_BYTES_MAX`].
@@ -236,13 +237,13 @@ impl Seed {
         Self::from_bytes(Zeroizing::new(bytes))
     }
 
-    /// Base32 without padding: what the person types if the camera does not work.
+    /// The seed in unpadded base32, for manual entry if the QR code cannot be scanned.
     #[must_use]
     pub fn text(&self) -> Zeroizing<String> {
         Zeroizing::new(BASE32_NOPAD.encode(&self.0))
     }
 
-    /// The raw bytes, for sealing (S39).
+    /// The raw bytes, for encryption (S39).
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
@@ -270,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn s16_two_spellings_of_one_password_are_one_password() {
+    fn s16_passwords_that_normalise_to_the_same_text_match() {
         let composed = password("caf\u{e9} fin\u{e9}");
         let decomposed = password("cafe\u{301} \u{fb01}ne\u{301}");
         assert!(composed.matches(&decomposed));
@@ -278,21 +279,21 @@ mod tests {
     }
 
     #[test]
-    fn s16_a_code_point_counts_once() {
+    fn s16_password_length_counts_normalised_code_points() {
         assert_eq!(password("密碼密碼密碼密碼").length(), 8);
         assert_eq!(password("🌊🌊🌊").length(), 3);
         assert_eq!(password("e\u{301}").length(), 1);
     }
 
     #[test]
-    fn s16_all_printing_ascii_and_space_are_taken() {
+    fn s16_all_printable_ascii_characters_are_accepted() {
         let all: String = (' '..='~').collect();
         assert_eq!(password(&all).length(), 95);
         assert_eq!(password(&all).text(), all);
     }
 
     #[test]
-    fn s15_s16_a_long_password_is_kept_whole_and_too_long_is_refused() {
+    fn s15_s16_overlong_password_is_rejected_and_never_truncated() {
         let longest = "x".repeat(PASSWORD_LENGTH_MAX);
         assert_eq!(password(&longest).text(), longest);
         let too_long = Malformed::TooLong {
@@ -306,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn s30_a_token_is_256_random_bits_and_reads_back() {
+    fn s30_token_is_256_random_bits_and_round_trips() {
         let entropy = SeededEntropy::new(1);
         let (one, two) = (Token::random(&entropy), Token::random(&entropy));
         assert_eq!(one.text().len(), 43);
@@ -317,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn s30_what_is_stored_of_a_token_is_not_the_token() {
+    fn s30_stored_token_digest_differs_from_the_token() {
         let token = Token::random(&SeededEntropy::new(1));
         assert_ne!(&token.digest().0, &*token.0);
     }
@@ -333,7 +334,7 @@ mod tests {
         ] {
             assert_eq!(refusal(Token::parse(wire)), Malformed::Alphabet);
         }
-        // 43 characters carry two bits too many: they must be zero.
+        // 43 characters encode 258 bits. The two spare bits must be zero.
         assert_eq!(refusal(Token::parse(&"/".repeat(43))), Malformed::Alphabet);
         assert_eq!(refusal(Token::parse(&"_".repeat(43))), Malformed::Alphabet);
     }

@@ -2,11 +2,11 @@
 //!
 //! Bytes built for one purpose are never valid for another.
 
-/// Bytes under construction.
+/// A builder for the bytes to sign or authenticate.
 pub(crate) struct Statement(Vec<u8>);
 
 impl Statement {
-    /// Starts with the purpose: its name and version, closed by a zero byte.
+    /// Starts with the purpose label (name and version), terminated by a zero byte.
     pub(crate) fn new(purpose: &str) -> Self {
         let mut bytes = Vec::with_capacity(256);
         bytes.extend_from_slice(purpose.as_bytes());
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_do_not_run_into_each_other() {
+    fn different_field_splits_or_purposes_encode_differently() {
         let one = Statement::new("t").text("ab").text("c").finish();
         let other = Statement::new("t").text("a").text("bc").finish();
         assert_ne!(one, other);

@@ -1,16 +1,16 @@
-//! Normalises ids, codes and names as keyboards, input methods and the clipboard deliver them.
+//! Normalises ids, codes and names that were typed or pasted.
 //!
 //! Passwords are not handled here: every character of a password counts (`secret::Password`).
 
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
-/// The zero of each run of decimal digits that phone keyboards produce and NFKC leaves alone:
+/// The code point of zero in each digit set that phone keyboards produce and NFKC does not convert:
 /// Arabic-Indic, Persian, Devanagari, Bengali, Thai and Myanmar.
 const DIGIT_ZEROS: [u32; 6] = [0x660, 0x6f0, 0x966, 0x9e6, 0xe50, 0x1040];
 
-/// A user id, participant id or keyword in plain characters, without surrounding white space.
-/// Letter case and inner spaces are kept, and the result still has to be validated.
+/// Normalises a user id, participant id or keyword to plain characters, and trims it. Keeps letter
+/// case and inner spaces. The caller must still validate the result.
 #[must_use]
 pub fn identifier(text: &str) -> String {
     if text.is_ascii() {
@@ -19,14 +19,15 @@ pub fn identifier(text: &str) -> String {
     plain_characters(text).collect::<String>().trim().to_owned()
 }
 
-/// A name with ordinary spaces and composed accents, so that equal-looking names are equal.
+/// Normalises a name's spaces and accents, so that names that look equal compare equal.
 #[must_use]
 pub fn name(text: &str) -> String {
     if text.is_ascii() {
         return text.to_owned();
     }
     let text = text.replace('\u{a0}', " ");
-    // NFC also replaces CJK compatibility ideographs, which are deliberate in personal names.
+    // Apply NFC only if needed: it also replaces CJK compatibility ideographs, which are deliberate
+    // in personal names.
     let is_decomposed = |c| is_combining_mark(c) || matches!(c, '\u{1100}'..='\u{11ff}');
     if text.contains(is_decomposed) {
         return text.nfc().collect();
@@ -61,7 +62,7 @@ fn ascii_digit(c: char) -> Option<char> {
         .find_map(|zero| char::from_digit(u32::from(c).checked_sub(*zero)?, 10))
 }
 
-/// Format characters that come along when text is copied from mail, chats and web pages.
+/// Whether `c` is an invisible format character, as often found in pasted text.
 fn is_invisible(c: char) -> bool {
     matches!(
         c,

@@ -12,19 +12,19 @@ use crate::pki::authority::{Authority, Validity};
 use crate::pki::card::Challenge;
 use crate::pki::{authority, certificate};
 
-/// Why a software card was not made, read or did not sign.
+/// An error from creating, loading or using a software card.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Its certificate was not issued.
+    /// The certificate could not be issued.
     #[error(transparent)]
     Authority(#[from] authority::Error),
-    /// Its certificate cannot be read.
+    /// The certificate cannot be read.
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
-    /// Its key cannot be read.
+    /// The private key cannot be read.
     #[error("the card's key is not a P-256 key in PKCS #8 PEM format")]
     Key,
-    /// The signing failed.
+    /// Signing failed.
     #[error("the card could not sign the challenge")]
     Sign,
 }
@@ -37,7 +37,7 @@ pub struct SoftwareCard {
 }
 
 impl SoftwareCard {
-    /// A new card of this number and holder's name, issued by the card authority.
+    /// Issues a new card with this number and holder name.
     ///
     /// # Errors
     /// [`Error`].
@@ -55,11 +55,11 @@ impl SoftwareCard {
         Self::from_pem(&pem)
     }
 
-    /// Reads a card as [`SoftwareCard::pem`] writes it: certificates, the card's own first, and
+    /// Parses the output of [`SoftwareCard::pem`]: the card's certificate, any intermediates, and
     /// the key.
     ///
     /// # Errors
-    /// [`Error`] if certificate or key cannot be read.
+    /// [`Error`] if a certificate or the key cannot be read.
     pub fn from_pem(pem: &str) -> Result<Self, Error> {
         let key = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| Error::Key)?;
         Ok(Self {
@@ -74,7 +74,7 @@ impl SoftwareCard {
         })
     }
 
-    /// The card as one PEM text: a secret.
+    /// The certificates and private key as PEM. It is secret.
     #[must_use]
     pub fn pem(&self) -> &str {
         &self.pem

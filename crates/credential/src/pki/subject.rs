@@ -1,4 +1,4 @@
-//! The names and usages in a node's or caller's certificate, and the request for one.
+//! The names and usages in a node's or caller's certificate, and certificate requests.
 
 use std::net::IpAddr;
 
@@ -14,10 +14,10 @@ use crate::pki::authority::Error;
 use crate::pki::certificate::{self, Holder, Identity};
 use crate::pki::key::PrivateKey;
 
-/// Whom a certificate is for.
+/// The identity and names to put in a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subject {
-    /// The cluster. Only a request that is made before the cluster exists has none.
+    /// The cluster. `None` only in a request made before the cluster exists.
     pub cluster: Option<ClusterId>,
     /// The role and id.
     pub holder: Holder,

@@ -14,7 +14,8 @@ pub(crate) fn parse(text: &str) -> Option<IpAddr> {
             let has_valid_end = rest.is_empty() || rest.strip_prefix(':').is_some_and(is_port);
             parse_host(host).filter(|_| has_valid_end)?
         }
-        // Without brackets, a last group is a port only if the whole is not an address.
+        // Without brackets, treat the last group as a port only if the whole text is not an
+        // address.
         None => parse_host(text).or_else(|| {
             let (host, port) = text.rsplit_once(':')?;
             parse_host(host).filter(|_| is_port(port))
@@ -23,8 +24,8 @@ pub(crate) fn parse(text: &str) -> Option<IpAddr> {
     Some(canonical(address))
 }
 
-/// The address that a client is rate-limited by. For IPv6 that is the /64 network, because one
-/// client controls all of it. Networks that many clients share are the exception.
+/// Returns the rate-limit key for a client address. For IPv6 this is the /64 network, because one
+/// client controls all of it, except in networks that many clients share.
 pub(crate) fn rate_limit_key(address: IpAddr) -> IpAddr {
     match canonical(address) {
         IpAddr::V6(address) if !is_in_shared_network(address) => {

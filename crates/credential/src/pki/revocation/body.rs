@@ -14,7 +14,7 @@ use crate::pki::x509::certificate::{DistinguishedName, displayable};
 use crate::pki::x509::der::{self, CONTEXT_0, DerElement, INTEGER, SEQUENCE};
 use crate::pki::x509::distribution_point;
 
-/// RFC 5280 §5.2.3.
+/// The maximum length of a CRL number (RFC 5280 §5.2.3).
 const NUMBER_BYTES_MAX: usize = 20;
 
 // The content octets of the extensions' object identifiers, all under 2.5.29.
@@ -119,7 +119,7 @@ impl<'a> ListBody<'a> {
     }
 }
 
-/// Fails for an extension that must not be ignored.
+/// Skips an unknown extension, or fails if it is critical.
 fn ignore(extension: &X509Extension<'_>) -> Result<(), Error> {
     if extension.critical {
         let oid = extension.oid.to_id_string();

@@ -1,7 +1,7 @@
-//! Reads a card authority's revocation list (RFC 5280 §5) and verifies who signed it.
+//! Reads a card authority's revocation list (RFC 5280 §5) and verifies its signature.
 //!
-//! Complete and partitioned lists are accepted. Delta and indirect lists are refused, even where
-//! the extension that marks them is not critical: they would pass for complete lists.
+//! Complete and partitioned lists are accepted. Delta and indirect lists are rejected, even if the
+//! extension that marks them is not critical, because they would be mistaken for complete lists.
 
 mod body;
 
@@ -19,19 +19,19 @@ use crate::pki::x509::certificate::{KeyUsage, ParsedCertificate};
 use crate::pki::x509::path::{CertificatePath, PathBuilder};
 use crate::pki::x509::signature::{SignatureError, SignedData};
 
-/// Most bytes of a list's file.
+/// The maximum size of a revocation list file.
 pub const LIST_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Why a list is refused.
+/// The reason for rejecting a revocation list.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// It exceeds a limit.
+    /// The list has too many bytes or entries.
     #[error(
         "the list has more than {LIST_BYTES_MAX} bytes or {REVOKED_MAX} entries; ask the authority \
          for partitioned lists"
     )]
     TooLarge,
-    /// It is not a revocation list.
+    /// The file is not a revocation list.
     #[error("the file is not a revocation list in DER or PEM")]
     Unreadable,
     /// The file holds more than one list.
@@ -40,38 +40,38 @@ pub enum Error {
     /// An anchor cannot be read.
     #[error(transparent)]
     Certificate(#[from] card::Error),
-    /// No trusted authority signed it.
+    /// The list is not signed by a trusted authority.
     #[error(
         "the list is not signed by a configured card anchor; if an intermediate authority signed \
          it, append the certificates from that authority up to the anchor to the list, in PEM"
     )]
     Signature,
-    /// Its signature cannot be checked.
+    /// The signature algorithm or the issuer's key is unsupported.
     #[error("the list's signature algorithm, or its issuer's key, is not supported")]
     UnsupportedAlgorithm,
-    /// Its signer may not sign lists.
+    /// The issuer's key usage does not allow signing lists.
     #[error("the key usage of the issuer's certificate does not include cRLSign")]
     KeyUsage,
-    /// Its age or its end is unknown.
+    /// The CRL number or `nextUpdate` is missing or invalid.
     #[error(
         "the list needs a CRL number of at most 20 octets, and a nextUpdate after its thisUpdate"
     )]
     NumberOrTime,
-    /// It lists only changes.
+    /// The list is a delta list.
     #[error("this is a delta list; set the authority's full list instead")]
     Delta,
-    /// It is about certificates that its signer did not issue.
+    /// The list is indirect, or covers attribute certificates.
     #[error(
         "this is an indirect list or one of attribute certificates; set the card issuer's own list"
     )]
     Indirect,
-    /// It has a critical extension that is not processed.
+    /// The list has an unsupported critical extension.
     #[error("the list has the unsupported critical extension {0}")]
     CriticalExtension(String),
 }
 
-/// Reads a list in DER or PEM, and verifies that one of the anchors (PEM) signed it, or an
-/// authority below one. In that case the PEM file also holds the intermediates, in any order.
+/// Parses a list in DER or PEM, and verifies that an anchor or an intermediate under one signed it.
+/// A PEM file can hold the intermediates, in any order.
 ///
 /// A list applies only to certificates issued with the key that signed it, so it cannot harm other
 /// authorities' cards. The dates and constraints of the intermediates are therefore not checked
@@ -83,7 +83,7 @@ pub fn read(file: &[u8], anchors_pem: &str) -> Result<List, Error> {
     read_with_intermediates(file, anchors_pem, &[])
 }
 
-/// Like [`read`], with intermediates besides the file's. A list in DER cannot hold any.
+/// Like [`read`], with extra intermediates. A DER file cannot hold any itself.
 ///
 /// # Errors
 /// [`Error`].
@@ -117,7 +117,7 @@ pub(crate) fn read_der(
     body.into_list(issuer, anchor)
 }
 
-/// The list in DER, and as many of the file's certificates as a chain can have.
+/// Splits a file into the DER list and up to `CHAIN_MAX` certificates.
 fn split_file(file: &[u8]) -> Result<(Cow<'_, [u8]>, Vec<ParsedCertificate>), Error> {
     if SignedData::parse(file).is_some() {
         return Ok((Cow::Borrowed(file), Vec::new()));
@@ -138,7 +138,7 @@ fn split_file(file: &[u8]) -> Result<(Cow<'_, [u8]>, Vec<ParsedCertificate>), Er
     Ok((Cow::Owned(list.to_vec()), intermediates))
 }
 
-/// The authority that signed the list, and the anchor above it.
+/// Returns the authority that signed the list, and its trust anchor.
 fn find_signer<'a>(
     signed: &SignedData<'_>,
     body: &ListBody<'_>,
@@ -154,7 +154,7 @@ fn find_signer<'a>(
         .chain(intermediates)
         .filter(|(signer, _)| signer.subject.matches(&body.issuer))
         .collect();
-    // Identical names are preferred, as in a card's path.
+    // Try byte-identical names first, as card path building does.
     named.sort_by_key(|(signer, _)| signer.subject.raw != body.issuer.raw);
     let mut error = Error::Signature;
     for (signer, is_anchor) in named {
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_says_its_number_its_times_and_what_was_revoked() {
+    fn parsed_list_has_its_number_times_and_revoked_serials() {
         let authority = Authority::create("test card CA", VALIDITY).unwrap();
         let revoked = [serial(&[9, 9]), serial(&[1]), serial(&[9, 9])];
         let pem = authority.revoke(7, &revoked, DAY).unwrap();
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_configured_anchor_s_list_is_believed() {
+    fn list_is_accepted_only_from_a_configured_anchor() {
         let authority = Authority::create("test card CA", VALIDITY).unwrap();
         let same_name = Authority::create("test card CA", VALIDITY).unwrap();
         let pem = same_name.revoke(7, &[], DAY).unwrap();
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_list_of_an_authority_below_an_anchor_is_believed_with_what_is_between() {
+    fn list_from_an_intermediate_needs_the_full_chain_to_the_anchor() {
         let root = Authority::create_root("test root CA", VALIDITY).unwrap();
         let middle = root.create_below("test middle CA", VALIDITY).unwrap();
         let issuing = middle.create_below("test card CA", VALIDITY).unwrap();
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_list_is_refused() {
+    fn invalid_or_oversized_list_is_rejected() {
         let authority = Authority::create("test card CA", VALIDITY).unwrap();
         let anchors = authority.certificate_pem();
         for text in [
@@ -286,7 +286,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_altered_list_says_what_was_signed_or_is_refused(at in 0_usize..300, bit in 0_u8..8) {
+        fn bit_flip_in_a_list_is_rejected_or_changes_nothing(at in 0_usize..300, bit in 0_u8..8) {
             let authority = Authority::create("test card CA", VALIDITY).unwrap();
             let pem = authority.revoke(7, &[serial(&[5])], DAY).unwrap();
             let der = rustls_pki_types::CertificateRevocationListDer::from_pem_slice(pem.as_bytes());
@@ -296,7 +296,7 @@ mod tests {
             if let Some(byte) = der.get_mut(at) {
                 *byte ^= 1 << bit;
             }
-            // What stands outside the signed part may change its spelling.
+            // A bit flip outside the signed part may still parse, but must not change the content.
             if let Ok(after) = read(&der, authority.certificate_pem()) {
                 prop_assert_eq!(after, before);
             }

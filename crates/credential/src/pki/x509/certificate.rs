@@ -69,7 +69,7 @@ struct Extension {
     value: Vec<u8>,
 }
 
-/// A certificate. Extensions are decoded on use, so an odd one that is never used does no harm.
+/// A parsed certificate. Extensions are decoded on use, so a malformed but unused one is harmless.
 #[derive(Debug, Clone)]
 pub(crate) struct ParsedCertificate {
     der: Vec<u8>,
@@ -79,7 +79,7 @@ pub(crate) struct ParsedCertificate {
     /// The first and the last valid second, in Unix time.
     pub(crate) validity: (i64, i64),
     pub(crate) key: PublicKey,
-    /// Its subject and key, as revocation lists name an authority.
+    /// The issuer id and name under which this certificate's revocation lists are stored.
     pub(crate) as_issuer: Issuer,
     extensions: BTreeMap<ObjectIdentifier, Extension>,
 }

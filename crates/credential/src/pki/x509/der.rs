@@ -78,7 +78,8 @@ impl<'a> DerElement<'a> {
     }
 }
 
-/// An object identifier from its content octets, or its substitute.
+/// Parses an object identifier's content octets. Returns a hash-based substitute if `x509-cert`
+/// rejects them.
 pub(crate) fn oid(content: &[u8]) -> Option<ObjectIdentifier> {
     ObjectIdentifier::from_bytes(content).ok().or_else(|| {
         let hash = digest(&SHA256, content);
@@ -87,7 +88,7 @@ pub(crate) fn oid(content: &[u8]) -> Option<ObjectIdentifier> {
     })
 }
 
-/// Adapts one element to `x509-cert`.
+/// Re-encodes one element so that `x509-cert` can decode it.
 pub(crate) fn adapt(der: &[u8]) -> Option<Vec<u8>> {
     DerElement::parse(der)?.adapted(DEPTH_MAX)
 }
@@ -113,7 +114,7 @@ pub(crate) fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
     encoded
 }
 
-/// An unsigned big-endian number as a DER integer.
+/// Encodes an unsigned big-endian number as a DER integer.
 pub(crate) fn encode_unsigned(number: &[u8]) -> Vec<u8> {
     let mut digits: Vec<u8> = number
         .iter()

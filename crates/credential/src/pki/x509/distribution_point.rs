@@ -13,7 +13,7 @@ use domain::auth::revocation::{
 use super::certificate::{DISTRIBUTION_POINTS, ParsedCertificate, displayable};
 use super::der;
 
-/// The facts that select the partitions which cover a certificate.
+/// Extracts the data that decides which partitioned revocation lists cover a certificate.
 pub(crate) fn coverage(certificate: &ParsedCertificate) -> Coverage {
     let issuer = &certificate.issuer.parsed;
     // A list whose distribution point is the issuer's name covers every certificate (§6.3.3).
@@ -98,8 +98,8 @@ fn name_text(name: &GeneralName) -> String {
     }
 }
 
-/// Equal for names that RFC 5280 §7 treats as equal. Stored lists are keyed by this digest, so its
-/// input must not change.
+/// Hashes a name so that names that RFC 5280 §7 treats as equal have equal digests. Stored lists
+/// are keyed by this digest, so its input must not change.
 fn name_digest(name: &GeneralName) -> Digest {
     if let GeneralName::UniformResourceIdentifier(uri) = name {
         // Scheme and host ignore case; the path does not.

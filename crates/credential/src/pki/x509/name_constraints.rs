@@ -50,7 +50,7 @@ impl IssuerConstraints {
         }
     }
 
-    /// Checks the alternative names for which the library's result is not enough. A name that is
+    /// Checks the alternative names that `pkix-path` does not fully check. A name that is
     /// constrained but cannot be compared is a violation.
     pub(crate) fn check_remaining_forms(
         &self,
@@ -107,7 +107,8 @@ pub(crate) fn upn_text(name: &GeneralName) -> Option<&str> {
     text.filter(|_| other.type_id == UPN)
 }
 
-/// A constraint is one UPN, a domain (with or without `@`), or `.domain` for its subdomains.
+/// Whether a UPN satisfies a constraint: one UPN, a domain (with or without `@`), or `.domain` for
+/// its subdomains.
 fn upn_within(upn: &str, constraint: &str) -> bool {
     let (upn, constraint) = (upn.to_ascii_lowercase(), constraint.to_ascii_lowercase());
     let domain = upn.rsplit('@').next().unwrap_or_default();

@@ -32,21 +32,21 @@ use super::name_constraints::IssuerConstraints;
 use super::signature::SignatureError;
 use super::{der, distribution_point};
 
-/// Most signatures that one search verifies.
+/// The maximum number of signatures that one path search verifies.
 const SIGNATURE_CHECKS_MAX: usize = 64;
 
 /// Certificates that are linked by names and valid signatures.
 #[derive(Debug, Clone)]
 pub(crate) struct CertificatePath<'a> {
     pub(crate) anchor: &'a ParsedCertificate,
-    /// The target first, and the certificate that the anchor issued last.
+    /// Ordered from the target up to the certificate that the anchor issued.
     pub(crate) certificates: Vec<&'a ParsedCertificate>,
 }
 
 /// The certificates from which a path is built.
 pub(crate) struct PathBuilder<'a> {
     pub(crate) anchors: &'a [ParsedCertificate],
-    /// Untrusted, in any order. Those that no path needs are ignored.
+    /// Untrusted intermediates, in any order. Unneeded ones are ignored.
     pub(crate) intermediates: &'a [ParsedCertificate],
 }
 
@@ -57,8 +57,8 @@ impl<'a> PathBuilder<'a> {
         target: &'a ParsedCertificate,
         accept: impl Fn(&CertificatePath<'a>) -> Result<(), CardRejection>,
     ) -> Result<CertificatePath<'a>, CardRejection> {
-        // Identical names are preferred. Revocation lists are stored under the issuer's name as
-        // encoded, and an authority may have two certificates that encode it differently.
+        // Try byte-identical names first. Revocation lists are stored under the issuer's encoded
+        // name, and an authority may have two certificates that encode its name differently.
         let identical = self.search(target, &accept, |issuer, subject| {
             issuer.subject.raw == subject.issuer.raw
         });
@@ -128,8 +128,8 @@ impl CertificatePath<'_> {
         intermediates.chain([self.anchor])
     }
 
-    /// Validates everything but revocation. Any policy is acceptable, unless the path itself
-    /// requires an explicit one. Of the anchor, only name, key and name constraints count.
+    /// Validates everything except revocation. Any policy is acceptable, unless the path itself
+    /// requires an explicit one. Only the anchor's name, key and name constraints are used.
     pub(crate) fn validate(&self, now: UnixMs) -> Result<(), CardRejection> {
         let now = i64::try_from(now.0 / 1_000).unwrap_or(i64::MAX);
         let mut copies = Vec::new();
@@ -138,8 +138,8 @@ impl CertificatePath<'_> {
             copies.push(library_copy(certificate, index).ok_or(CardRejection::Malformed)?);
         }
         run_library(&copies, self.anchor, None)?;
-        // Each issuer's name constraints get a run of their own, with that issuer as the anchor.
-        // The library intersects the mail and URI constraints of two issuers wrongly.
+        // Check each issuer's name constraints in a separate run, with that issuer as the anchor:
+        // the library intersects the mail and URI constraints of two issuers wrongly.
         for (count, issuer) in (1..).zip(self.issuers()) {
             let Some(constraints) = IssuerConstraints::from_certificate(issuer)? else {
                 continue;
@@ -155,7 +155,8 @@ impl CertificatePath<'_> {
         Ok(())
     }
 
-    /// The certificates as the line looks them up on revocation lists.
+    /// Returns each certificate's issuer, serial and coverage, for the revocation check in
+    /// `domain`.
     pub(crate) fn for_revocation(&self) -> Result<Vec<revocation::Certificate>, CardRejection> {
         let pairs = self.certificates.iter().zip(self.issuers());
         pairs
@@ -171,7 +172,7 @@ impl CertificatePath<'_> {
     }
 }
 
-/// The checks that need no other certificate.
+/// Checks one certificate's dates, critical extensions and key usage.
 fn check_alone(
     certificate: &ParsedCertificate,
     is_target: bool,
@@ -248,7 +249,8 @@ fn placeholder_key() -> Option<SubjectPublicKeyInfoOwned> {
     })
 }
 
-/// The certificate with placeholders for its serial number, dates, key and signature.
+/// Copies a certificate for `pkix-path`, with placeholders for its serial number, dates, key and
+/// signature.
 fn library_copy(certificate: &ParsedCertificate, index: u32) -> Option<Certificate> {
     let mut values = vec![(
         SUBJECT_ALT_NAME,

@@ -19,7 +19,8 @@ use crate::pki::revocation;
 /// 10 June 2023. The suite's certificates are valid from 2010 to 2030.
 const NOW: UnixMs = UnixMs(1_686_391_200_000);
 
-/// A test belongs to the first section that has a word of its lowercase name.
+/// Maps section numbers to keywords. A test belongs to the first section with a keyword in its
+/// name.
 const SECTIONS: [(u8, &str); 16] = [
     (15, "deltacrl"),
     (
@@ -58,7 +59,7 @@ const DIFFERENT: [&str; 23] = [
     // DSA is not supported.
     "ValidDSAParameterInheritanceTest5",
     "ValidDSASignaturesTest4",
-    // The list is signed with another key than the certificate.
+    // The list and the certificate are signed with different keys.
     "ValidBasicSelfIssuedCRLSigningKeyTest6",
     "ValidBasicSelfIssuedNewWithOldTest4",
     "ValidBasicSelfIssuedOldWithNewTest1",
@@ -85,7 +86,8 @@ const DIFFERENT: [&str; 23] = [
     "ValiddeltaCRLTest5",
 ];
 
-/// Whether the message's signer has current lists that do not revoke it; `None` without a valid path.
+/// Whether current lists cover the message's signer and do not revoke it. `None` without a valid
+/// path.
 fn check_signer(message: &str, anchors: &Anchors) -> Option<bool> {
     let after_headers = message.rsplit("filename=\"smime.p7s\"").next().unwrap();
     let base64: String = after_headers

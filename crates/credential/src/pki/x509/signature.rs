@@ -1,6 +1,6 @@
 //! Verifies the signatures of cards, certificates and revocation lists.
 //!
-//! `ring` does all that it can. `rsa` adds PSS with any salt length, and `p521` adds its curve.
+//! `ring` verifies most schemes. `rsa` adds PSS with any salt length, and `p521` adds its curve.
 
 use p521::ecdsa::signature::hazmat::PrehashVerifier;
 use ring::signature::{self as algorithms, UnparsedPublicKey, VerificationAlgorithm};
@@ -38,7 +38,7 @@ enum Scheme {
     /// For revocation lists only.
     Pkcs1Sha1,
     Pss(HashFunction),
-    /// With a DER signature.
+    /// ECDSA with a DER-encoded signature.
     Ecdsa(HashFunction),
     Ed25519,
 }
@@ -281,8 +281,8 @@ impl<'a> SignedData<'a> {
         })
     }
 
-    /// Verifies a certificate's signature. SHA-1 is refused, because whoever requests a certificate
-    /// chooses part of its content and could use a collision.
+    /// Verifies a certificate's signature. Rejects SHA-1, because a certificate's requester chooses
+    /// part of its content and could exploit a collision.
     pub(crate) fn verify_certificate(&self, key: &PublicKey) -> Result<(), SignatureError> {
         match self.scheme {
             Some(Scheme::Pkcs1Sha1) => Err(SignatureError::Unsupported),

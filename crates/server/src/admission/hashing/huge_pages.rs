@@ -1,11 +1,11 @@
-//! Limits transparent huge pages to where they pay off.
+//! Enables transparent huge pages only where they help.
 //!
-//! The allocator asks for huge pages everywhere, which nearly doubles a small node's memory. Argon2
+//! The allocator requests huge pages everywhere, which nearly doubles a small node's memory. Argon2
 //! gains from them because it reads its blocks at random, and a large state loads faster.
 
 use std::sync::{Mutex, PoisonError};
 
-/// A state whose snapshot has this size outweighs what huge pages waste.
+/// From this snapshot size, the speed gain of huge pages outweighs the memory that they waste.
 const LARGE_SNAPSHOT_BYTES: u64 = 64 << 20;
 
 /// Whether huge pages are restricted. Also serialises changes of the process-wide setting.

@@ -1,7 +1,8 @@
 //! A bounded fair queue for the hashing threads.
 //!
-//! It serves callers in turn, then each caller's addresses, then each address's users. When it is
-//! full, the longest lane loses its newest job, so a flood delays only its own source.
+//! It is round-robin over callers, then over each caller's addresses, then over each address's
+//! users. When it is full, the longest lane loses its newest job, so a flood delays only its
+//! source.
 
 use std::collections::VecDeque;
 #[cfg(not(feature = "simulation"))]
@@ -11,14 +12,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 #[cfg(feature = "simulation")]
 use tokio::sync::Notify as Condvar;
 
-/// Whose password it is that waits.
+/// The source of a hashing job, which decides its place in the fair queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lane {
-    /// The front end or operator that asks.
+    /// The calling front end or operator.
     pub caller: String,
-    /// The address that the person is counted by; empty where none is stated.
+    /// The client's rate-limit address; empty if the caller gave none.
     pub address: String,
-    /// The account that it asks for, there or not.
+    /// The requested account, whether or not it exists.
     pub person: String,
 }
 
@@ -28,16 +29,16 @@ impl Lane {
     }
 }
 
-/// Why there is no place.
+/// The reason that a job was not queued.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum PushError {
-    /// Too many wait, and none of them in a longer lane.
+    /// The queue is full, and no longer lane has a job to evict.
     Full,
-    /// Nobody works any more.
+    /// The queue is closed.
     Closed,
 }
 
-/// Those that wait in one lane: jobs of one person, or lanes that take turns.
+/// A node of the lane tree. A leaf holds one user's jobs; an inner node holds round-robin lanes.
 struct Queue<J> {
     name: String,
     lanes: VecDeque<Queue<J>>,
@@ -50,7 +51,7 @@ struct QueueState<J> {
     open: bool,
 }
 
-/// The jobs that wait.
+/// A bounded job queue that is fair between lanes.
 pub(super) struct FairQueue<J> {
     room: Mutex<QueueState<J>>,
     arrived: Condvar,
@@ -58,7 +59,7 @@ pub(super) struct FairQueue<J> {
 }
 
 impl<J> FairQueue<J> {
-    /// Room for `most` that wait.
+    /// Creates a queue for at most `capacity` jobs.
     pub(super) fn new(most: usize) -> Self {
         Self {
             room: Mutex::new(QueueState {
@@ -74,7 +75,7 @@ impl<J> FairQueue<J> {
         self.room.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a place; gives the job that lost its own for it, if one did.
+    /// Enqueues a job, and returns the job that it evicted, if any.
     pub(super) fn push(&self, lane: &Lane, job: J) -> Result<Option<J>, (J, PushError)> {
         let mut room = self.room();
         if !room.open {
@@ -94,7 +95,7 @@ impl<J> FairQueue<J> {
         Ok(shed)
     }
 
-    /// The next job, as soon as there is one; none once nobody will send any.
+    /// Blocks until a job is available. Returns `None` once the queue is closed and empty.
     #[cfg(not(feature = "simulation"))]
     pub(super) fn pop(&self) -> Option<J> {
         let mut room = self.room();
@@ -112,7 +113,7 @@ impl<J> FairQueue<J> {
         }
     }
 
-    /// As `pop`, but none also once `limit` has passed.
+    /// Like `pop`, but also returns `None` after `limit`.
     #[cfg(not(feature = "simulation"))]
     pub(super) fn pop_within(&self, limit: std::time::Duration) -> Option<J> {
         let is_idle = |room: &mut QueueState<J>| room.open && room.queue.count == 0;
@@ -121,7 +122,7 @@ impl<J> FairQueue<J> {
         room.queue.take()
     }
 
-    /// As `pop`, for the one task that works in a simulation.
+    /// The async form of `pop`, for the single worker task of a simulation.
     #[cfg(feature = "simulation")]
     pub(super) async fn next(&self) -> Option<J> {
         loop {
@@ -138,7 +139,7 @@ impl<J> FairQueue<J> {
         }
     }
 
-    /// Lets those that wait for a job go.
+    /// Closes the queue and wakes the waiting workers.
     pub(super) fn close(&self) {
         self.room().open = false;
         #[cfg(not(feature = "simulation"))]
@@ -181,7 +182,7 @@ impl<J> Queue<J> {
         self.lanes.push_back(lane);
     }
 
-    /// The oldest of the lane whose turn it is, and in it of the one whose turn it is.
+    /// Dequeues the next job: round-robin over lanes at each level, oldest first within a lane.
     fn take(&mut self) -> Option<J> {
         let job = match self.lanes.pop_front() {
             None => self.jobs.pop_front(),
@@ -197,8 +198,8 @@ impl<J> Queue<J> {
         Some(job)
     }
 
-    /// Takes the newest job out of a lane that is longer than the one of this path would be with
-    /// one more: of another caller if one is, else of another address, else of another person.
+    /// Evicts a job to make room for one at `path`, from a lane that would still be longer than the
+    /// new job's. Tries another caller first, then another address, then another user.
     fn shed_for(&mut self, path: &[&str]) -> Option<J> {
         let (name, rest) = path.split_first()?;
         let own = self.lane(name).map_or(0, |lane| lane.count);
@@ -211,7 +212,7 @@ impl<J> Queue<J> {
         self.without(shed)
     }
 
-    /// Takes the newest job out of the longest lane.
+    /// Evicts the newest job of the longest lane.
     fn shed(&mut self) -> Option<J> {
         let shed = match self.longest() {
             None => self.jobs.pop_back(),
@@ -223,7 +224,7 @@ impl<J> Queue<J> {
     fn without(&mut self, shed: Option<J>) -> Option<J> {
         let shed = shed?;
         self.count = self.count.saturating_sub(1);
-        // A lane from which everything was shed has no turn.
+        // Remove lanes that the eviction emptied.
         self.lanes.retain(|lane| lane.count > 0);
         Some(shed)
     }
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn callers_take_turns_and_their_people_too() {
+    fn queue_is_round_robin_over_callers_and_their_users() {
         let waiting = FairQueue::new(16);
         for (caller, person, job) in [
             ("a", "x", "ax1"),
@@ -267,16 +268,16 @@ mod tests {
     }
 
     #[test]
-    fn a_full_room_sheds_the_newest_of_the_longest_lane() {
+    fn full_queue_evicts_the_newest_job_of_the_longest_lane() {
         let waiting = FairQueue::new(3);
         for job in ["a1", "a2", "a3"] {
             waiting.push(&lane("a", "x"), job).unwrap();
         }
-        // Its own flood has no place, another caller takes one from it.
+        // The flooding lane is rejected, but another caller evicts one of its jobs.
         let own = waiting.push(&lane("a", "x"), "a4");
         assert_eq!(own, Err(("a4", PushError::Full)));
         assert_eq!(waiting.push(&lane("b", "y"), "b1"), Ok(Some("a3")));
-        // Another person of the same caller does too, and no flood of its own.
+        // Another user of the same caller also evicts one job, but not a second.
         assert_eq!(waiting.push(&lane("a", "z"), "z1"), Ok(Some("a2")));
         let flood = waiting.push(&lane("a", "z"), "z2");
         assert_eq!(flood, Err(("z2", PushError::Full)));
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_on_one_account_gives_way_to_the_others_of_its_front_end() {
+    fn flood_on_one_account_does_not_block_other_accounts() {
         let waiting = FairQueue::new(4);
         for job in ["x1", "x2", "x3", "x4"] {
             waiting.push(&lane("a", "x"), job).unwrap();
@@ -294,12 +295,12 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_through_user_ids_from_one_address_gives_way_to_another_address() {
+    fn user_id_scan_from_one_address_does_not_block_other_addresses() {
         let waiting = FairQueue::new(4);
         for (id, job) in [("u1", "f1"), ("u2", "f2"), ("u3", "f3"), ("u4", "f4")] {
             waiting.push(&at("a", "flood", id), job).unwrap();
         }
-        // Each of its ids has a lane of its own, and none is long: the address's is.
+        // Each user id's lane is short, but the address's lane is the longest.
         let own = waiting.push(&at("a", "flood", "u5"), "f5");
         assert_eq!(own, Err(("f5", PushError::Full)));
         let desk = waiting.push(&at("a", "desk", "u6"), "d1");
@@ -310,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_in_a_closed_room() {
+    fn closed_queue_rejects_jobs_and_does_not_block() {
         let waiting = FairQueue::new(4);
         waiting.close();
         let refused = waiting.push(&lane("a", "x"), "x1");

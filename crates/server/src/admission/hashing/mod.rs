@@ -1,8 +1,8 @@
 //! The thread pool that hashes passwords.
 //!
-//! A hash takes 19 MiB and tens of milliseconds (S20). Dedicated threads keep it off the async
-//! runtime, and each reuses one block of memory, which it frees when idle. Jobs that do not fit the queue are refused at
-//! once.
+//! A hash takes 19 MiB and tens of milliseconds (S20), so dedicated threads keep it off the async
+//! runtime. Each thread reuses one block of memory, and frees it when idle. A job that does not fit
+//! in the queue is rejected at once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,20 +23,20 @@ use huge_pages::with_huge_pages;
 pub use lanes::Lane;
 use lanes::{FairQueue, PushError};
 
-/// How long a thread without work keeps its memory.
+/// How long an idle thread keeps its memory.
 #[cfg(not(feature = "simulation"))]
 const KEEP_MEMORY: std::time::Duration = std::time::Duration::from_secs(10);
 
-/// Why a password was not hashed.
+/// An error from the hashing pool.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Too many wait already.
+    /// The queue is full.
     #[error("too many passwords are being checked; try again in a moment")]
     QueueFull,
-    /// The threads are gone.
+    /// The threads have stopped.
     #[error("the hashing threads have stopped")]
     Stopped,
-    /// The hash failed.
+    /// Hashing failed.
     #[error(transparent)]
     Failed(#[from] password::Error),
 }
@@ -49,9 +49,9 @@ enum Job {
 }
 
 impl Job {
-    /// Tells who asked that there is no answer.
+    /// Fails the job with an error.
     fn refuse(self, why: Error) {
-        // Who went away need not be told.
+        // Sending fails only if the caller has gone; ignore that.
         match self {
             Self::Verify(_, answer) => drop(answer.send(Err(why))),
             Self::Hash(_, answer) => drop(answer.send(Err(why))),
@@ -59,22 +59,22 @@ impl Job {
     }
 }
 
-/// A password to compare with a verifier; with one that nothing fits where there is none (S23).
+/// A password check. Without a verifier, the password is checked against a dummy (S23).
 struct Check {
     password: Password,
     verifier: Option<Verifier>,
-    /// Who wants the same password's verifier at today's cost, if it is right and kept at less.
+    /// Receives a new verifier if the password is right and the stored one is outdated.
     anew: Option<oneshot::Sender<Verifier>>,
 }
 
-/// The threads. Clones share them; they end with the last clone.
+/// A handle to the hashing threads. They stop when the last clone is dropped.
 #[derive(Clone)]
 pub struct HashingPool(Arc<PoolHandle>);
 
-/// Where jobs are handed in; the threads end when it is gone.
+/// The pool's shared state. Dropping it closes the queue, which stops the threads.
 struct PoolHandle {
     waiting: Arc<FairQueue<Job>>,
-    /// Passwords that were hashed.
+    /// The number of jobs run so far.
     hashed: Arc<AtomicU64>,
 }
 
@@ -91,10 +91,10 @@ impl std::fmt::Debug for HashingPool {
 }
 
 impl HashingPool {
-    /// Starts the threads: `threads` of them, one a core when 0, with room for `queue` that wait.
+    /// Starts `threads` threads (one per core if 0), with a queue for `queue` jobs.
     ///
     /// # Errors
-    /// `Failed` when the memory cannot be had, `Stopped` when a thread cannot be started.
+    /// `Failed` if the memory cannot be allocated, `Stopped` if a thread cannot be started.
     pub fn start(
         threads: usize,
         queue: usize,
@@ -127,20 +127,20 @@ impl HashingPool {
         Ok(pool)
     }
 
-    /// How many passwords were hashed since the start, compared ones and new ones.
+    /// The number of passwords verified or hashed since the start.
     #[must_use]
     pub fn hashed(&self) -> u64 {
         self.0.hashed.load(Ordering::Relaxed)
     }
 
-    /// Whether the password fits the verifier. Without a verifier it never does, and takes as
-    /// long to find out; with one that costs less than ours, the rest is worked off (S23).
+    /// Checks a password against a verifier. A missing verifier never matches. A missing or cheaper
+    /// verifier takes as long as a standard one (S23).
     ///
-    /// After the answer, a right password whose verifier costs less than ours is hashed `anew`
-    /// (S21); in all other cases nothing is sent.
+    /// If the password is right and the verifier is outdated, a new verifier is sent to `rehash`
+    /// after the verdict is returned (S21). Otherwise nothing is sent.
     ///
     /// # Errors
-    /// `QueueFull` when too many wait, at once or when a shorter lane takes the place.
+    /// `QueueFull` if the queue is full, or a job from a shorter lane evicts this one.
     pub async fn verify(
         &self,
         lane: &Lane,
@@ -158,10 +158,10 @@ impl HashingPool {
         asked.await.map_err(|_| Error::Stopped)?
     }
 
-    /// A new verifier.
+    /// Hashes a new password.
     ///
     /// # Errors
-    /// `QueueFull` when too many wait, at once or when a shorter lane takes the place.
+    /// `QueueFull` if the queue is full, or a job from a shorter lane evicts this one.
     pub async fn hash(&self, lane: &Lane, password: Password) -> Result<Verifier, Error> {
         let (answer, asked) = oneshot::channel();
         self.enqueue(lane, Job::Hash(Box::new(password), answer))?;
@@ -205,8 +205,8 @@ impl Worker {
         thread.spawn(run).map(drop).map_err(|_| Error::Stopped)
     }
 
-    /// Waits for a job, and frees the memory if that takes longer than `keep_memory`. The first job
-    /// after a pause pays for the allocation, whichever account it is for (S23).
+    /// Waits for a job, and frees the memory after `keep_memory` of idleness. The next job pays for
+    /// the new allocation regardless of its account, so the delay reveals nothing (S23).
     #[cfg(not(feature = "simulation"))]
     fn next_job(&mut self, keep_memory: std::time::Duration) -> Option<Job> {
         if let Some(job) = self.waiting.pop_within(keep_memory) {
@@ -219,7 +219,8 @@ impl Worker {
         Some(job)
     }
 
-    /// In a task: a simulation has one thread, and says how long a password takes.
+    /// Runs the worker as a task with a fixed delay per job, because a simulation has only one
+    /// thread.
     #[cfg(feature = "simulation")]
     #[allow(clippy::unnecessary_wraps, reason = "elsewhere a thread may not start")]
     fn begin(mut self, _index: usize) -> Result<(), Error> {
@@ -233,8 +234,8 @@ impl Worker {
     }
 
     fn work(&mut self, job: Job) {
-        // A caller that went away needs no answer. One that comes late is no fault either, so
-        // that what sending says is left aside.
+        // Skip the job if its caller has gone. Ignore send errors too: the caller may leave during
+        // hashing.
         match job {
             Job::Verify(_, answer) if answer.is_closed() => {}
             Job::Hash(_, answer) if answer.is_closed() => {}
@@ -254,7 +255,8 @@ impl Worker {
                     Ok(Verdict::Wrong) | Err(_) => false,
                 };
                 let _gone = answer.send(verdict.map_err(Error::from));
-                // Only now: how long the answer took must not tell that the password was right.
+                // Rehash after replying, so that the response time does not reveal that the
+                // password was right.
                 if let (true, Some(anew)) = (due, anew) {
                     self.renew(&password, anew);
                 }
@@ -296,7 +298,6 @@ impl Worker {
             Ok(verifier) => {
                 let _gone = anew.send(verifier);
             }
-            // The next login tries again.
             Err(error) => {
                 tracing::warn!(%error, "cannot rehash a password; the next login will retry")
             }
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_costs_the_same_for_every_verifier_and_for_none_s23() {
+    fn check_costs_the_same_with_any_verifier_or_none_s23() {
         let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(1));
         let mut memory = Memory::new(ours()).unwrap();
         let mut worker = Worker {
@@ -363,7 +364,7 @@ mod tests {
             Some(kept(cheaper())),
             Some(salted_sha),
         ] {
-            // A password that normalising changes is tried in both forms, for every account.
+            // A password that normalisation changes is tried in both forms, for every account.
             for (text, forms) in [
                 ("low tide at noon", 1),
                 ("high tide", 1),
@@ -405,7 +406,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_right_password_kept_at_less_than_our_cost_is_hashed_anew_s21() {
+    async fn correct_password_with_a_weaker_hash_is_rehashed_s21() {
         let lane = lane();
         let pool = pool(1, 4);
         for (text, params, expected) in [
@@ -438,7 +439,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_fits_where_there_is_no_verifier_s23() {
+    async fn password_is_wrong_if_there_is_no_verifier_s23() {
         let lane = lane();
         let pool = pool(1, 4);
         let verdict = pool
@@ -448,8 +449,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_queue_sheds_at_once() {
-        // No thread takes a job from this desk.
+    async fn full_queue_rejects_a_job_at_once() {
+        // This pool has no threads, so jobs stay in the queue.
         let pool = HashingPool(Arc::new(PoolHandle {
             waiting: Arc::new(FairQueue::new(1)),
             hashed: Arc::default(),
