@@ -1,5 +1,5 @@
-//! The life of an account through the gRPC API: made, changed, reset, deleted, by two people where
-//! it takes two (S25, S26, S34; R9, R10).
+//! Tests the account lifecycle through the gRPC API: create, change, reset and delete, with maker
+//! and checker where required (S25, S26, S34; R9, R10).
 
 use client::request;
 use prost_types::FieldMask;
@@ -23,7 +23,7 @@ use tests::{By, Cluster};
 const PLAIN: Plain = Plain {};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_gives_access_takes_two_people_over_the_api_s34_r9() {
+async fn granting_access_needs_a_maker_and_a_checker_s34_r9() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
@@ -61,14 +61,14 @@ async fn what_gives_access_takes_two_people_over_the_api_s34_r9() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_account_is_made_used_and_deleted_and_its_id_stays_taken_r10() {
+async fn account_is_created_and_deleted_and_its_id_cannot_be_reused_r10() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;
     let two = [&maker, &checker];
 
-    // The first e-mail address of an account that lacked one (R8).
+    // Set the first e-mail address of an account that has none (R8).
     let act = Act::SetEmail("ho@harbour.example".to_owned());
     cluster.given(two, &HO.resource(), act).await;
     let account = cluster.account(&HO).await.unwrap();
@@ -87,7 +87,7 @@ async fn an_account_is_made_used_and_deleted_and_its_id_stays_taken_r10() {
     let by = Admin::Token(&maker);
     let again = cluster.make(by, resource, create()).await;
     assert_eq!(refused(again), "ACCOUNT_EXISTS");
-    // Its card is the clearing house's to register.
+    // Cards are registered by operators.
     let register = || {
         Act::RegisterCard(NewCard {
             number: "K99".to_owned(),
@@ -116,7 +116,7 @@ async fn an_account_is_made_used_and_deleted_and_its_id_stays_taken_r10() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reset_password_takes_the_channel_and_a_reset_channel_the_password_s26() {
+async fn password_reset_needs_the_channel_and_channel_reset_needs_the_password_s26() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
@@ -124,7 +124,7 @@ async fn a_reset_password_takes_the_channel_and_a_reset_channel_the_password_s26
     let two = [&maker, &checker];
     cluster.sets_up_app(&WONG).await;
 
-    // The password is reset: the old one is gone, and the app must confirm a new one.
+    // After a password reset, the old password fails, and the app must confirm the new one.
     let token = cluster.with_app(&WONG).await;
     cluster
         .given(two, &WONG.resource(), Act::ResetPassword(PLAIN))
@@ -136,7 +136,7 @@ async fn a_reset_password_takes_the_channel_and_a_reset_channel_the_password_s26
     assert_eq!(refused(login), "CREDENTIALS_REJECTED");
     cluster.ask_activation(&WONG).await.unwrap();
     let code = cluster.mailed(&WONG, "activation-code").await;
-    // What is reset proves nothing any more.
+    // The old password is not accepted as proof.
     let reset = Proof::CurrentPassword(OTP.to_owned());
     let begun = cluster
         .begin_initiation(&WONG, &code, reset, Channel::Authenticator)
@@ -163,7 +163,7 @@ async fn a_reset_password_takes_the_channel_and_a_reset_channel_the_password_s26
         .await
         .unwrap();
 
-    // The channel is reset: the old app is gone, and the password must go with a new one.
+    // After a channel reset, the old app fails, and enrolling a new one needs the current password.
     cluster
         .given(two, &WONG.resource(), Act::ResetChannel(PLAIN))
         .await;
@@ -197,7 +197,7 @@ async fn a_reset_password_takes_the_channel_and_a_reset_channel_the_password_s26
         .await
         .unwrap();
 
-    // Both at once: as at the beginning.
+    // After resetting both, the user initiates from the start.
     cluster
         .given(two, &WONG.resource(), Act::ResetBoth(PLAIN))
         .await;
@@ -206,7 +206,7 @@ async fn a_reset_password_takes_the_channel_and_a_reset_channel_the_password_s26
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_changed_address_gets_no_codes_for_a_day_and_its_changers_reset_nothing() {
+async fn email_change_delays_codes_and_blocks_resets_by_its_maker_and_checker() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
@@ -227,7 +227,7 @@ async fn a_changed_address_gets_no_codes_for_a_day_and_its_changers_reset_nothin
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_of_what_was_not_seen_is_refused_by_its_etag() {
+async fn update_with_a_stale_etag_is_rejected() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let admin = cluster.with_card(&CHEUNG).await;
@@ -250,7 +250,7 @@ fn mask(paths: &[&str]) -> Option<FieldMask> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mask_that_names_what_no_update_changes_is_refused_and_nothing_is_changed() {
+async fn update_mask_with_an_immutable_field_is_rejected_and_changes_nothing() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let before = cluster.account(&CHEUNG).await.unwrap();
@@ -277,7 +277,7 @@ async fn a_mask_that_names_what_no_update_changes_is_refused_and_nothing_is_chan
         assert_eq!(refused(update(paths).await), "MALFORMED_UPDATE_MASK");
     }
     assert_eq!(cluster.account(&CHEUNG).await.unwrap(), before);
-    // What the mask does not name stays, whatever the message says of it.
+    // Fields outside the mask are unchanged, even if the request sets them.
     update(&["title"]).await.unwrap();
     let after = cluster.account(&CHEUNG).await.unwrap();
     assert_eq!(after.title, "Another");
@@ -299,7 +299,7 @@ async fn a_mask_that_names_what_no_update_changes_is_refused_and_nothing_is_chan
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_one_person_took_away_is_reviewed_by_another_over_the_api_r9_r50() {
+async fn removal_of_access_is_reviewed_by_a_second_person_r9_r50() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
@@ -332,7 +332,7 @@ async fn what_one_person_took_away_is_reviewed_by_another_over_the_api_r9_r50() 
     assert_eq!(acts[0].reason, "has left the firm");
     assert_eq!(acts[2].reason, "a forgotten screen");
     assert_eq!(acts[0].participant, "participants/C00001");
-    // Another firm's, and everybody's, are not its to see; a user sees none (R9, R50).
+    // An administrator sees only their own participant's reviews. A user sees none (R9, R50).
     for firm in ["C00001", "-"] {
         let seen = cluster.acts_to_review(stranger, firm, any).await;
         assert_eq!(refused(seen), "OTHER_PARTICIPANT");
@@ -354,7 +354,7 @@ async fn what_one_person_took_away_is_reviewed_by_another_over_the_api_r9_r50() 
     let own = cluster.review(Admin::Operator(1), &acts[3].name, false);
     assert_eq!(refused(own.await), "MAKER_IS_CHECKER");
 
-    // A review that is only tried leaves the act waiting.
+    // A dry run leaves the review pending.
     cluster.review(with, first, true).await.unwrap();
     cluster.review(with, first, false).await.unwrap();
     let again = cluster.review(with, first, false).await;
@@ -371,7 +371,7 @@ async fn what_one_person_took_away_is_reviewed_by_another_over_the_api_r9_r50() 
     let by_whom: Vec<_> = done.iter().map(|act| act.reviewer.as_str()).collect();
     let [admin, operator] = ["account/C00001A2", "operator/bob"];
     assert_eq!(by_whom, [admin, operator, operator, operator]);
-    // It undid nothing.
+    // A review does not undo the operation.
     let account = cluster.account(&NG).await.unwrap();
     assert_eq!(account.status(), AccountStatus::Suspended);
     cluster.end().await;

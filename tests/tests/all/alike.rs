@@ -1,5 +1,5 @@
-//! Whoever cannot log in is answered alike, whatever the reason (S23): whole answers are compared,
-//! but for what is drawn for each call.
+//! Checks that responses do not reveal why a login or an activation request fails (S23). Whole
+//! responses are compared, except for per-call values.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +11,15 @@ use tests::{Cluster, Person};
 use tonic::Status;
 use tonic_types::StatusExt;
 
-/// A user id that nobody has.
+/// A user id that does not exist.
 const NOBODY: Person = Person {
     id: "C00001U9",
     ..CHAN
 };
-/// No code of anybody's.
+/// A code that is valid for no user.
 const NO_CODE: &str = "00000000";
 
-/// What a login's first step answered, without what is drawn for the call.
+/// Returns the `BeginLogin` response with its per-call values cleared.
 fn opened(person: &Person, answer: &BeginLoginResponse) -> BeginLoginResponse {
     let mut answer = answer.clone();
     let challenge = answer.card_challenge.as_mut().unwrap();
@@ -36,13 +36,13 @@ fn opened(person: &Person, answer: &BeginLoginResponse) -> BeginLoginResponse {
     answer
 }
 
-/// What a refusal says, without its reference.
+/// Formats an error for comparison, without its per-call reference.
 fn refusal(status: &Status) -> String {
     let details = status.get_error_details();
     let info = details.error_info().unwrap();
     let mut metadata: BTreeMap<_, _> = info.metadata.iter().collect();
     assert_eq!(metadata.remove(&"reference".to_owned()).unwrap().len(), 36);
-    // Everything else that it can hold; that no other detail is there is said by the length.
+    // Include all other details. The count shows that there are no further ones.
     let others = (
         details.localized_message(),
         details.retry_info(),
@@ -59,7 +59,7 @@ fn refusal(status: &Status) -> String {
     )
 }
 
-/// Both steps of a login that comes to nothing.
+/// Runs both steps of a login that must fail. Returns both responses, normalised.
 async fn tried(
     cluster: &Cluster,
     (person, option, password): (&Person, &str, &str),
@@ -74,7 +74,7 @@ async fn tried(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_cannot_log_in_is_answered_alike_at_both_steps_s23() {
+async fn failed_logins_get_identical_responses_at_both_steps_s23() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -132,7 +132,7 @@ async fn whoever_cannot_log_in_is_answered_alike_at_both_steps_s23() {
     cluster.end().await;
 }
 
-/// What somebody who asks for an activation code is answered.
+/// Returns the `RequestActivation` response with its per-call values cleared.
 fn asked(person: &Person, answer: RequestActivationResponse) -> RequestActivationResponse {
     let mut answer = answer;
     let challenge = answer.card_challenge.as_mut().unwrap();
@@ -145,14 +145,14 @@ fn asked(person: &Person, answer: RequestActivationResponse) -> RequestActivatio
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_asks_for_an_activation_code_is_answered_alike_r8_s23() {
+async fn activation_requests_get_identical_responses_for_all_users_r8_s23() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
     cluster.suspend_serving(&LEE).await.unwrap();
     let mut answers = Vec::new();
-    // Nobody, suspended, without an address, set up already, and who gets one; the fourth within an
-    // hour gets none.
+    // Cases: unknown user, suspended, no address, already set up, and eligible. The eligible user's
+    // fourth request within an hour gets no code.
     let four = [&CHAN; 4];
     for person in [&NOBODY, &LEE, &HO, &WONG].into_iter().chain(four) {
         let answer = cluster.ask_activation(person).await.unwrap();

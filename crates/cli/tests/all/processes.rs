@@ -1,5 +1,5 @@
-//! The annex against six processes of the built binary, which are killed with SIGKILL in each of
-//! its phases and started again: the drill goes on, and ends with the same verdict.
+//! Runs the annex drill against six processes, killing and restarting nodes in each phase. The
+//! drill must still pass.
 
 use crate::cluster;
 
@@ -12,7 +12,7 @@ const BEFORE_CLOSE: &str = "Rolling over before the close is refused";
 const BEFORE_ROLLOVER: &str = "Rolling over with undecided must-repeat items is refused";
 const ON_SUNDAY: &str = "A login on Sunday is refused";
 
-/// The drill has passed, with every proof, and its report says so too.
+/// Asserts that the drill passes with every proof, and that its report verifies.
 fn passed(cluster: &Cluster, drill: Running) {
     let (code, told) = drill.end();
     assert_eq!(code, 0, "{told}");
@@ -26,7 +26,7 @@ fn passed(cluster: &Cluster, drill: Running) {
     assert_eq!(code, 0, "{told}");
 }
 
-/// Waits until a node of the secondary has begun to keep a genesis, or the opening is over.
+/// Waits until a secondary node starts to write the genesis, or the session has opened.
 fn in_the_middle_of_opening(cluster: &Cluster, drill: &mut Running) {
     cluster::until("a genesis appears", || {
         SECONDARY.iter().any(|node| {
@@ -36,7 +36,7 @@ fn in_the_middle_of_opening(cluster: &Cluster, drill: &mut Running) {
     });
 }
 
-/// Kills processes in each phase of the annex; `next` says which.
+/// Runs the annex, and in each phase kills and restarts the nodes that `next` returns.
 fn survives_in_each_phase(mut next: impl FnMut() -> Vec<u64>) {
     let mut cluster = Cluster::start();
     let mut drill = cluster.annex();
@@ -67,7 +67,7 @@ fn the_annex_passes_against_six_processes() {
 
 #[test]
 fn the_annex_passes_when_one_process_is_killed_in_each_phase() {
-    // Another one each time; the primary's and the secondary's leaders are among them.
+    // Kill a different node each time, so that both centres' leaders are hit.
     let mut order = [1, 4, 5, 6, 2, 3, 1].into_iter();
     survives_in_each_phase(|| vec![order.next().unwrap()]);
 }
@@ -83,7 +83,7 @@ fn the_annex_passes_when_all_six_are_killed_in_each_phase() {
 }
 
 #[test]
-fn the_boundary_outlives_all_who_could_have_written_its_genesis() {
+fn annex_passes_when_the_secondary_is_killed_right_after_the_boundary() {
     let mut cluster = Cluster::start();
     let mut drill = cluster.annex();
     drill.until(OPENED);

@@ -1,5 +1,4 @@
-//! `centre promote` as operators meet it, with six processes of the built binary (replication.md,
-//! "Promotion").
+//! Tests the operator interface of `centre promote` on six processes (replication.md, "Promotion").
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::process::{Command, Stdio};
@@ -22,7 +21,7 @@ fn create(firm: &str) -> [&str; 4] {
     ["participant", "create", firm, "A firm"]
 }
 
-/// Both operators say it at this node; the second one's word ends with this code.
+/// Promotes west as both operators, through `node`. The second run must exit with `code`.
 fn both(cluster: &Cluster, node: &str, more: &[&str], code: i32, words: &[&str]) -> String {
     let more = [&["--confirm", "west", "--node", node][..], more].concat();
     cluster.expect(&promote(&more), 0, &["1 of 2"]);
@@ -36,11 +35,11 @@ fn is_sealed(cluster: &Cluster) -> bool {
         .any(|told| told.contains("frozen for a promotion"))
 }
 
-/// Promotes the west at a terminal, where this is typed once it is asked: the exit code, and what
-/// was told.
+/// Runs `centre promote` on a pseudo-terminal, and types `answer` at the prompt. Returns the exit
+/// code and the output.
 fn typed(cluster: &Cluster, answer: &str) -> (Option<i32>, String) {
     let profile = cluster.profile();
-    // The shell gives its place up: it would be interrupted, too, and end with a code of its own.
+    // Use `exec`: otherwise Ctrl-C also interrupts the shell, which returns its own exit code.
     let command = format!(
         "exec {TIDEMARK} centre promote --to west --accept-loss=unknown --reason a-drill --profile {profile}"
     );
@@ -53,7 +52,7 @@ fn typed(cluster: &Cluster, answer: &str) -> (Option<i32>, String) {
         .unwrap();
     let mut said = BufReader::new(child.stdout.take().unwrap());
     let mut told = Vec::new();
-    // It asks on a line that has no end.
+    // The prompt does not end with a newline.
     while !String::from_utf8_lossy(&told).contains("All users are logged out") {
         let read = said.read_until(b'.', &mut told).unwrap();
         assert!(read > 0, "{}", String::from_utf8_lossy(&told));
@@ -68,7 +67,7 @@ fn typed(cluster: &Cluster, answer: &str) -> (Option<i32>, String) {
 }
 
 #[test]
-fn at_a_terminal_the_centres_name_is_typed_and_anything_else_leaves_no_seal() {
+fn promote_prompt_requires_the_centre_name_and_otherwise_unfreezes_the_nodes() {
     let cluster = started();
     for (answer, code, words) in [
         ("\x03", REFUSED, "interrupted; nothing was promoted"),
@@ -87,7 +86,7 @@ fn at_a_terminal_the_centres_name_is_typed_and_anything_else_leaves_no_seal() {
 }
 
 #[test]
-fn what_ends_before_a_signature_leaves_no_seal_and_no_loss_ends_with_0() {
+fn aborted_promotion_unfreezes_nodes_and_lossless_promotion_exits_with_0() {
     let cluster = started();
     let dry = promote(&["--dry-run"]);
     let words = [
@@ -115,7 +114,7 @@ fn what_ends_before_a_signature_leaves_no_seal_and_no_loss_ends_with_0() {
         0,
         &["\"loss\": \"unknown\"", "\"loss_at_best\": \"0\""],
     );
-    // Nobody can be asked: nothing is sealed for it.
+    // Without a terminal or `--confirm`, the command fails before it freezes any node.
     let told = cluster.expect(&promote(&[]), USAGE, &["--confirm west"]);
     assert!(!told.contains("freezing the nodes"), "{told}");
     let wrong = promote(&["--confirm", "east"]);
@@ -150,7 +149,7 @@ fn what_ends_before_a_signature_leaves_no_seal_and_no_loss_ends_with_0() {
 }
 
 #[test]
-fn a_strict_line_is_promoted_with_no_loss_whose_primary_is_dead() {
+fn strict_mode_promotion_loses_nothing_when_the_primary_is_dead() {
     let mut cluster = started();
     let policy = cluster.path("policy.toml");
     let (_, told) = cluster.operator(&["policy", "show"]);
@@ -168,7 +167,7 @@ fn a_strict_line_is_promoted_with_no_loss_whose_primary_is_dead() {
     cluster.expect(&[&set[..], &["--as", "bob"]].concat(), 0, &[]);
     cluster.expect(&create("C00081"), 0, &[]);
     cluster.kill(&[1, 2, 3]);
-    // Nothing shows that it has stopped: that is said by name, and not that anything is lost.
+    // No data is lost, but the old primary is not fenced, so `--accept-split-brain` is required.
     until("the east is not heard", || {
         let told = cluster.operator(&promote(&["--dry-run"])).1;
         told.contains("east is unreachable")
@@ -192,9 +191,9 @@ fn a_strict_line_is_promoted_with_no_loss_whose_primary_is_dead() {
 }
 
 #[test]
-fn two_halves_that_were_both_promoted_stop_and_one_goes_on_by_two_operators_word() {
+fn two_promoted_halves_stop_until_operators_promote_one_again() {
     let mut cluster = started();
-    // A node that has this on its disk knows from there that the cluster is founded.
+    // Wait until nodes 5 and 6 store this write, so that they know the cluster is initialised.
     cluster.expect(&create("C00081"), 0, &[]);
     for node in ["5", "6"] {
         let there = ["participant", "show", "C00081", "--node", node];
@@ -238,7 +237,7 @@ fn two_halves_that_were_both_promoted_stop_and_one_goes_on_by_two_operators_word
         })
     });
 
-    // What the other half answered is read before it is wiped.
+    // The other half's acknowledged writes can be read before its data is wiped.
     cluster.expect(&["audit", "list", "--node", "4"], 0, &["C00084"]);
     until("the other half is heard", || {
         let told = cluster.operator(&promote(&["--dry-run", "--node", "5"])).1;

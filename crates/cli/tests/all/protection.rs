@@ -1,5 +1,5 @@
-//! What the command line says of changes that the secondary centre does not confirm (replication.md,
-//! "Protection"), with six processes of the built binary.
+//! Tests how the CLI reports changes that the secondary centre has not confirmed (replication.md,
+//! "Protection").
 
 use crate::cluster::{Cluster, tidemark, until};
 use crate::exit::{ALREADY, LOSS, PRE_CHECK, UNKNOWN};
@@ -8,7 +8,7 @@ const SAID: &str = "committed, not protected";
 const NOT_CONFIRMED: &str = "not confirmed";
 
 #[test]
-fn a_change_that_the_secondary_does_not_confirm_is_done_and_ends_with_6() {
+fn change_unconfirmed_by_the_secondary_commits_and_exits_with_6() {
     let mut cluster = Cluster::start();
     let create = |firm: &'static str| ["participant", "create", firm, "A firm"];
     let told = cluster.expect(&create("C00071"), 0, &["C00071"]);
@@ -17,7 +17,7 @@ fn a_change_that_the_secondary_does_not_confirm_is_done_and_ends_with_6() {
     cluster.kill(&[5, 6]);
     let words = ["C00072", SAID, "tidemark status"];
     cluster.expect(&create("C00072"), LOSS, &words);
-    // It is done: what is read says so, and so does a second time.
+    // The change was committed: a read shows it, and a repeat exits with `ALREADY`.
     let told = cluster.expect(&["participant", "show", "C00072"], 0, &["A firm"]);
     assert!(!told.contains(SAID), "{told}");
     cluster.expect(&create("C00072"), ALREADY, &[]);
@@ -25,7 +25,7 @@ fn a_change_that_the_secondary_does_not_confirm_is_done_and_ends_with_6() {
     let told = cluster.expect(&dry, 0, &["nothing was changed"]);
     assert!(!told.contains(SAID), "nothing was committed: {told}");
     cluster.expect(&["status"], 0, &["WARNING", "DEGRADED since"]);
-    // A script gets its data as ever, and the exit code.
+    // JSON output is printed as usual. The exit code carries the warning.
     let json = [&["--output", "json"], &create("C00074")[..]].concat();
     cluster.expect(&json, LOSS, &["participants/C00074"]);
 
@@ -37,7 +37,7 @@ fn a_change_that_the_secondary_does_not_confirm_is_done_and_ends_with_6() {
     assert!(!told.contains(SAID), "{told}");
 }
 
-/// Both operators set how answers wait for the secondary.
+/// Sets the replication mode, with both operators' approval.
 pub(crate) fn is_protected_by(cluster: &Cluster, mode: &str) {
     let shown = tidemark(&["policy", "show", "--profile", &cluster.profile()]);
     let policy = String::from_utf8(shown.stdout).unwrap();
@@ -54,7 +54,7 @@ pub(crate) fn is_protected_by(cluster: &Cluster, mode: &str) {
 }
 
 #[test]
-fn a_change_whose_outcome_is_unknown_ends_with_5_and_is_done_once_when_it_is_repeated() {
+fn change_with_unknown_outcome_exits_with_5_and_its_retry_applies_once() {
     let mut cluster = Cluster::start();
     is_protected_by(&cluster, "strict");
     let create = ["participant", "create", "C00081", "A firm"];
@@ -65,10 +65,10 @@ fn a_change_whose_outcome_is_unknown_ends_with_5_and_is_done_once_when_it_is_rep
     words.find(|word| *word == "--request-id").unwrap();
     let id = words.next().unwrap().trim_end_matches(';').to_owned();
     let again = [&create[..], &["--request-id", &id]].concat();
-    // Nobody knows more as long as nobody confirms it.
+    // A retry cannot succeed while the secondary is down.
     let (code, told) = cluster.operator(&again);
     assert!([UNKNOWN, PRE_CHECK].contains(&code), "{code}: {told}");
-    // Who looks meanwhile is shown what there is, and told what that is worth.
+    // Reads still work, and are marked as not confirmed.
     cluster.expect(&["audit", "list"], 0, &["PolicySet", NOT_CONFIRMED]);
     let policy = ["policy", "show"];
     cluster.expect(&policy, 0, &["\"strict\"", NOT_CONFIRMED]);

@@ -1,5 +1,5 @@
-//! What is wrong is refused with a sentence that says what to do, with its exit code, and nothing
-//! is changed: bad files, bad folders, bad clocks, and acts out of their order.
+//! Tests the rejection of bad files, folders and clocks, and of commands run out of order. Each
+//! must change nothing, return the right exit code and print the next step.
 
 use crate::cluster;
 
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use crate::cluster::{ALL, Cluster, said, tidemark};
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED};
 
-/// Every one of the words is in the text.
+/// Asserts that `text` contains all `words`.
 fn says(text: &str, words: &[&str]) {
     for word in words {
         assert!(text.contains(word), "no \"{word}\" in:\n{text}");
@@ -91,7 +91,7 @@ fn the_data_folder_of_another_cluster_or_node_is_refused() {
 }
 
 #[test]
-fn a_data_folder_in_use_is_refused_and_its_node_goes_on() {
+fn data_folder_in_use_is_refused_and_the_running_node_is_unaffected() {
     let cluster = Cluster::start();
     let config = cluster.path("nodes/3/second.toml");
     let text = fs::read_to_string(cluster.path("nodes/3/node.toml")).unwrap();
@@ -118,7 +118,7 @@ fn a_data_folder_in_use_is_refused_and_its_node_goes_on() {
 }
 
 #[test]
-fn a_damaged_record_stops_the_node_which_says_where() {
+fn node_with_a_damaged_log_record_stops_and_names_the_file() {
     let mut cluster = Cluster::start();
     cluster.import();
     cluster::until("node 5 has followed", || {
@@ -137,7 +137,7 @@ fn a_damaged_record_stops_the_node_which_says_where() {
         .unwrap();
     bytes[at] ^= 1;
     fs::write(store_path(&cluster, 5), &bytes).unwrap();
-    // Twice: a start that fails must not mend what it fails for.
+    // Start twice: a failed start must not repair the damage.
     for _ in 0..2 {
         cluster.spawn(&[5]);
         let (code, log) = cluster.ends(5);
@@ -152,11 +152,11 @@ fn a_damaged_record_stops_the_node_which_says_where() {
         );
         assert!(!log.contains("panicked"), "{log}");
     }
-    // The others never noticed.
+    // The other nodes are unaffected.
     let (code, told) = said(&cluster.status(1, &[]));
     assert_eq!(code, 0, "{told}");
 
-    // The record as it was is good, and the node goes on from it.
+    // With the original log restored, the node starts again.
     fs::remove_dir_all(&folder).unwrap();
     copy(&whole, &folder);
     cluster.spawn(&[5]);
@@ -173,7 +173,7 @@ fn store(cluster: &Cluster, node: u64) -> Vec<u8> {
     fs::read(store_path(cluster, node)).unwrap()
 }
 
-/// A library that puts a process's wall clock a year ahead, and no other clock.
+/// Source of an `LD_PRELOAD` library that sets only the wall clock one year ahead.
 const YEAR_AHEAD: &str = r#"
 #[repr(C)]
 pub struct Timespec { seconds: i64, nanos: i64 }
@@ -198,7 +198,7 @@ pub unsafe extern "C" fn clock_gettime(clock: i32, at: *mut Timespec) -> i32 {
     any(target_arch = "x86_64", target_arch = "aarch64")
 ))]
 #[test]
-fn a_node_whose_clock_is_a_year_ahead_neither_leads_nor_poisons() {
+fn node_with_clock_a_year_ahead_neither_leads_nor_changes_cluster_time() {
     let mut cluster = Cluster::start();
     cluster.import();
     let source = write(&cluster.path(""), "ahead.rs", YEAR_AHEAD);
@@ -211,7 +211,7 @@ fn a_node_whose_clock_is_a_year_ahead_neither_leads_nor_poisons() {
         .unwrap();
     assert!(built.status.success(), "{}", said(&built).1);
 
-    // Of the primary's three, one is off and another gone: only the third may lead.
+    // In the primary, node 3 has a wrong clock and node 1 is down, so only node 2 may lead.
     cluster.kill(&[1, 3]);
     cluster.spawn_in(&[3], &[("LD_PRELOAD", library.as_path())]);
     cluster::until("node 2 leads", || {
@@ -225,7 +225,7 @@ fn a_node_whose_clock_is_a_year_ahead_neither_leads_nor_poisons() {
     let (_, told) = said(&cluster.status(3, &[]));
     assert!(told.starts_with("ERROR"), "{told}");
 
-    // What is changed now gets the time of the others.
+    // A new change gets the correct nodes' time.
     let (code, told) = cluster.operator(&["session", "approve", S2, "--node", "2"]);
     assert_eq!(code, 0, "{told}");
     let (_, told) = said(&cluster.status(2, &[]));
@@ -241,7 +241,7 @@ fn a_node_whose_clock_is_a_year_ahead_neither_leads_nor_poisons() {
 const S2: &str = "S2-2023-06-10";
 
 #[test]
-fn a_timetable_that_cannot_be_is_refused_by_every_verb_that_takes_one() {
+fn invalid_timetable_is_rejected_by_lint_set_and_init() {
     let cluster = Cluster::start();
     let good = fs::read_to_string(cluster::repository("deploy/demo/timetable.toml")).unwrap();
     let folder = tempfile::tempdir().unwrap();
@@ -286,7 +286,7 @@ fn a_timetable_that_cannot_be_is_refused_by_every_verb_that_takes_one() {
 }
 
 #[test]
-fn a_file_with_bad_rows_is_refused_whole_and_each_row_is_named() {
+fn import_with_bad_rows_imports_nothing_and_reports_each_bad_row() {
     let cluster = Cluster::start();
     let folder = tempfile::tempdir().unwrap();
     let firms = "participant,name\nC00001,Harbour\nC00002,Lion Rock, Limited\n";
@@ -310,7 +310,7 @@ fn a_file_with_bad_rows_is_refused_whole_and_each_row_is_named() {
         "--participants",
         &participants,
     ];
-    // At once those that are wrong by themselves, and those that only a node finds wrong.
+    // One run reports both the errors found locally and those that only a node can find.
     for more in [&[][..], &["--dry-run"]] {
         let (code, told) = cluster.operator(&[&import[..], more].concat());
         assert_eq!(code, PRE_CHECK, "{told}");
@@ -323,13 +323,13 @@ fn a_file_with_bad_rows_is_refused_whole_and_each_row_is_named() {
         }
     }
 
-    // The good rows of it were not imported either: they can be now.
+    // The valid rows were not imported either, so they can be imported next.
     let mended = "participant,id,class,name,email,card,card_password_phc\n\
                   C00001,C00001U1,user,Good,good@harbour.example,,\n";
     write(folder.path(), "a.csv", mended);
     write(folder.path(), "p.csv", "participant,name\nC00001,Harbour\n");
     cluster.imported(&import);
-    // And what is there is named, before anybody signs anything.
+    // Existing accounts are reported before any approval is signed.
     let (code, told) = cluster.operator(&import);
     assert_eq!(code, PRE_CHECK, "{told}");
     says(&told, &["a.csv:2:", "exists already"]);
@@ -337,7 +337,7 @@ fn a_file_with_bad_rows_is_refused_whole_and_each_row_is_named() {
 }
 
 #[test]
-fn one_operator_s_import_brings_nobody_in_and_another_s_is_of_the_same_files_s34() {
+fn import_needs_two_operators_to_approve_identical_files_s34() {
     let cluster = Cluster::start();
     let folder = tempfile::tempdir().unwrap();
     let head = "participant,id,class,name,email,card,card_password_phc\n";
@@ -365,7 +365,7 @@ fn one_operator_s_import_brings_nobody_in_and_another_s_is_of_the_same_files_s34
     let issue = ["account", "issue-code", "C00001A9", "--reason", "alone"];
     let (code, told) = cluster.operator(&issue);
     assert_ne!(code, 0, "{told}");
-    // Another operator with other rows is the first one of another import.
+    // A second operator with different rows starts a separate import.
     write(folder.path(), "a.csv", &own.replace("me@", "you@"));
     let bob = [&import[..], &["--as", "bob"]].concat();
     let (code, told) = cluster.operator(&bob);
@@ -380,7 +380,7 @@ fn one_operator_s_import_brings_nobody_in_and_another_s_is_of_the_same_files_s34
 }
 
 #[test]
-fn acts_out_of_their_order_are_refused_with_what_to_do_instead() {
+fn session_commands_out_of_order_are_rejected_with_the_next_step() {
     let cluster = Cluster::start();
     cluster.carry_out(&[
         "do.import = {}",
@@ -419,7 +419,7 @@ fn acts_out_of_their_order_are_refused_with_what_to_do_instead() {
         ],
     );
     expect(&rollover, REFUSED, &["session close"]);
-    // What a node has yet to follow is said, with what to do, and nothing is changed.
+    // While a node catches up, the command fails with advice and changes nothing. Retry it.
     let in_time = |act: &[&str], code: i32, words: &[&str]| {
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
         loop {
@@ -432,11 +432,11 @@ fn acts_out_of_their_order_are_refused_with_what_to_do_instead() {
             assert!(std::time::Instant::now() < deadline, "{told}");
         }
     };
-    // The branch may begin its service just now: an older request may have meant another line.
+    // If the branch has just started serving, an older request may be meant for another line.
     in_time(&close, REFUSED, &["LINE_CHANGED", "a new request id"]);
     expect(&close, ALREADY, &[]);
     expect(&with(&close, "--ok-if-done"), 0, &[]);
-    // The branch's records may still be on their way.
+    // The branch's audit records may still be in transit.
     in_time(&rollover, PRE_CHECK, &["try again"]);
     expect(&rollover, ALREADY, &["already"]);
     expect(&with(&rollover, "--ok-if-done"), 0, &[]);
@@ -444,7 +444,7 @@ fn acts_out_of_their_order_are_refused_with_what_to_do_instead() {
 }
 
 #[test]
-fn a_cluster_is_never_founded_over_another() {
+fn init_refuses_to_overwrite_an_existing_cluster() {
     let cluster = Cluster::found();
     let before = fs::read(cluster.path("nodes/1/keys.toml")).unwrap();
     let (code, told) = said(&tidemark(&[
@@ -458,7 +458,7 @@ fn a_cluster_is_never_founded_over_another() {
 }
 
 #[test]
-fn nonsense_on_a_listener_is_cut_off_and_the_node_goes_on() {
+fn node_closes_connections_that_send_garbage_and_keeps_serving() {
     use std::io::{Read as _, Write as _};
 
     let cluster = Cluster::start();

@@ -1,4 +1,4 @@
-//! A process that starts on an older copy of its data folder exits, and names the next step.
+//! Checks that a node started on an older copy of its data folder exits and prints the next step.
 
 use std::process::Command;
 
@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, until};
 use crate::exit::PRE_CHECK;
 
 #[test]
-fn node_on_an_older_copy_exits_and_returns_once_it_is_replaced() {
+fn node_on_an_older_data_folder_exits_and_rejoins_after_replacement() {
     let mut cluster = Cluster::start();
     cluster.relies_on_the_other();
     let (data, copy) = (cluster.path("nodes/5/data"), cluster.path("copy"));

@@ -1,4 +1,4 @@
-//! SIGTERM stops a node without failing or stalling the calls that it is serving.
+//! Checks that SIGTERM stops a node without failing or stalling its in-flight calls.
 
 #![allow(clippy::print_stdout, reason = "it prints what it measured")]
 
@@ -18,13 +18,13 @@ use tests::cluster::EAST;
 use crate::cluster::{Cluster, until};
 use crate::outside::Outside;
 
-/// The target is one second. This leaves room for a debug build on a busy machine, and is still below
-/// the three seconds for which a stopping node waits for stuck calls.
+/// The target is one second; the margin is for a debug build on a busy machine. It must stay below
+/// the three seconds that a stopping node waits for stuck calls.
 const DELAY_MAX: Duration = Duration::from_millis(2_500);
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Writes and checks a token until `stop`, always starting at one node of the primary. Returns the
-/// duration of each call. It hashes no password: that has a low priority, and waits for a free core.
+/// Alternates a write and a token check until `stop`, trying primary node `first` first. Returns
+/// each call's duration. Avoids password hashing, which has low priority and waits for a free core.
 async fn call_until(
     cluster: &tests::Cluster,
     first: usize,
@@ -69,7 +69,7 @@ impl Drop for SetOnDrop<'_> {
 }
 
 #[test]
-fn a_rolling_restart_under_load_fails_and_stalls_no_call() {
+fn no_call_fails_or_stalls_during_a_rolling_restart() {
     let mut cluster = Cluster::start();
     let outside = Outside::of(&cluster);
     let (runtime, api) = (&outside.runtime, &outside.cluster);
@@ -82,7 +82,7 @@ fn a_rolling_restart_under_load_fails_and_stalls_no_call() {
             runtime.block_on(join_all(clients)).concat()
         });
         let end_load = SetOnDrop(&stop);
-        // A learner, then all voters: the leader is among them at least once.
+        // Restart a learner, then every voter, so that the leader is restarted at least once.
         let stops = [4, 1, 2, 3].map(|node| {
             let began = Instant::now();
             let (code, log) = cluster.terminate(node);

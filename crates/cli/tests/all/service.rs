@@ -1,5 +1,5 @@
-//! What a service manager relies on: `serve --check`, readiness notifications, and the warning about
-//! exposed key files.
+//! Tests the features that a service manager relies on: `serve --check`, readiness notifications,
+//! and the warning about exposed key files.
 
 use std::fs;
 use std::net::TcpListener;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::cluster::{Cluster, repository, said, tidemark};
 use crate::exit::{DONE, PRE_CHECK};
 
-/// One centre, not started yet.
+/// Initialises a single-centre cluster with `count` nodes, without starting it.
 fn nodes(count: &str) -> Cluster {
     let flags = ["--single-centre", "--nodes", count];
     Cluster::found_as(&repository("deploy/local/day.toml"), &flags)
@@ -25,7 +25,7 @@ fn check(cluster: &Cluster) -> (i32, String) {
 }
 
 #[test]
-fn check_binds_locks_and_creates_nothing() {
+fn serve_check_does_not_bind_ports_take_locks_or_create_files() {
     let mut cluster = nodes("1");
     let config = server::Config::read(&cluster.path("nodes/1/node.toml")).unwrap();
     let taken = TcpListener::bind(config.listen.front.to_string()).unwrap();
@@ -107,7 +107,7 @@ fn a_node_without_a_quorum_reports_ready_reloading_and_stopping() {
     let path = cluster.parent().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     cluster.spawn_in(&[1], &[("NOTIFY_SOCKET", path.as_path())]);
-    // On its first start, once before it looks for its peers and once after.
+    // A first start notifies twice: before and after peer discovery.
     expect(&socket, "READY=1");
     expect(&socket, "READY=1");
     for certificate_is_broken in [false, true] {

@@ -1,4 +1,4 @@
-//! The smallest clusters, by the built binary: one node in each of two centres, and one centre.
+//! Tests the smallest clusters: one node in each of two centres, and a single centre.
 
 use crate::cluster::{Cluster, free_ports, repository, said, tidemark, until};
 use crate::exit::{ALREADY, LOSS, PRE_CHECK, USAGE};
@@ -14,14 +14,14 @@ fn two() -> Cluster {
 fn switchover(cluster: &Cluster, to: &str, node: &str) {
     let act = ["centre", "switchover", "--to", to, "--reason", "a drill"];
     let act = [&act[..], &["--confirm", to, "--node", node]].concat();
-    // Each node's word is a second old at most, and the other centre is relied on after another.
+    // Retry: peer status can be a second old, and synchronous replication takes another second.
     until("the switchover is done", || {
         let (code, _) = cluster.operator(&act);
         code == 0 || code == ALREADY
     });
 }
 
-/// In a session that was opened before the role moved, who is the primary now serves.
+/// Waits until `centre` is the primary and serves the session that opened before the switchover.
 fn is_served_at(cluster: &Cluster, centre: &str) {
     until("the status says who serves", || {
         let told = cluster.operator(&["status"]).1;
@@ -31,7 +31,7 @@ fn is_served_at(cluster: &Cluster, centre: &str) {
 }
 
 #[test]
-fn the_annex_passes_with_one_node_a_centre_and_its_role_moves_both_ways() {
+fn one_node_per_centre_passes_the_annex_and_switches_over_both_ways() {
     let cluster = two();
     let (code, told) = cluster.annex().end();
     assert_eq!(code, 0, "{told}");
@@ -43,13 +43,13 @@ fn the_annex_passes_with_one_node_a_centre_and_its_role_moves_both_ways() {
     switchover(&cluster, "east", "2");
     is_served_at(&cluster, "east");
     cluster.expect(&SHOW, 0, &["A firm"]);
-    // What this machine lacks beside is not looked at.
+    // Ignore the exit code: other checks depend on the test machine.
     let told = cluster.operator(&["doctor"]).1;
     assert!(told.contains("all 2 nodes can reach each other"), "{told}");
 }
 
 #[test]
-fn one_node_a_centre_goes_on_without_its_primary_and_takes_it_back() {
+fn one_node_per_centre_supports_promotion_and_reinstatement() {
     let mut cluster = two();
     cluster.relies_on_the_other();
     cluster.expect(&CREATE, 0, &[]);
@@ -74,7 +74,7 @@ fn one_node_a_centre_goes_on_without_its_primary_and_takes_it_back() {
     cluster.expect(&[&SHOW[..], &["--node", "1"]].concat(), 0, &["A firm"]);
 }
 
-/// A timetable that names the primary alone.
+/// A timetable that uses only the primary centre.
 pub(crate) const ONE: &str = r#"
 [[weekly]]
 id = "day"
@@ -84,7 +84,7 @@ closes = "20:00"
 "#;
 
 #[test]
-fn a_single_centre_serves_and_says_that_there_is_no_other() {
+fn single_centre_serves_and_reports_that_it_has_no_secondary() {
     let folder = tempfile::tempdir().unwrap();
     let timetable = folder.path().join("timetable.toml");
     std::fs::write(&timetable, ONE).unwrap();
@@ -94,11 +94,11 @@ fn a_single_centre_serves_and_says_that_there_is_no_other() {
                  password = \"card\", factor = \"card\" }";
     let login = format!("at = \"2023-06-12 08:01\"\n{login}");
     cluster.carry_out(&["do.import = {}", &login]);
-    // Nobody else could confirm it: what is answered is done, and as safe as it gets.
+    // With no secondary to wait for, a write exits with 0 and is not reported as degraded.
     cluster.expect(&CREATE, 0, &[]);
     let alone = "replication none: east is the only centre";
     cluster.expect(&["status"], 0, &["OK", alone]);
-    // What this machine lacks beside is not looked at.
+    // Ignore the exit code: other checks depend on the test machine.
     let told = cluster.operator(&["doctor"]).1;
     assert!(told.contains("none: east is the only centre"), "{told}");
 
@@ -124,7 +124,7 @@ fn a_single_centre_serves_and_says_that_there_is_no_other() {
 }
 
 #[test]
-fn no_cluster_is_founded_whose_timetable_names_a_centre_that_is_not_there() {
+fn init_rejects_a_timetable_that_names_an_unknown_centre() {
     let folder = tempfile::tempdir().unwrap();
     let (dir, port) = (folder.path().join("cluster"), free_ports().to_string());
     let demo = repository("deploy/demo/timetable.toml");

@@ -1,4 +1,4 @@
-//! The London timetable on real processes: local times, an overnight drill, and resumed service.
+//! Tests the London timetable: local times, an overnight drill, and resuming service afterwards.
 
 use crate::cluster::{Cluster, repository, until_said};
 

@@ -1,5 +1,5 @@
-//! `status`, `doctor`, `centre promote` and `backup restore` report what is true, on a cluster of
-//! one node per centre.
+//! Checks that `status`, `doctor`, `centre promote` and `backup restore` report the actual state,
+//! on a cluster with one node per centre.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -156,7 +156,7 @@ fn a_restore_keeps_the_server_name_the_listeners_and_the_size() {
     let cluster = start(&["--server-name", "login.example", "--health", "--metrics"]);
     let path = |name: &str| cluster.parent().join(name).to_str().unwrap().to_owned();
     let (backup, keys, restored) = (path("backup"), path("keys.toml"), path("restored"));
-    // Away from any node.toml, so that the settings can only come from the backup.
+    // Copy the keys away from any `node.toml`, so that settings can only come from the backup.
     fs::copy(cluster.path("nodes/1/keys.toml"), &keys).unwrap();
     cluster.expect(
         &["backup", "take", "--out", &backup, "--reason", "test"],

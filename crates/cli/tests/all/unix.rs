@@ -1,4 +1,5 @@
-//! The binary as a Unix process: signals, descriptor limits, standard streams and input files.
+//! Tests the binary as a Unix process: signals, descriptor limits, standard streams and input
+//! files.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -10,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use crate::cluster::{Cluster, TIDEMARK, free_ports, repository, said, tidemark, until};
 use crate::exit::{DONE, PRE_CHECK};
 
-/// Kills its process when a test fails.
+/// A child process that is killed on drop.
 struct Process(Child);
 
 impl Process {
@@ -76,7 +77,7 @@ fn a_failed_stdout_fails_the_command_and_a_closed_pipe_ends_it_quietly() {
 }
 
 #[test]
-fn a_watch_ends_when_its_stdout_does() {
+fn watch_exits_when_its_stdout_fails_or_closes() {
     let cluster = Cluster::start_of(&[1], one_node);
     let watch = |noun: &str, verb: &str, stdout: Stdio| {
         let mut command = Command::new(TIDEMARK);
@@ -85,7 +86,7 @@ fn a_watch_ends_when_its_stdout_does() {
     };
     assert_eq!(watch("status", "--watch", full_disk()), Some(1));
     assert_eq!(watch("status", "--watch", closed_pipe()), Some(DONE));
-    // It has nothing to write, and notices all the same.
+    // `audit watch` detects the closed pipe even though it has nothing to write.
     assert_eq!(watch("audit", "watch", closed_pipe()), Some(DONE));
 }
 
@@ -126,7 +127,7 @@ fn sighup_reloads_certificates_and_a_bad_file_does_not_stop_the_node() {
 }
 
 #[test]
-fn idle_connections_beyond_the_descriptor_limit_lock_nobody_out() {
+fn idle_connections_beyond_the_descriptor_limit_do_not_block_other_clients() {
     let mut cluster = Cluster::start_of(&[1], || {
         let mut cluster = one_node();
         let limited = cluster.parent().join("limited");
@@ -142,7 +143,7 @@ fn idle_connections_beyond_the_descriptor_limit_lock_nobody_out() {
         .iter()
         .flat_map(|address| (0..100).map(move |_| TcpStream::connect(address.to_string()).unwrap()))
         .collect();
-    // Shorter than the handshake timeout, which would make room by itself.
+    // The timeout is shorter than the handshake timeout, which would also free descriptors.
     cluster.expect(&["status", "--timeout", "4s"], DONE, &[]);
     drop(idle);
     let (code, log) = cluster.terminate(1);
@@ -152,7 +153,7 @@ fn idle_connections_beyond_the_descriptor_limit_lock_nobody_out() {
 }
 
 #[test]
-fn a_node_serves_and_stops_whatever_happens_to_its_stderr() {
+fn node_serves_and_stops_with_a_closed_full_or_stalled_stderr() {
     let (_never_read, mut stalled) = io::pipe().unwrap();
     let stalled_stderr = stalled.try_clone().unwrap().into();
     std::thread::spawn(move || stalled.write_all(&vec![b'\n'; 4 << 20]));

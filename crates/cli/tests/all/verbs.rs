@@ -1,5 +1,5 @@
-//! Callers, their certificates, scripts and tokens, and a session that is given up, with the verbs
-//! of the built binary against six processes: one cluster, an evening long.
+//! Tests the `certificate`, `caller`, `token`, `script` and `session abandon` commands, in sequence
+//! on one cluster of six processes.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,7 +12,7 @@ const S2: &str = "S2-2023-06-10";
 const CHAN: &str = "C00001U1";
 
 #[test]
-fn callers_certificates_scripts_and_tokens_are_at_hand_and_a_session_is_given_up() {
+fn certificate_caller_token_script_and_abandon_commands_work() {
     let cluster = Cluster::start();
     certificates(&cluster);
     callers(&cluster);
@@ -21,7 +21,7 @@ fn callers_certificates_scripts_and_tokens_are_at_hand_and_a_session_is_given_up
     given_up(&cluster);
 }
 
-/// `certificate issue`, which asks no node.
+/// Runs `certificate issue`, which works offline.
 fn issue(cluster: &Cluster, caller: &str, more: &[&str]) -> (i32, String) {
     let folder = cluster.path("");
     let act = ["certificate", "issue", caller, "--dir"];
@@ -50,7 +50,7 @@ fn certificates(cluster: &Cluster) {
         .mode();
     assert_eq!(mode & 0o777, 0o600);
     assert!(!told.contains(before.lines().nth(1).unwrap()), "{told}");
-    // Never over another.
+    // Existing files are never overwritten.
     for more in [&[][..], &["--dry-run"]] {
         let (code, told) = issue(cluster, "front-end/web-3", more);
         assert_eq!(code, PRE_CHECK, "{told}");
@@ -82,7 +82,7 @@ fn callers(cluster: &Cluster) {
     let second = with(&register, &["--as", "bob"]);
     cluster.expect(&second, 0, &["done, 2 of 2"]);
     cluster.expect(&second, ALREADY, &[]);
-    // A dry run is judged by the line's own rules, as the act is.
+    // A dry run is validated by the same rules as the real command.
     cluster.expect(&dry, ALREADY, &[]);
     let told = cluster.expect(&list, 0, &["alice, bob"]);
     let row = told.lines().find(|line| line.contains("web-3")).unwrap();
@@ -112,7 +112,7 @@ fn callers(cluster: &Cluster) {
     cluster.expect(&dry, REFUSED, &["LAST_OPERATORS"]);
 }
 
-/// Two operators delete who was retired; its certificate registers nobody any more.
+/// Two operators delete a retired caller. Its certificate cannot be registered again.
 fn deleted_for_good(cluster: &Cluster, register: &[&str]) {
     let show = ["caller", "show", "front-end/web-3"];
     cluster.expect(&show, 0, &["retired", "by alice: sold", "alice, bob"]);
@@ -132,7 +132,7 @@ fn deleted_for_good(cluster: &Cluster, register: &[&str]) {
     cluster.expect(&live, REFUSED, &["CALLER_NOT_RETIRED", "caller retire"]);
 }
 
-/// The digests of somebody's live tokens.
+/// The digests of the live tokens of `CHAN`.
 fn digests(cluster: &Cluster) -> Vec<String> {
     let profile = cluster.profile();
     let act = ["--output", "json", "token", "list", CHAN, "--profile"];
@@ -160,10 +160,10 @@ fn tokens(cluster: &Cluster) {
     let nothing = "0".repeat(64);
     let nothing = ["token", "introspect", "--digest", &nothing];
     cluster.expect(&nothing, PRE_CHECK, &["NOT_FOUND"]);
-    // What is typed and is not a token is not sent anywhere.
+    // Input that is not a token is rejected locally, and never sent.
     cluster.expect(&["token", "introspect"], USAGE, &["is not a token"]);
 
-    // A watch from nowhere begins with that it cannot know what it missed.
+    // A watch from an unknown position starts with "all ended", because it may have missed events.
     let mut watch = cluster.begin(&["token", "watch", "--position", "none:0:0"]);
     watch.until("all ended");
     let end = ["token", "end", CHAN];
@@ -181,7 +181,7 @@ fn tokens(cluster: &Cluster) {
     assert!(digests(cluster).is_empty());
 }
 
-/// The grant of a script, as `script list` names it.
+/// The id of the first grant in `script list`.
 fn granted(cluster: &Cluster) -> String {
     let profile = cluster.profile();
     let act = ["--output", "json", "script", "list", "--profile"];
@@ -190,7 +190,7 @@ fn granted(cluster: &Cluster) -> String {
     listed[0]["grant"].as_str().unwrap().to_owned()
 }
 
-/// Runs a verb as the script, under its own profile.
+/// Runs a command with the script's profile, and asserts its exit code and output.
 fn as_script(cluster: &Cluster, act: &[&str], code: i32, words: &[&str]) {
     let own = cluster.path("scripts/saturday.profile.toml");
     let (ended, told) = said(&tidemark(&with(act, &["--profile", own.to_str().unwrap()])));
@@ -257,7 +257,8 @@ fn scripts(cluster: &Cluster) {
     as_script(cluster, &open, REFUSED, &["NOT_GRANTED"]);
 }
 
-/// Moves the clock, with a step that comes to pass then: `refused` is why that does nothing.
+/// Sets the simulated clock with a harmless drill step. `refused` is the step's expected rejection,
+/// if any.
 fn goes_on(cluster: &Cluster, time: &str, refused: &str) {
     let step = format!("at = \"2023-06-10 {time}\"\ndo.unready = {{ person = \"ho\" }}\n{refused}");
     cluster.carry_out(&[&step]);
@@ -270,8 +271,8 @@ fn stage(cluster: &Cluster) -> String {
         .to_owned()
 }
 
-/// Keeps two nodes of the primary from storing the branch's records: where their folder would be
-/// is a file. Gives the node that can.
+/// Stops two primary nodes from storing the branch's audit records, by putting a file in place of
+/// their folder. Returns the remaining node.
 fn hindered(cluster: &Cluster) -> &'static str {
     let audit = |node: u64| cluster.path(&format!("nodes/{node}/data/audit"));
     let mut branch = None;
@@ -327,7 +328,7 @@ fn given_up(cluster: &Cluster) {
         let approve = ["session", "approve", S2, "--act", "abandon", "--as", who];
         cluster.expect(&approve, 0, &["session.abandon"]);
     }
-    // What is not to be done yet, a dry run says too.
+    // A dry run also reports that the rollover is not possible yet.
     let early = [
         "session",
         "rollover",
@@ -349,8 +350,8 @@ fn given_up(cluster: &Cluster) {
     cluster.expect(&abandon, ALREADY, &[]);
     cluster.expect(&with(&abandon, &["--ok-if-done"]), 0, &[]);
 
-    // The branch was not lost after all: its evidence is attached, though its records are in one
-    // centre alone, and somebody answers for that.
+    // The branch turns out to be intact, so the rollover attaches its evidence. Its records are
+    // durable in only one centre, which the operator accepts with `--accept-gap`.
     let gap = with(&rollover, &["--accept-gap", "two disks of east are full"]);
     cluster.expect(
         &with(&gap, &["--dry-run"]),

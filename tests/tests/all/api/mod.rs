@@ -78,7 +78,7 @@ fn common_fields(files: &[FileDescriptor]) -> BTreeMap<String, String> {
     }
     let mut counts: Vec<_> = counts.into_iter().collect();
     counts.retain(|(_, count)| *count >= COMMON_FROM);
-    // Of two descriptions with one name, the later and more frequent one is kept.
+    // If a name has two descriptions, the map keeps the last, which is the more frequent.
     counts.sort_by_key(|(_, count)| *count);
     counts.into_iter().map(|(field, _)| field).collect()
 }
@@ -160,7 +160,7 @@ fn generate() -> String {
 }
 
 #[test]
-fn docs_api_says_what_the_protos_say() {
+fn api_reference_matches_the_protos() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/api.md");
     let expected = generate();
     if std::env::var_os("TIDEMARK_WRITE_DOCS").is_some() {

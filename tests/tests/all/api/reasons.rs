@@ -43,7 +43,7 @@ fn sources(path: PathBuf) -> Vec<PathBuf> {
     }
 }
 
-/// The gRPC code that the source text before a reason gives it, in capitals without underscores.
+/// Extracts the gRPC code from the source text before a reason, in capitals without underscores.
 fn code_before(source: &str) -> Option<String> {
     let code = match source.trim_end().rsplit_once("::")? {
         (_, "precondition(") => "FailedPrecondition",

@@ -1,4 +1,4 @@
-//! Node processes whose data folders are ext4 file systems that can lose their power.
+//! Runs node processes on ext4 file systems whose power can be cut.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ pub(super) fn binary() -> PathBuf {
     std::env::var_os("TIDEMARK_BIN").map_or_else(|| TIDEMARK.into(), PathBuf::from)
 }
 
-/// The numbers of this run's rounds. Each number stands for one moment in a phase.
+/// The round numbers of this run. Each number selects one moment in a phase.
 pub(super) fn rounds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).unwrap().parse::<u64>().unwrap();
     let first = number("TIDEMARK_SEED");
@@ -52,7 +52,7 @@ impl Drop for Disks {
     }
 }
 
-/// A cluster with one node in each centre, so that no peer can hide a node's loss.
+/// A cluster with one node per centre, so that no peer can hide a node's data loss.
 pub(super) struct Rig {
     // Declared first: the processes must end before their disks are unmounted.
     pub(super) cluster: Cluster,
@@ -127,7 +127,7 @@ impl Rig {
             .arg(saved));
     }
 
-    /// Puts the saved folders back on the disks of the stopped nodes.
+    /// Copies the saved folders back to the disks. The nodes must be stopped.
     pub(super) fn restore(&self) {
         for (node, disk) in self.nodes.iter().zip(&self.disks.mounted) {
             let saved = self.disks.folder.path().join(format!("saved/{node}/."));
@@ -139,13 +139,13 @@ impl Rig {
         }
     }
 
-    /// Cuts the power of all nodes once the last one reaches this round's operation.
+    /// Arms a power cut of all nodes, triggered when the last node reaches this round's operation.
     pub(super) fn arm(&self, aim: Aim, round: u64) -> JoinHandle<String> {
         let disks = &self.disks.mounted;
         switch::arm(disks.last().unwrap(), disks, aim, round)
     }
 
-    /// Waits for the cut, ends the processes, and mounts the disks again.
+    /// Waits for the cut, kills the processes, and remounts the disks.
     pub(super) fn reboot(&mut self, phase: &str, round: u64, cut: JoinHandle<String>) {
         let moment = cut.join().unwrap();
         println!("{phase}, round {round}: cut {moment}");
@@ -153,7 +153,7 @@ impl Rig {
         self.disks("boot");
     }
 
-    /// New clients of the running nodes.
+    /// Connects new gRPC clients to the running nodes.
     pub(super) fn outside(&self) -> Outside {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let folder = self.cluster.path("");
@@ -161,7 +161,7 @@ impl Rig {
         Outside { runtime, cluster }
     }
 
-    /// Has the first operator approve an import of new accounts, and starts the second one's command.
+    /// Approves an import of `count` accounts as the first operator, and starts it as the second.
     pub(super) fn begin_import(&self, count: u32) -> Running {
         let demo = fs::read_to_string(repository("deploy/demo/accounts.csv")).unwrap();
         let verifier = demo.split('"').nth(1).unwrap();
@@ -186,7 +186,7 @@ impl Rig {
             .begin(&[&import[..], &["--as", "bob"]].concat())
     }
 
-    /// Checks that every acknowledged write is there, and that the audit trail verifies.
+    /// Asserts that every acknowledged write is present, and that the audit trail verifies.
     pub(super) fn assert_whole(&self, records: &[&Record]) {
         let answers = records.iter().flat_map(|record| record.0.clone());
         let record = Record(answers.collect());

@@ -15,26 +15,27 @@ use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 
 use crate::cluster::repository;
 
-/// How long the phase may take to begin.
+/// The time limit for the phase's first operation.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// A phase with fewer operations than expected is cut after this time.
 const PHASE_MAX: Duration = Duration::from_secs(3);
-/// Spreads consecutive rounds over a long phase. No count is a multiple of it.
+/// Spreads consecutive rounds over a long phase. No `count` is a multiple of this stride.
 const STRIDE: u64 = 11;
 const POLL: Duration = Duration::from_micros(50);
 
-/// The file operations of a phase. Each is text such as `remove wal/main.e1/000000000001.wal`.
+/// Selects the file operations at which to cut. An operation is described by text such as `remove
+/// wal/main.e1/000000000001.wal`.
 #[derive(Clone, Copy)]
 pub(super) struct Aim {
-    /// Nothing counts before an operation that starts with this.
+    /// Counting starts at the first operation with this prefix.
     pub(super) after: Option<&'static str>,
-    /// The operations that count contain one of these.
+    /// Only operations that contain one of these strings are counted.
     pub(super) operations: &'static [&'static str],
-    /// The rounds take turns among so many of them.
+    /// Each round cuts at one of the first `count` counted operations.
     pub(super) count: u64,
 }
 
-/// The file operations below a folder.
+/// Reports the file operations under a folder.
 struct Watcher {
     inotify: OwnedFd,
     root: PathBuf,
@@ -56,7 +57,7 @@ impl Watcher {
         let flags =
             WatchFlags::CREATE | WatchFlags::MODIFY | WatchFlags::MOVED_TO | WatchFlags::DELETE;
         let path = self.root.join(&folder);
-        // It may be a file, or gone already.
+        // This fails if the path is a file or was already removed.
         if let Ok(watch) = inotify::add_watch(&self.inotify, &path, flags | WatchFlags::ONLYDIR) {
             for entry in std::fs::read_dir(path).into_iter().flatten().flatten() {
                 self.add(folder.join(entry.file_name()));
@@ -91,7 +92,7 @@ impl Watcher {
     }
 }
 
-/// Arms the switch. The thread ends once all `disks` are off, and describes the cut.
+/// Arms a power cut. The thread returns a description of the cut once all `disks` are off.
 pub(super) fn arm(watched: &Path, disks: &[PathBuf], aim: Aim, round: u64) -> JoinHandle<String> {
     let mut switch = Command::new(repository("scripts/power"));
     let switch = switch.arg("armed").args(disks).stdin(Stdio::piped());
