@@ -14,7 +14,8 @@ use domain::primitives::id::{BackEndId, FrontEndId, NodeId, OperatorId, ScriptId
 use domain::topology::cluster::Founding;
 use domain::{Actor, State};
 
-/// The four listeners. Each has its own anchors, and takes one role; scripts call at the operators'.
+/// A node's four listeners. Each has its own trust anchors and accepts one role. Scripts use the
+/// operator listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Listener {
     /// For front ends.
@@ -28,7 +29,7 @@ pub enum Listener {
 }
 
 impl Listener {
-    /// The role that calls there, as certificates write it.
+    /// The role that this listener accepts, as written in certificates.
     #[must_use]
     pub fn role(self) -> &'static str {
         match self {
@@ -51,7 +52,7 @@ impl fmt::Display for Listener {
     }
 }
 
-/// Who called, once everything was checked.
+/// An authenticated and registered caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caller {
     /// A registered front end, with the portals it serves.
@@ -67,7 +68,7 @@ pub enum Caller {
 }
 
 impl Caller {
-    /// The caller as the log names it.
+    /// Returns the caller as the `Actor` that log entries record.
     #[must_use]
     pub fn actor(&self) -> Actor {
         match self {
@@ -80,52 +81,51 @@ impl Caller {
     }
 }
 
-/// Why a caller is refused.
+/// The reason why a caller is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// TLS gave no certificate.
+    /// The TLS connection has no client certificate.
     #[error("the caller presented no client certificate")]
     NoCertificate,
-    /// The certificate names nobody.
+    /// The certificate has no valid caller identity.
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
-    /// The certificate is of another cluster.
+    /// The certificate belongs to another cluster.
     #[error(
         "the caller's certificate belongs to another cluster; check the profile and the address"
     )]
     OtherCluster,
-    /// The caller does not call at this listener.
+    /// The caller's role does not match the listener.
     #[error("{holder} cannot use the {listener} listener; connect to the port for its role")]
     WrongListener {
-        /// Who called.
+        /// The identity in the certificate.
         holder: String,
-        /// Where it called.
+        /// The listener that received the call.
         listener: Listener,
     },
-    /// The cluster has no record of the caller.
+    /// The caller is not registered.
     #[error("{holder} is not registered; operators can register it with tidemark caller")]
     NotRegistered {
-        /// Who called.
+        /// The identity in the certificate.
         holder: String,
     },
-    /// The record names another key.
+    /// The caller is registered with a different key.
     #[error(
         "{holder} is registered with another key; use the registered key, or register this one"
     )]
     OtherKey {
-        /// Who called.
+        /// The identity in the certificate.
         holder: String,
     },
-    /// The state does not know yet who is registered.
+    /// The cluster is not initialised yet, so there are no registrations.
     #[error("the cluster is still initialising; retry shortly")]
     NotFounded,
 }
 
-/// Most certificates that are remembered as read; then it is begun anew.
+/// Maximum number of cached certificates. The cache is cleared when it is full.
 const CERTIFICATES_MAX: usize = 256;
 
-/// What was read of the certificates that callers showed: every call of a connection shows the same
-/// one. Clones share it.
+/// A cache of parsed client certificates, which saves parsing one for every call. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct CertificateCache(Arc<RwLock<BTreeMap<Vec<u8>, Arc<certificate::Peer>>>>);
 
@@ -146,10 +146,10 @@ impl CertificateCache {
     }
 }
 
-/// Who called, by the first certificate of the chain that TLS accepted.
+/// Identifies the caller by the first certificate of the chain that TLS accepted.
 ///
 /// # Errors
-/// [`Error`], which names what does not fit; `NotFounded` before the state knows anybody.
+/// [`Error`], naming the failed check; `NotFounded` before the cluster is initialised.
 pub fn identify(
     certificates: &CertificateCache,
     chain: Option<&[impl AsRef<[u8]>]>,
@@ -165,7 +165,7 @@ pub fn identify(
     }
     let name = || peer.identity.holder.to_string();
     let unknown = || Error::NotRegistered { holder: name() };
-    // A retired caller is one that is not registered.
+    // A retired caller counts as not registered.
     let known = |holder: &registration::Holder| -> Result<&Registration, Error> {
         state.registered(holder).ok_or_else(unknown)
     };
@@ -190,8 +190,8 @@ pub fn identify(
             (Caller::Script(id.clone()), record.key)
         }
         (Listener::Peer, Holder::Node(id)) => {
-            // Nodes are not pinned: their anchor signs nothing else, and their keys are renewed
-            // without an entry in the log.
+            // Node keys are not pinned: their CA signs nothing else, and they are renewed without a
+            // log entry.
             if !is_place(*id, founding, state) {
                 return Err(unknown());
             }
@@ -217,8 +217,8 @@ pub fn identify(
     Ok(caller)
 }
 
-/// Whether a node is or was at this place. A node that joins knows nobody yet who came after the
-/// founding.
+/// Whether a current or former node has this slot. A joining node with no state yet accepts any
+/// slot, because it does not know the nodes that were added after bootstrap.
 fn is_place(place: NodeId, founding: &Founding, state: &State) -> bool {
     let Some(centres) = state.centres() else {
         return true;
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_registered_front_end_is_known_with_its_portals() {
+    fn registered_front_end_is_identified_with_its_portals() {
         let front = issue(CLUSTER, front_end());
         let caller = called(&front, Listener::Front, Some(&founding(&front))).unwrap();
         let id = FrontEndId::parse("www").unwrap();
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_calls_at_its_own_listener_alone() {
+    fn front_end_is_refused_at_other_listeners() {
         let front = issue(CLUSTER, front_end());
         for listener in [Listener::Back, Listener::Operator, Listener::Peer] {
             let refused = called(&front, listener, Some(&founding(&front)));
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn another_key_or_cluster_or_nobody_registered_is_refused() {
+    fn wrong_key_wrong_cluster_or_unregistered_caller_is_refused() {
         let front = issue(CLUSTER, front_end());
         let founding = founding(&front);
         let other_key = called(

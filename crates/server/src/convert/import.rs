@@ -6,13 +6,13 @@ use domain::{AccountId, CardNumber, Digest, ParticipantId};
 use proto::account::v1::AccountClass;
 use proto::admin::v1::{AccountRow, ParticipantRow};
 
-/// Names the verifiers of the rows' cards.
+/// Returns the digest of the card password verifiers in these rows.
 #[must_use]
 pub fn verifiers(accounts: &[AccountRow]) -> Digest {
     verifiers_digest(accounts.iter().map(|row| row.card_verifier.as_bytes()))
 }
 
-/// Names the rows of a part.
+/// Returns the digest of the rows in one part of an import.
 #[must_use]
 pub fn part(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Digest {
     let firms: Vec<(String, &str)> = participants
@@ -49,12 +49,12 @@ pub fn part(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Digest 
     part_digest(firms, rows, &verifiers(accounts))
 }
 
-/// The id as it is kept; one that is none is refused where it is read.
+/// Normalises a participant id. A malformed id is returned unchanged; the import rejects it.
 fn firm(id: &str) -> String {
     ParticipantId::parse(id).map_or_else(|_| id.to_owned(), |id| id.to_string())
 }
 
-/// What operators approve of an import with these parts, and with so many participants in them.
+/// Builds the terms that operators approve for an import: the row counts and each part's digest.
 #[must_use]
 pub fn terms<'a>(
     participants: usize,

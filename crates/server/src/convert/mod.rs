@@ -21,10 +21,10 @@ use proto::line::v1 as line;
 
 use crate::convert::status::{Field, Refusal};
 
-/// Shown after a CCMS login whose business functions are closed (R27); that exact text.
+/// The exact text shown after a CCMS login while the business functions are closed (R27).
 pub const FUNCTION_NOT_AVAILABLE: &str = "Function not available";
 
-/// A time.
+/// Converts a time to a protobuf timestamp.
 #[must_use]
 pub fn time(at: UnixMs) -> Timestamp {
     Timestamp {
@@ -33,7 +33,7 @@ pub fn time(at: UnixMs) -> Timestamp {
     }
 }
 
-/// A time, to the millisecond; none for one before 1970.
+/// Reads a protobuf timestamp to the millisecond. Returns `None` if it is negative or overflows.
 #[must_use]
 pub fn read_time(at: &Timestamp) -> Option<UnixMs> {
     let seconds = u64::try_from(at.seconds).ok()?;
@@ -43,7 +43,7 @@ pub fn read_time(at: &Timestamp) -> Option<UnixMs> {
     ))
 }
 
-/// A length of time.
+/// Converts milliseconds to a protobuf duration.
 #[must_use]
 pub fn duration(ms: u64) -> Duration {
     let Timestamp { seconds, nanos } = time(UnixMs(ms));
@@ -59,7 +59,7 @@ pub fn line_name(line: &LineId) -> String {
     }
 }
 
-/// A line.
+/// Converts a line reference to a message.
 #[must_use]
 pub fn line_reference(reference: &LineRef) -> line::LineReference {
     line::LineReference {
@@ -69,7 +69,7 @@ pub fn line_reference(reference: &LineRef) -> line::LineReference {
     }
 }
 
-/// A place in a log.
+/// Converts a log id to a message.
 #[must_use]
 pub fn log_id(at: LogId) -> line::LogId {
     line::LogId {
@@ -79,7 +79,7 @@ pub fn log_id(at: LogId) -> line::LogId {
     }
 }
 
-/// A log id as a message has it.
+/// Reads a log id from a message.
 #[must_use]
 pub fn read_log_id(at: line::LogId) -> LogId {
     LogId {
@@ -89,7 +89,7 @@ pub fn read_log_id(at: line::LogId) -> LogId {
     }
 }
 
-/// Two digests.
+/// Converts a state's account digest and full digest to a message.
 #[must_use]
 pub fn digests(digests: &Digests) -> line::Digests {
     line::Digests {
@@ -98,10 +98,10 @@ pub fn digests(digests: &Digests) -> line::Digests {
     }
 }
 
-/// A digest in hexadecimal.
+/// Parses a hexadecimal digest.
 ///
 /// # Errors
-/// `MALFORMED_…` for anything else.
+/// `MALFORMED_<FIELD>` unless the text is 64 hexadecimal digits.
 pub fn read_digest(text: &str, field: &'static str) -> Result<Digest, Refusal> {
     let malformed = || Refusal::malformed(Field::Other(field), "64 hexadecimal digits");
     if text.len() != 64 || !text.is_ascii() {
@@ -115,7 +115,7 @@ pub fn read_digest(text: &str, field: &'static str) -> Result<Digest, Refusal> {
     Ok(Digest(bytes))
 }
 
-/// What becomes of a change.
+/// Converts `Carry`, which states whether a change survives the rollover, to its protobuf enum.
 #[must_use]
 pub fn carry(carry: Carry) -> line::CarryForward {
     match carry {
@@ -124,7 +124,7 @@ pub fn carry(carry: Carry) -> line::CarryForward {
     }
 }
 
-/// The same in words.
+/// Returns the English and Chinese notices that state whether a change survives the rollover.
 #[must_use]
 pub fn notice(carry: Carry) -> (&'static str, &'static str) {
     match carry {
@@ -136,14 +136,14 @@ pub fn notice(carry: Carry) -> (&'static str, &'static str) {
     }
 }
 
-/// The same in one text, English first (R12).
+/// Joins both languages of `notice` into one text, English first (R12).
 #[must_use]
 pub fn notice_text(of: Carry) -> String {
     let (english, chinese) = notice(of);
     format!("{english} {chinese}")
 }
 
-/// A portal.
+/// Converts a portal to its protobuf enum.
 #[must_use]
 pub fn portal(portal: Portal) -> account::Portal {
     match portal {
@@ -152,10 +152,10 @@ pub fn portal(portal: Portal) -> account::Portal {
     }
 }
 
-/// A portal; none when it was left out.
+/// Reads an optional portal field. Returns `None` if it is unset.
 ///
 /// # Errors
-/// `MALFORMED_PORTAL` for a number that no portal has.
+/// `MALFORMED_PORTAL` for an unknown enum value.
 pub fn read_portal(number: i32) -> Result<Option<Portal>, Refusal> {
     match account::Portal::try_from(number) {
         Ok(account::Portal::Unspecified) => Ok(None),
@@ -165,10 +165,10 @@ pub fn read_portal(number: i32) -> Result<Option<Portal>, Refusal> {
     }
 }
 
-/// A portal that must be there.
+/// Reads a required portal field.
 ///
 /// # Errors
-/// `MALFORMED_PORTAL`.
+/// `MALFORMED_PORTAL` if it is unset or unknown.
 pub fn required_portal(number: i32) -> Result<Portal, Refusal> {
     read_portal(number)?.ok_or_else(malformed_portal)
 }
@@ -177,7 +177,7 @@ fn malformed_portal() -> Refusal {
     Refusal::malformed(Field::Required("portal"), "PORTAL_CCMS or PORTAL_DMS")
 }
 
-/// A method.
+/// Converts a login method to its protobuf enum.
 #[must_use]
 pub fn method(method: Method) -> account::Method {
     match method {
@@ -186,7 +186,7 @@ pub fn method(method: Method) -> account::Method {
     }
 }
 
-/// The methods that were switched; what is on is not among them.
+/// Lists the login methods that are off or have a scheduled switch. Omits those that are simply on.
 #[must_use]
 pub fn method_switches(methods: &Methods) -> Vec<account::MethodSwitch> {
     let shown = |which: Method| {
@@ -208,7 +208,7 @@ pub fn method_switches(methods: &Methods) -> Vec<account::MethodSwitch> {
         .collect()
 }
 
-/// A channel; unspecified for none.
+/// Converts an OTP channel to its protobuf enum. `None` becomes `Unspecified`.
 #[must_use]
 pub fn channel(channel: Option<ChannelKind>) -> account::Channel {
     match channel {
@@ -218,10 +218,10 @@ pub fn channel(channel: Option<ChannelKind>) -> account::Channel {
     }
 }
 
-/// A method; none when it was left out.
+/// Reads an optional login method field. Returns `None` if it is unset.
 ///
 /// # Errors
-/// `MALFORMED_METHOD` for a number that no method has.
+/// `MALFORMED_METHOD` for an unknown enum value.
 pub fn read_method(number: i32) -> Result<Option<Method>, Refusal> {
     match account::Method::try_from(number) {
         Ok(account::Method::Unspecified) => Ok(None),
@@ -234,16 +234,16 @@ pub fn read_method(number: i32) -> Result<Option<Method>, Refusal> {
     }
 }
 
-/// A method that must be said.
+/// Reads a required login method field.
 ///
 /// # Errors
-/// `MALFORMED_METHOD` when it was left out too.
+/// `MALFORMED_METHOD` for an unknown enum value; `MALFORMED_<FIELD>` if it is unset.
 pub fn required_method(number: i32, field: &'static str) -> Result<Method, Refusal> {
     read_method(number)?
         .ok_or_else(|| Refusal::malformed(Field::Required(field), "METHOD_SMARTCARD or METHOD_OTP"))
 }
 
-/// What somebody sets up.
+/// Converts the factors that a person sets up (password, channel or both) to the protobuf enum.
 #[must_use]
 pub fn set_up(set_up: SetUp) -> auth::SetUp {
     match set_up {
@@ -253,10 +253,10 @@ pub fn set_up(set_up: SetUp) -> auth::SetUp {
     }
 }
 
-/// A channel; the authenticator app where nothing is said (S40).
+/// Reads an OTP channel field. The default is the authenticator app (S40).
 ///
 /// # Errors
-/// `MALFORMED_CHANNEL`.
+/// `MALFORMED_CHANNEL` for an unknown enum value.
 pub fn read_channel(number: i32) -> Result<ChannelKind, Refusal> {
     match account::Channel::try_from(number) {
         Ok(account::Channel::Unspecified | account::Channel::Authenticator) => {
@@ -270,10 +270,10 @@ pub fn read_channel(number: i32) -> Result<ChannelKind, Refusal> {
     }
 }
 
-/// Why somebody changes a factor; it must be said.
+/// Reads the required reason for changing a factor.
 ///
 /// # Errors
-/// `MALFORMED_…`, by the field's name.
+/// `MALFORMED_<FIELD>` if it is unset or unknown.
 pub fn read_reason(number: i32, field: &'static str) -> Result<Reason, Refusal> {
     match account::ChangeReason::try_from(number) {
         Ok(account::ChangeReason::Routine) => Ok(Reason::Routine),
@@ -285,7 +285,7 @@ pub fn read_reason(number: i32, field: &'static str) -> Result<Reason, Refusal> 
     }
 }
 
-/// Why somebody changes a factor or an address.
+/// Converts the reason for changing a factor or e-mail address to its protobuf enum.
 #[must_use]
 pub fn change_reason(reason: Reason) -> account::ChangeReason {
     match reason {
@@ -294,7 +294,7 @@ pub fn change_reason(reason: Reason) -> account::ChangeReason {
     }
 }
 
-/// A class of accounts.
+/// Converts an account class to its protobuf enum.
 #[must_use]
 pub fn class(class: Class) -> account::AccountClass {
     match class {
@@ -303,7 +303,7 @@ pub fn class(class: Class) -> account::AccountClass {
     }
 }
 
-/// What is shown when the business functions are closed; else nothing.
+/// Returns `FUNCTION_NOT_AVAILABLE` if the business functions are closed, else an empty string.
 #[must_use]
 pub fn function_status(functions: Functions) -> String {
     match functions {
@@ -332,19 +332,19 @@ fn kind_of(class: Class) -> &'static str {
     }
 }
 
-/// What an account's resource name says.
+/// The parts of an account's resource name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Name {
-    /// The firm.
+    /// The account's participant.
     pub participant: ParticipantId,
-    /// The class.
+    /// User or delegated administrator.
     pub class: Class,
     /// The user id.
     pub id: AccountId,
 }
 
 impl Name {
-    /// Whether it is this account's.
+    /// Whether the participant, class and id all match `account`.
     #[must_use]
     pub fn is_of(&self, account: &Account) -> bool {
         self.id == account.id
@@ -385,7 +385,7 @@ pub fn read_account_name(text: &str) -> Result<Name, Refusal> {
     })
 }
 
-/// Reads `participants/{p}`; none for `participants/-`, which is all.
+/// Parses `participants/{p}`. Returns `None` for the wildcard `participants/-`.
 ///
 /// # Errors
 /// `MALFORMED_PARENT`.
@@ -400,7 +400,7 @@ pub fn read_parent(text: &str) -> Result<Option<ParticipantId>, Refusal> {
     }
 }
 
-/// An account, without secrets.
+/// Converts an account to a message, without its secrets.
 #[must_use]
 pub fn account(of: &Account) -> account::Account {
     let locked = of
@@ -452,11 +452,10 @@ pub fn account(of: &Account) -> account::Account {
     }
 }
 
-/// The version that a caller saw; none where it does not say. One that no version can have is
-/// another than any.
+/// Parses an optional etag. Returns `None` if it is empty.
 ///
 /// # Errors
-/// `ETAG_MISMATCH`.
+/// `ETAG_MISMATCH` for a malformed etag, because it can match no version.
 pub fn read_etag(text: &str) -> Result<Option<Digest>, Refusal> {
     match text {
         "" => Ok(None),
@@ -464,10 +463,10 @@ pub fn read_etag(text: &str) -> Result<Option<Digest>, Refusal> {
     }
 }
 
-/// A page's size: the default for 0, never more than the limit (AIP-158).
+/// Returns the page size: `default` if 0 was requested, and at most `max` (AIP-158).
 ///
 /// # Errors
-/// `MALFORMED_PAGE_SIZE` for a negative one.
+/// `MALFORMED_PAGE_SIZE` if it is negative.
 pub fn page_size(asked: i32, default: usize, max: usize) -> Result<usize, Refusal> {
     match usize::try_from(asked) {
         Ok(0) => Ok(default),
@@ -482,7 +481,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resource_names_read_back() {
+    fn account_names_round_trip_and_malformed_names_are_rejected() {
         let name = read_account_name("participants/C00001/users/KAY01").unwrap();
         assert_eq!(
             account_name(&name.participant, name.class, &name.id),
@@ -501,13 +500,13 @@ mod tests {
     }
 
     #[test]
-    fn times_read_back() {
+    fn timestamps_round_trip() {
         let at = UnixMs(1_686_391_200_123);
         assert_eq!(read_time(&time(at)), Some(at));
     }
 
     #[test]
-    fn what_a_branch_forgets_is_said_in_both_languages_r12() {
+    fn discard_notice_is_in_english_and_chinese_r12() {
         let text = notice_text(Carry::DiscardedAtRollover);
         assert!(text.contains("NOT carried forward"));
         assert!(text.contains("不會保留"));

@@ -9,7 +9,7 @@ use proto::operator::v1 as operator;
 
 use crate::convert;
 
-/// Where a plan stands.
+/// Converts a plan's phase to its protobuf enum.
 pub(crate) fn stage(phase: Phase) -> operator::PlanStage {
     match phase {
         Phase::Opening => operator::PlanStage::Opening,
@@ -20,7 +20,7 @@ pub(crate) fn stage(phase: Phase) -> operator::PlanStage {
     }
 }
 
-/// A session as the main line has it, and its branch where one runs here.
+/// Converts a session to a message, using the main line's state and the local branch's, if any.
 pub(crate) fn session(
     of: &Session,
     main: &Line,
@@ -38,13 +38,13 @@ pub(crate) fn session(
     let centre = primary.filter(|_| follows_primary).unwrap_or(&of.centre);
     let is_primary = primary == Some(centre);
     let on_branch = branch.and_then(|branch| branch.plan(&of.id));
-    // The branch knows first that it has closed.
+    // A close reaches the branch's state before the main line's.
     let phase = match (
         plan.map(|plan| plan.phase),
         on_branch.map(|plan| plan.phase),
     ) {
         (Some(Phase::Opening | Phase::Open), Some(Phase::Closed)) => Some(Phase::Closed),
-        // Opened without the main line, which has yet to hear of it.
+        // An unplanned session that the main line has not recorded yet.
         (None, on_branch) => on_branch,
         (phase, _) => phase,
     };
@@ -58,7 +58,7 @@ pub(crate) fn session(
     } else {
         operator::CentreRole::Secondary
     };
-    // Only its plan knows when a continuous session really started.
+    // The real start time of a continuous session is only in its plan.
     let started = plan.filter(|_| state.calendar().is_continuous(&of.id));
     let started = started.map_or(of, |plan| &plan.session);
     operator::Session {
@@ -77,7 +77,7 @@ pub(crate) fn session(
     }
 }
 
-/// The boundary of a plan, with the digests there as far as this node has them.
+/// Converts a plan's boundary to a message, with the digests at that entry if this node has them.
 pub(crate) fn boundary_of(plan: &Plan, main: &Line) -> Option<line::Boundary> {
     let boundary = plan.boundary?;
     let reference = main.reference();

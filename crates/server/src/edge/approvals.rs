@@ -39,11 +39,11 @@ pub fn signed<B>(
 /// One operator's approval of an operation. Build it with `approval_request!`.
 #[derive(Debug, Clone, Copy)]
 pub struct ApprovalRequest<'a> {
-    /// Of the request, without the approval.
+    /// The request's idempotency key, computed without the approval.
     pub key: Key,
-    /// What the operator signed.
+    /// The operator's signed approval.
     pub approval: Option<&'a wired::Approval>,
-    /// Whether anything is changed. Where nothing is, the approval can be left out.
+    /// Commit or dry run. A dry run may omit the approval.
     pub validity: WriteMode,
 }
 
@@ -78,7 +78,7 @@ pub(crate) use approval_request;
 /// Submits the caller's approval of `command`. Returns the approvals given and the number needed.
 ///
 /// # Errors
-/// As `signed`, or the line's rejection.
+/// As `attach_approval`, or the line's rejection.
 pub async fn approve<B>(
     edge: &Edge,
     ask: &RpcCall<B>,
@@ -93,7 +93,7 @@ pub async fn approve<B>(
     };
     let request = (Some(call.key), call.validity);
     let settled = match edge.propose_or_validate(ask, &line, request, command).await {
-        // Everything else was found right.
+        // The unsigned dry run passed every check except the signature.
         Err(Refusal::Rejected {
             rejection: Rejection::ApprovalUnsigned,
             ..
@@ -106,10 +106,10 @@ pub async fn approve<B>(
     Ok((have, need))
 }
 
-/// Verifies the caller's approval of `act`, and returns it with the operator.
+/// Verifies the caller's approval of `act`, and returns it with the operator's id.
 ///
 /// # Errors
-/// As `signed`.
+/// As `attach_approval`.
 pub fn given<B>(
     edge: &Edge,
     ask: &RpcCall<B>,
@@ -136,7 +136,7 @@ pub fn given<B>(
         .as_ref()
         .and_then(convert::read_time)
         .ok_or_else(|| Refusal::malformed(Field::Other("approval.expire_time"), "a time"))?;
-    // One of a state that nobody has seen yet cannot be. What is shown is the main line's.
+    // Reject a log index that has not been applied yet. Operators always sign a main-line index.
     let applied = edge.node().main().applied().borrow().unwrap_or_default();
     if said.index > applied.index {
         return Err(refused(Rejection::ApprovalDiffers));

@@ -23,7 +23,7 @@ const PROOF_TTL_MS: u64 = 60_000;
 /// Longest ticket or proof that is decoded.
 const TEXT_BYTES_MAX: usize = 8 * 1024;
 
-/// Where browsers present their cards, and where each front end receives the proofs.
+/// The card listener's URL, and the URL at which each front end receives the proofs.
 #[derive(Debug, Clone)]
 pub struct CardUrls {
     pub(crate) listener: String,
@@ -49,7 +49,7 @@ impl CardUrls {
     }
 }
 
-/// Names one challenge. Its size is the same whether or not the account exists (S23).
+/// Identifies one challenge. Its size is the same whether or not the account exists (S23).
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CardTicket {
     challenge: Digest,
@@ -75,7 +75,8 @@ impl CardCipher<'_> {
         self.read(text, &Associated::card_ticket())
     }
 
-    /// The proof that `card` answered the ticket's challenge. None if its chain is too large.
+    /// Issues the proof that `card` answered the ticket's challenge. `None` if its chain is too
+    /// large.
     pub(crate) fn issue_proof(
         &self,
         ticket: &CardTicket,

@@ -13,7 +13,7 @@ use crate::edge::browser_card::CardCipher;
 use crate::edge::{Edge, factor};
 use crate::identity::Caller;
 
-/// How a caller shows that the person holds a card.
+/// The caller's evidence that the person holds a card.
 #[derive(Clone, Copy)]
 pub(crate) enum CardEvidence<'a> {
     /// A native client's signature over the challenge.
@@ -22,15 +22,16 @@ pub(crate) enum CardEvidence<'a> {
     Handshake(&'a str),
 }
 
-/// The edge's verdict on a card.
+/// The result of verifying a card, before a command is proposed.
 pub(crate) struct CardVerdict {
     result: Result<CardProof, CardRejection>,
-    /// Whether the line's rules let the audit record a reason.
+    /// Whether the line's rules version can record a rejection reason in the audit trail.
     audited: bool,
 }
 
 impl CardVerdict {
-    /// Verifies path, signature and revocation. `challenge` is the one that is open, if any is.
+    /// Verifies the certificate chain, signature and revocation. `challenge` is the pending one, if
+    /// any.
     pub(crate) fn verify(
         edge: &Edge,
         state: &State,
@@ -54,7 +55,8 @@ impl CardVerdict {
         Self { result, audited }
     }
 
-    /// The proof for a command, given the constructors of its two card variants.
+    /// Builds a command's proof with the constructor `card`, or with `rejected` for an audited
+    /// failure.
     pub(crate) fn into_proof<P>(
         self,
         card: fn(Option<CardProof>) -> P,
@@ -67,7 +69,7 @@ impl CardVerdict {
     }
 }
 
-/// A challenge as a message, with the URL at which a browser can answer it.
+/// Converts a challenge to a message, with the URL at which a browser can answer it.
 pub(crate) fn offer(edge: &Edge, caller: &Caller, challenge: &Challenge) -> auth::CardChallenge {
     let mut message = factor::challenge(challenge);
     if let (Some(urls), Caller::FrontEnd(id, _)) = (&edge.parts().card_urls, caller) {
@@ -133,7 +135,7 @@ fn unless_revoked(
     Ok(proof)
 }
 
-/// Leaves out what a node of release 0.1.0 cannot decode.
+/// Removes or rejects the parts of a proof that a node of release 0.1.0 cannot decode.
 fn for_rules_v1(mut proof: CardProof) -> Result<CardProof, CardRejection> {
     if proof.number.needs_rules_v2() {
         return Err(CardRejection::NotRegistered);
@@ -144,7 +146,7 @@ fn for_rules_v1(mut proof: CardProof) -> Result<CardProof, CardRejection> {
     Ok(proof)
 }
 
-/// Under rules 1 the audit has no reasons, so the node's log gets them.
+/// Logs why a card is rejected, because under rules version 1 the audit trail has no reasons.
 fn log_rejection(
     state: &State,
     account: &Account,

@@ -26,12 +26,12 @@ use crate::admission::hashing::Lane;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 
-/// Longest user id that is looked at, in bytes; a longer one is nobody's.
+/// Maximum length of a user id in a request, in bytes. No account has a longer one.
 const USER_ID_BYTES_MAX: usize = 256;
 
 /// The user id that a client gave. Unknown ids are handled like real accounts.
 pub struct ClaimedUser {
-    /// Who.
+    /// The account's id, or a keyed digest of the user id if there is no such account.
     pub subject: Subject,
     /// The user id normalised and in capitals. Cards sign this form, and their signatures are
     /// verified against the account's id, so the two must be equal.
@@ -41,10 +41,10 @@ pub struct ClaimedUser {
 }
 
 impl ClaimedUser {
-    /// Looks the user id up.
+    /// Normalises the user id and looks up its account.
     ///
     /// # Errors
-    /// `MALFORMED_USER_ID` for an empty or very long one; any other is somebody's or nobody's.
+    /// `MALFORMED_USER_ID` if the id is empty or too long. An unknown id is not an error.
     pub fn look_up(edge: &Edge, state: &State, typed: &str) -> Result<Self, Refusal> {
         let typed = typed.trim();
         let fits = |text: &str| (1..=USER_ID_BYTES_MAX).contains(&text.len());
@@ -54,7 +54,7 @@ impl ClaimedUser {
             return Err(Refusal::malformed(Field::UserId, &should_be));
         };
         let user_id = typed.to_uppercase();
-        // Taken for everybody, so that it costs the same.
+        // Computed for known ids too, so that the timing is the same.
         let digest = unknown(edge, state, &user_id);
         let account = AccountId::parse(typed)
             .ok()
@@ -69,15 +69,16 @@ impl ClaimedUser {
         })
     }
 
-    /// The account's id, or one that no account can have.
+    /// Returns the account's id, or a placeholder if the account does not exist.
     #[must_use]
     pub fn row(&self) -> AccountId {
         row(self.account.as_ref())
     }
 }
 
-/// The keyed digest that a user id is known by while nobody has it: failures that were counted
-/// under a former key go on being counted, as an account's do (S23).
+/// Returns the keyed digest under which failures of an unknown user id are counted. Prefers a
+/// former key's digest that has failures, so that the count survives key rotation as an account's
+/// does (S23).
 fn unknown(edge: &Edge, state: &State, user_id: &str) -> Digest {
     let now = edge.now(state);
     let counted = |digest: &Digest| {
@@ -92,22 +93,23 @@ fn unknown(edge: &Edge, state: &State, user_id: &str) -> Digest {
     former.into_iter().find(counted).unwrap_or(digest)
 }
 
-/// The id that something is sealed for. What is sealed for nobody is never opened.
+/// Returns the id to which encrypted values are bound. Without an account it is a placeholder,
+/// whose values are never decrypted.
 #[must_use]
 pub fn row(account: Option<&Account>) -> AccountId {
     match account {
         Some(account) => account.id.clone(),
         None => AccountId::parse("nobody").unwrap_or_else(|never| {
-            // The text is well formed.
+            // The literal is a valid account id.
             unreachable!("{never}")
         }),
     }
 }
 
-/// A password that was typed to be compared.
+/// Parses a password that is to be verified, not set.
 ///
 /// # Errors
-/// `MALFORMED_…` when it is empty or longer than any.
+/// `MALFORMED_<FIELD>` if it is empty or too long.
 pub fn parse_password(text: &str, field: Field) -> Result<Password, Refusal> {
     Password::parse_existing(text).map_err(|wrong| Refusal::malformed(field, &should_be(wrong)))
 }
@@ -116,10 +118,10 @@ fn should_be(wrong: Malformed) -> String {
     format!("a password; the value sent {wrong}")
 }
 
-/// Whether a password of the method may be looked at now: who must wait costs no hashing.
+/// Checks the account's delay after failed attempts. A delayed attempt then costs no hashing.
 ///
 /// # Errors
-/// `RATE_LIMITED` until the wait is over (S13).
+/// `RATE_LIMITED` until the delay is over (S13).
 pub fn check_wait(
     account: &Account,
     method: Method,
@@ -135,10 +137,10 @@ pub fn check_wait(
     }
 }
 
-/// Whether the password is the account's for this method, on the hashing threads.
+/// Verifies the account's password for this login method, on the hashing pool.
 ///
 /// # Errors
-/// `HASHING_QUEUE_FULL` when too many wait.
+/// `HASHING_QUEUE_FULL` if too many passwords are queued.
 pub async fn verify_password(
     edge: &Edge,
     lane: &Lane,
@@ -149,8 +151,8 @@ pub async fn verify_password(
     compare(edge, lane, password, account, method, None).await
 }
 
-/// As `verify_password`; and a right password that is kept at less than today's cost is hashed anew, after
-/// the verdict (S21). None comes where none is due.
+/// As `verify_password`, then rehashes a correct password whose stored hash is weaker than the
+/// current parameters (S21). The receiver gets the new verifier, or closes if none is needed.
 ///
 /// # Errors
 /// As `verify_password`.
@@ -197,10 +199,10 @@ async fn compare(
     }
 }
 
-/// A new password for the account's method: held to the rules, hashed and sealed.
+/// Validates, hashes and encrypts a new password for the account's login method.
 ///
 /// # Errors
-/// `PASSWORD_TOO_SHORT` or `PASSWORD_BLOCKED`, with the reason (S18).
+/// `PASSWORD_TOO_SHORT`, `PASSWORD_TOO_LONG`, `PASSWORD_BLOCKED` or `PASSWORD_BREACHED` (S18).
 pub async fn new_password(
     edge: &Edge,
     lane: &Lane,
@@ -229,11 +231,11 @@ pub async fn new_password(
     Ok(encrypt(edge, verifier.as_bytes(), &associated)?)
 }
 
-/// Holds a new password to the rules, and to the list of stolen ones.
+/// Checks a new password against the password rules and the list of breached passwords.
 ///
 /// # Errors
-/// `PASSWORD_TOO_SHORT`, `PASSWORD_BLOCKED` or `PASSWORD_BREACHED`, with the reason (S18). A list
-/// that cannot be read lets no password pass.
+/// `PASSWORD_TOO_SHORT`, `PASSWORD_BLOCKED` or `PASSWORD_BREACHED`, with the reason (S18). If the
+/// list cannot be read, every password is refused.
 async fn check_new(edge: &Edge, password: &Password, person: &Person<'_>) -> Result<(), Refusal> {
     rules::check(password, Strength::WithSecondFactor, person).map_err(Refusal::Password)?;
     let Some(list) = edge.parts().breached.clone() else {
@@ -266,10 +268,10 @@ pub fn require_verifiable(edge: &Edge, state: &State, verifier: &Verifier) -> Re
         })
 }
 
-/// Seals a value for its row.
+/// Encrypts a value, bound to the record that `associated` identifies.
 ///
 /// # Errors
-/// The keyring's.
+/// If the keyring cannot encrypt.
 pub fn encrypt(
     edge: &Edge,
     plaintext: &[u8],
@@ -279,10 +281,10 @@ pub fn encrypt(
         .encrypt(plaintext, associated, edge.entropy())
 }
 
-/// What a typed code proves of a channel. `mailed` is the sealed code that was sent.
+/// Verifies a typed code against the authenticator `seed`, or else the encrypted `mailed` code.
 ///
 /// # Errors
-/// The keyring's: a sealed value that does not open.
+/// If the seed or the mailed code cannot be decrypted.
 pub fn code_proof(
     edge: &Edge,
     account: &AccountId,
@@ -306,7 +308,7 @@ pub fn code_proof(
     };
     let opened = edge.keyring().decrypt(seed, &Associated::seed(account))?;
     let seed = Seed::from_bytes(opened).map_err(|fault| Refusal::Internal(fault.to_string()))?;
-    // Shortly before a step begins, its code is accepted too (S8).
+    // A TOTP code is also accepted shortly before its time step begins (S8).
     let latest = now.plus(edge.node().main().state().policy().totp_early_ms);
     let lookback =
         LOOKBACK_STEPS + domain::auth::totp::step(latest) - domain::auth::totp::step(now);
@@ -327,7 +329,7 @@ fn matches_sealed_code(
     Ok(Code::parse(text).is_ok_and(|sent| sent.matches(typed)))
 }
 
-/// What a typed code proves of the account's own channel.
+/// Verifies a typed code against the account's current OTP channel.
 ///
 /// # Errors
 /// As [`code_proof`].
@@ -345,7 +347,7 @@ pub fn own_code_proof(
     code_proof(edge, &account.id, seed, mailed, typed, now)
 }
 
-/// What a typed code proves of a channel that is being set up.
+/// Verifies a typed code against an OTP channel that is being set up.
 ///
 /// # Errors
 /// As [`code_proof`].
@@ -368,20 +370,20 @@ pub fn new_code_proof(
     }
 }
 
-/// A channel to set up, and what the person must be told or sent.
+/// A new OTP channel, with the secret that the person needs to confirm it.
 pub struct Enrolment {
-    /// The channel, sealed.
+    /// The channel, with its secret encrypted.
     pub channel: NewChannel,
-    /// The app's key, told once.
+    /// The authenticator app's key. It is returned only once.
     pub authenticator: Option<auth::AuthenticatorEnrolment>,
-    /// The code to mail once the channel is named in the log.
+    /// The code to mail after the command that holds the channel is committed.
     pub code: Option<Code>,
 }
 
-/// A new channel of this kind for the account, or for nobody.
+/// Generates a new OTP channel. `account` may be the placeholder for an unknown user id.
 ///
 /// # Errors
-/// The keyring's.
+/// If encryption fails, or the authenticator URI or QR code cannot be built.
 pub fn enrol(
     edge: &Edge,
     line: &LineId,
@@ -425,13 +427,13 @@ pub fn enrol(
     }
 }
 
-/// A secret that leaves in an answer: tonic wants a plain string.
+/// Copies a secret into a plain `String`, which tonic needs for a response.
 #[must_use]
 pub fn plain(secret: &Zeroizing<String>) -> String {
     secret.as_str().to_owned()
 }
 
-/// A challenge as a message.
+/// Converts a card challenge to a message.
 #[must_use]
 pub fn challenge(of: &Challenge) -> auth::CardChallenge {
     auth::CardChallenge {

@@ -12,13 +12,13 @@ pub(crate) struct KeyStatus {
 }
 
 impl KeyStatus {
-    /// What is wrong with the key file, or with a value that should open and does not.
+    /// The current problem with the key file or with a value that fails to decrypt, if any.
     pub(crate) fn problem(&self) -> Option<String> {
         let problem = self.problem.lock();
         problem.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Why the node cannot go on: the cluster uses a key that it does not hold.
+    /// The fatal error, if the cluster uses a key that this node does not hold.
     pub(crate) fn fault(&self) -> Option<Error> {
         let fault = self.fault.lock();
         fault.unwrap_or_else(PoisonError::into_inner).clone()

@@ -57,37 +57,37 @@ use throttle::Throttle;
 pub struct EdgeParts {
     /// The node and its lines.
     pub node: Node,
-    /// The keys.
+    /// The cluster's secret keys.
     pub keyring: Keyring,
-    /// Where randomness comes from.
+    /// The source of randomness.
     pub entropy: Arc<dyn Entropy>,
-    /// The hashing threads.
+    /// The thread pool for password hashing.
     pub pool: HashingPool,
-    /// Stolen passwords, none of which is taken as a new one.
+    /// The list of breached passwords, which are refused as new passwords.
     pub breached: Option<Arc<Breached>>,
-    /// What a new verifier costs.
+    /// The cost parameters for new password hashes.
     pub params: Params,
     /// The service's name in authenticator apps.
     pub authenticator_issuer: AuthenticatorIssuer,
-    /// Where mail leaves.
+    /// The queue of outgoing mail.
     pub outbox: Outbox,
     /// The trust anchors of smartcards.
     pub anchors: Reloadable<Anchors>,
-    /// The same as PEM, which revocation lists are checked against.
+    /// The smartcard trust anchors as PEM, for verifying revocation lists.
     pub anchors_pem: Reloadable<String>,
-    /// Where in a card's certificate its identity is.
+    /// The part of a card's certificate that identifies the card.
     pub card_identity: credential::pki::card::CardIdentity,
-    /// Where browsers present their cards, if this node has a card listener.
+    /// The URLs for smartcard login in a browser, if this node has a card listener.
     pub card_urls: Option<browser_card::CardUrls>,
-    /// The rpcs and their lines.
+    /// The table of RPCs, with the line that serves each.
     pub table: MethodTable,
-    /// What is read here, by whom.
+    /// The audit trail of reads at this node.
     pub reads: ReadLog,
-    /// A program that stops the other centre for good.
+    /// An executable that fences the other centre during a promotion.
     pub fence_hook: Option<std::path::PathBuf>,
     /// The settings that backups record for a restore.
     pub deployment: Option<Deployment>,
-    /// True once the node stops.
+    /// Becomes true when the node starts to shut down.
     pub stopping: watch::Receiver<bool>,
 }
 
@@ -117,16 +117,16 @@ impl std::fmt::Debug for Edge {
 /// The result of a committed command.
 #[derive(Debug)]
 pub struct AppliedCommand {
-    /// The answer; of a failed attempt too.
+    /// The state machine's result. A failed attempt has one too.
     pub answer: Answer,
-    /// The entry.
+    /// The id of the command's log entry.
     pub at: LogId,
-    /// The line's clock after it.
+    /// The line's clock after that entry.
     pub clock: UnixMs,
 }
 
 impl Edge {
-    /// An edge of these parts.
+    /// Creates an `Edge` from its dependencies.
     #[must_use]
     pub fn new(parts: EdgeParts) -> Self {
         Self {
@@ -143,25 +143,25 @@ impl Edge {
         }
     }
 
-    /// The parts.
+    /// The dependencies that this `Edge` was built from.
     #[must_use]
     pub fn parts(&self) -> &EdgeParts {
         &self.inner.parts
     }
 
-    /// The node.
+    /// The local consensus node.
     #[must_use]
     pub fn node(&self) -> &Node {
         &self.inner.parts.node
     }
 
-    /// The keys.
+    /// The cluster's secret keys.
     #[must_use]
     pub fn keyring(&self) -> &Keyring {
         &self.inner.parts.keyring
     }
 
-    /// Terms of a promotion that an operator has signed here.
+    /// The promotion terms that were signed at this node and wait for more approvals.
     pub(crate) fn waiting(&self) -> &PendingPromotion {
         &self.inner.waiting
     }
@@ -194,13 +194,13 @@ impl Edge {
         self.inner.parts.entropy.as_ref()
     }
 
-    /// The time that expiry is judged by: the later of this node's clock and the line's.
+    /// The time for expiry checks: the later of this node's clock and the line's.
     #[must_use]
     pub fn now(&self, state: &State) -> UnixMs {
         self.router().now(state)
     }
 
-    /// Which nodes are behind or stalled.
+    /// The tracker of nodes that are behind or stalled.
     pub(crate) fn progress(&self) -> &ProgressTracker {
         &self.inner.progress
     }
@@ -210,12 +210,13 @@ impl Edge {
         &self.inner.revocation_fetches
     }
 
-    /// What the open branch was counted to hold, so far.
+    /// The running count of the open branch's changes.
     pub(crate) fn tally(&self) -> &Mutex<Option<Tally>> {
         &self.inner.tally
     }
 
-    /// Mails a code that an entry of the line was made for; `state` is the line's since then.
+    /// Queues a mail with the code that log entry `entry` recorded. `state` must include that
+    /// entry.
     pub fn mail(&self, to: &Email, letter: Letter, state: &State, entry: LogId) {
         let about = About::of(state, entry);
         self.parts().outbox.post(&to.address, letter, about);
@@ -237,7 +238,7 @@ impl Edge {
         }
     }
 
-    /// The status of a refusal.
+    /// Converts a refusal to a gRPC status, with the cluster's support contact and time zone.
     #[must_use]
     pub fn status(&self, refusal: Refusal) -> Status {
         let state = self.node().main().state();
@@ -274,7 +275,7 @@ impl Edge {
     /// Proposes a command for the caller and waits for its outcome.
     ///
     /// # Errors
-    /// The rejection, or why the line has no answer.
+    /// The state machine's rejection, or the line's error.
     pub async fn propose<B>(
         &self,
         ask: &RpcCall<B>,
@@ -317,8 +318,8 @@ impl Edge {
             WriteMode::Commit => return self.propose(ask, line, request, command).await,
             WriteMode::ValidateOnly => {}
         }
-        // What is there is told by what would be refused, so that it is a read: of the line as it
-        // is now, and not as this node had it when it was last reached.
+        // A dry run's rejections reveal state, so it counts as a read. It uses the latest state,
+        // not this node's possibly stale copy, and is recorded in the read log.
         let state = line.read_state().await?;
         self.reads()
             .record(ask, &state, ReadRecord::new("validate only".to_owned(), 1))?;
@@ -340,7 +341,8 @@ impl Edge {
         let now = self.now(&state);
         let mut state = State::clone(&state);
         let mut at = state.header().applied;
-        // As the leader does before it stamps an entry of a line that was idle.
+        // Advance the clock first, as the leader does before it timestamps an entry on an idle
+        // line.
         let advance = Envelope {
             at: now,
             actor: Actor::Node(self.node().id()),
@@ -395,7 +397,7 @@ pub enum WriteMode {
 }
 
 impl WriteMode {
-    /// As the field of a message says.
+    /// Converts a request's `validate_only` field.
     #[must_use]
     pub fn from_flag(validate_only: bool) -> Self {
         match validate_only {
@@ -405,7 +407,7 @@ impl WriteMode {
     }
 }
 
-/// What an outcome is to a handler.
+/// Converts a command's outcome to a handler's result. Rejections become refusals.
 fn settled(outcome: Outcome) -> Result<AppliedCommand, Refusal> {
     let Outcome { at, clock, result } = outcome;
     match result {
@@ -420,7 +422,7 @@ fn settled(outcome: Outcome) -> Result<AppliedCommand, Refusal> {
     }
 }
 
-/// The next session's opening.
+/// Returns the id and opening time of the next session.
 #[must_use]
 pub fn next_opening(state: &State, now: UnixMs) -> Option<(SessionId, UnixMs)> {
     let primary = &state.primary()?.name;

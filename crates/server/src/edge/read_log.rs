@@ -26,7 +26,7 @@ struct ReadLogInner {
     node: consensus::Node,
     trail: Trail,
     named: checkpoint::Trail,
-    /// The last record's time: a clock that goes back does not take the trail with it.
+    /// The last record's time. It keeps the times in order if the clock steps back slightly.
     last: Mutex<UnixMs>,
 }
 
@@ -39,7 +39,7 @@ pub struct ReadRecord {
 }
 
 impl ReadRecord {
-    /// This many records or accounts, of those that the filter names.
+    /// Describes a read that returned `count` records or accounts for `filter`.
     #[must_use]
     pub fn new(filter: String, count: usize) -> Self {
         Self {
@@ -49,7 +49,7 @@ impl ReadRecord {
         }
     }
 
-    /// The same, if it was one account that was asked for.
+    /// Sets the account, for a read about a single account.
     #[must_use]
     pub fn about(mut self, account: Option<AccountId>) -> Self {
         self.account = account;
@@ -57,7 +57,7 @@ impl ReadRecord {
     }
 }
 
-/// Who reads what.
+/// The caller, person and RPC that a read is attributed to.
 #[derive(Debug, Clone)]
 struct Reader {
     actor: String,
@@ -95,7 +95,7 @@ impl Reader {
     }
 }
 
-/// A record of nobody in particular, without its place in the trail.
+/// Builds a row with no account. `append` fills in its sequence number, chain hash and time.
 fn row(kind: Kind, actor: &str, detail: String) -> Row {
     Row {
         sequence: 0,
@@ -119,7 +119,7 @@ fn row(kind: Kind, actor: &str, detail: String) -> Row {
     }
 }
 
-/// A watch that has begun; its end is noted when it is dropped.
+/// Tracks a running watch stream. Dropping it records the end of the watch in the read log.
 #[derive(Debug)]
 pub struct WatchRecord {
     log: ReadLog,
@@ -128,7 +128,7 @@ pub struct WatchRecord {
 }
 
 impl WatchRecord {
-    /// Some more was told.
+    /// Adds to the number of events sent to the watcher.
     pub fn count(&mut self, told: usize) {
         self.count = self.count.saturating_add(told);
     }
@@ -148,7 +148,7 @@ impl ReadLog {
     /// Opens the trail in the node's data folder. Blocks.
     ///
     /// # Errors
-    /// `Damaged`, naming file and row.
+    /// `Damaged`, with the file and row.
     pub fn open(node: &consensus::Node) -> Result<Self, audit::Error> {
         let trail = node.audit().read_log()?;
         let head = trail.head();
@@ -164,13 +164,13 @@ impl ReadLog {
         })))
     }
 
-    /// How checkpoints name it.
+    /// The identifier of this trail in checkpoints.
     #[must_use]
     pub fn trail(&self) -> checkpoint::Trail {
         self.0.named.clone()
     }
 
-    /// The end of the chain.
+    /// The head of the hash chain.
     #[must_use]
     pub fn head(&self) -> Head {
         self.0.trail.head()
@@ -182,15 +182,15 @@ impl ReadLog {
         self.0.trail.damage()
     }
 
-    /// Makes what was noted durable. Blocks.
+    /// Fsyncs the appended records. Blocks.
     ///
     /// # Errors
-    /// The file system's.
+    /// If the fsync fails.
     pub fn sync(&self) -> Result<(), audit::Error> {
         self.0.trail.sync()
     }
 
-    /// At most this many records from a sequence number on.
+    /// Returns up to `rows_max` records, starting at sequence number `from`.
     ///
     /// # Errors
     /// `LOG_DAMAGED`.
@@ -219,14 +219,15 @@ impl ReadLog {
             })
     }
 
-    /// The record is with the operating system when this returns, and durable within a second.
+    /// Appends a record. It is written to the OS on return, and fsynced within a second.
     fn append(&self, mut row: Row) -> Result<(), audit::Error> {
         let now = self.0.node.time();
         let mut last = self.0.last.lock().unwrap_or_else(PoisonError::into_inner);
         let head = self.0.trail.head();
         row.sequence = head.sequence;
         row.previous = head.hash;
-        // Calls may overtake each other a little. A larger step back is a corrected clock.
+        // Concurrent calls may arrive slightly out of order. A larger step back is a corrected
+        // clock.
         let was_ahead = last.since(now) > domain::schedule::clock_repair::TOLERANCE_MS;
         row.at = if was_ahead { now } else { now.max(*last) };
         self.0.trail.append(std::slice::from_ref(&row))?;
@@ -234,10 +235,10 @@ impl ReadLog {
         Ok(())
     }
 
-    /// Notes what a call read, before it is answered.
+    /// Records a read. Call it before sending the response.
     ///
     /// # Errors
-    /// `Internal` when it cannot be noted: then it is not answered.
+    /// `Internal` if the record cannot be written. The data must then not be returned.
     pub fn record<B>(
         &self,
         ask: &RpcCall<B>,
@@ -249,7 +250,7 @@ impl ReadLog {
         self.append_or_refuse(reader.row(Kind::Read, (read.account, detail)))
     }
 
-    /// Notes that a watch begins, before anything of it is told.
+    /// Records the start of a watch. Call it before sending the first event.
     ///
     /// # Errors
     /// As `record`.
@@ -268,10 +269,10 @@ impl ReadLog {
         })
     }
 
-    /// Notes attempts that were refused while no session was open, so many an address.
+    /// Records the number of attempts per address that were refused while no session was open.
     ///
     /// # Errors
-    /// When they cannot be noted.
+    /// If the record cannot be written.
     pub(crate) fn record_refused(
         &self,
         counts: &[(Option<IpAddr>, u32)],

@@ -26,9 +26,9 @@ use crate::transport::gate::{CallContext, ReadConsistency};
 use crate::transport::grpc_web::ProxiedAddress;
 use crate::transport::method_table::Rpc;
 
-/// The header with the reason of an operator's change, for messages without a field for it.
+/// The header that carries the reason for an operator's change, if the message has no such field.
 pub const REASON_HEADER: &str = "tidemark-reason-bin";
-/// Longest reason, in bytes.
+/// Maximum length of a reason, in bytes.
 pub const REASON_BYTES_MAX: usize = domain::schedule::session::REASON_BYTES_MAX;
 
 const BEARER: &str = "Bearer ";
@@ -36,31 +36,32 @@ const BEARER: &str = "Bearer ";
 /// A request message with its caller and metadata.
 #[derive(Debug)]
 pub struct RpcCall<B> {
-    /// Who calls.
+    /// The authenticated caller.
     pub caller: Caller,
-    /// What is called.
+    /// The RPC's entry in the method table.
     pub rpc: Arc<Rpc>,
-    /// The hash of the person's token, if the call carries one that can be read.
+    /// The hash of the person's bearer token, if the call has a well-formed one.
     pub token: Option<TokenId>,
-    /// Why, if the caller says so in a header.
+    /// The reason from `REASON_HEADER`, if present.
     pub reason: Option<String>,
-    /// When the caller stops waiting, if it said so.
+    /// The caller's deadline, from the `grpc-timeout` header.
     pub deadline: Option<Instant>,
-    /// Where the person is, as a proxy saw it, if a page calls.
+    /// The person's address as reported by the proxy, for gRPC-Web calls.
     pub seen_at: Option<IpAddr>,
-    /// Where the person is, once that was read.
+    /// The person's address, set by `client_address`.
     pub(crate) address: OnceLock<IpAddr>,
-    /// What the call's look at the main line came to.
+    /// The consistency of the call's first `view_main` read. The gate flags the response from it.
     pub(crate) looked: Arc<OnceLock<ReadConsistency>>,
-    /// The message.
+    /// The request message.
     pub body: B,
 }
 
 impl<B> RpcCall<B> {
-    /// Takes a request apart.
+    /// Splits a tonic request into caller, metadata and message.
     ///
     /// # Errors
-    /// `Internal` when the call did not come through the gate.
+    /// `Internal` if the call did not pass the gate; `MALFORMED_REASON` for an invalid reason
+    /// header.
     pub fn from_request(request: Request<B>) -> Result<Self, Refusal> {
         let (metadata, extensions, body) = request.into_parts();
         let CallContext {
@@ -85,10 +86,10 @@ impl<B> RpcCall<B> {
         })
     }
 
-    /// The person's token.
+    /// Returns the hash of the person's token.
     ///
     /// # Errors
-    /// `TokenExpired` when the call carries none.
+    /// `TokenExpired` if the call has none.
     pub fn token(&self) -> Result<TokenId, Refusal> {
         self.token.ok_or(Refusal::TokenExpired)
     }
@@ -116,7 +117,8 @@ impl<B> RpcCall<B> {
             .ok_or(Refusal::TokenExpired)
     }
 
-    /// Refuses everybody but operators and scripts. The gate has already refused scripts' writes.
+    /// Refuses all callers except operators and scripts. The gate has already refused scripts'
+    /// writes.
     pub(crate) fn require_operator(&self, why: &str) -> Result<(), Refusal> {
         match self.caller {
             Caller::Operator(_) | Caller::Script(_) => Ok(()),
@@ -158,7 +160,7 @@ impl<B> RpcCall<B> {
         Ok(Some(address))
     }
 
-    /// Where the caller's passwords wait: with those of the same address and person, behind its own.
+    /// Returns the call's lane in the hashing queue, which is keyed by caller, address and person.
     #[must_use]
     pub fn lane(&self, address: Option<IpAddr>, person: &str) -> Lane {
         Lane {
@@ -169,7 +171,7 @@ impl<B> RpcCall<B> {
         }
     }
 
-    /// The same call with what was read of its message.
+    /// Replaces the message, and keeps the caller and metadata.
     pub fn map<T>(self, body: T) -> RpcCall<T> {
         RpcCall {
             caller: self.caller,
@@ -186,17 +188,18 @@ impl<B> RpcCall<B> {
 }
 
 impl<B: Message> RpcCall<B> {
-    /// The key of a write: its id, and the digest of rpc, token and message. The digest is keyed,
-    /// because it goes into the log and the message may hold a password.
+    /// Returns a write's idempotency key: the request id, and a digest of the RPC, token and
+    /// message. The digest is keyed, because it goes into the log and the message may hold a
+    /// password.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` with `MALFORMED_REQUEST_ID` when the id is no UUIDv7.
+    /// `INVALID_ARGUMENT` with `MALFORMED_REQUEST_ID` if the id is not a UUIDv7.
     pub fn key(&self, id: &str, keyring: &Keyring) -> Result<Key, Refusal> {
         self.key_of(id, &self.body, keyring)
     }
 
-    /// As `key`, of a message that stands for the call's: without an approval, which is signed anew
-    /// when a call is repeated.
+    /// As `key`, but digests `body` instead of the call's message. Used to leave out the approval,
+    /// which is signed again for a retry.
     ///
     /// # Errors
     /// As `key`.
@@ -210,19 +213,21 @@ impl<B: Message> RpcCall<B> {
         ));
         bytes.extend_from_slice(self.rpc.path.as_bytes());
         bytes.push(0);
-        // Another person's token makes another request.
+        // The same message with a different token is a different request.
         bytes.extend_from_slice(&self.token.map_or([0; 32], |token| token.0));
         bytes.extend_from_slice(&zeroize::Zeroizing::new(body.encode_to_vec()));
-        // By the key of that time, so that a repeat is known for one after another key is used.
+        // Use the key that was active at the id's timestamp, so that a retry matches after key
+        // rotation.
         let body = keyring.digest_at(minted, "request", &bytes).digest;
         Ok(Key { id, body })
     }
 }
 
-/// Refuses what a name or a reason could mislead its reader with, who may be about to sign.
+/// Rejects characters in a name or reason that could mislead an operator who reads it before
+/// signing.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT` that names the field.
+/// `INVALID_ARGUMENT`, naming the field.
 pub fn check_shown(field: &'static str, text: &str) -> Result<(), Refusal> {
     if text.contains(domain::primitives::text::misleads) {
         let should_be = "one line, without control characters or marks of direction";
@@ -260,7 +265,7 @@ fn reason(metadata: &MetadataMap) -> Result<Option<String>, Refusal> {
     Ok(Some(text.to_owned()))
 }
 
-/// The caller's deadline: digits and a unit, as gRPC over HTTP/2 writes it.
+/// Parses the `grpc-timeout` header, which is a number followed by a unit letter.
 fn deadline(metadata: &MetadataMap) -> Option<Instant> {
     let text = metadata.get("grpc-timeout")?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
@@ -283,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_callers_deadline_is_read_in_each_unit() {
+    fn grpc_timeout_header_is_parsed_with_its_unit() {
         let left = |text: &str| {
             let mut metadata = MetadataMap::new();
             metadata.insert("grpc-timeout", text.parse().unwrap());

@@ -46,7 +46,7 @@ impl StateView {
 pub struct LineRouter {
     node: Node,
     refused_outside_session: AtomicU64,
-    /// The same refusals by address, until they are written to the read log.
+    /// The refusals outside a session, counted by address until they are written to the read log.
     pub(crate) outside_session: RefusedAttempts,
 }
 
@@ -166,7 +166,7 @@ impl LineRouter {
     ) -> Result<(Line, Arc<State>), Refusal> {
         let state = state.map_err(|error| self.line_error(&line, error))?;
         match ask.rpc.line {
-            // A boundary may be among what was read.
+            // Admit again: the latest state may include a boundary that the local state lacked.
             Target::Serving => self.admit(&state, ask)?,
             Target::Main | Target::None => {}
         }
@@ -181,7 +181,7 @@ impl LineRouter {
             .branch()
             .filter(|branch| {
                 let state = branch.state();
-                // One that was given up may still run, to be closed: it serves nobody.
+                // An abandoned branch may run until it is closed, but it serves no calls.
                 match &state.header().line {
                     LineId::Branch { .. } if planted::is(Fault::ClosedBranchServes) => true,
                     LineId::Branch { session, .. } => {
@@ -337,7 +337,8 @@ impl LineRouter {
                 let session = session.clone();
                 self.rejected(Rejection::BranchOpen { session }, state)
             }
-            // The fence stands until rollover; but outside its times nobody serves.
+            // The main line is paused until the rollover, but after the session no centre serves
+            // logins.
             (None, Caller::FrontEnd(..) | Caller::Node(_)) => {
                 let next = next_opening(state, now);
                 self.refused_outside(ask, Rejection::SessionClosed { next }, state)
@@ -345,7 +346,7 @@ impl LineRouter {
         }
     }
 
-    /// Whether the session's branch has closed here; the main line's plan follows it.
+    /// Whether the session's branch has closed on this node. The main line records the close later.
     fn has_ended(&self, session: &SessionId) -> bool {
         self.node.branch().is_some_and(|branch| {
             let state = branch.state();
@@ -365,7 +366,7 @@ impl LineRouter {
     }
 }
 
-/// The nodes of the other centre.
+/// The nodes of all centres except `excluded`.
 fn elsewhere<'a>(state: &'a State, than: &'a CentreName) -> impl Iterator<Item = NodeId> + 'a {
     let centres = state
         .centres()
@@ -375,7 +376,7 @@ fn elsewhere<'a>(state: &'a State, than: &'a CentreName) -> impl Iterator<Item =
     others.flat_map(|centre| centre.nodes.iter().map(|node| node.id))
 }
 
-/// Why the line's engine has stopped here, if it has.
+/// Returns the error that stopped the line's Raft engine on this node, if any.
 #[must_use]
 pub fn fault(line: &Line) -> Option<line::Error> {
     line.failed().now_or_never()

@@ -31,7 +31,7 @@ pub enum Fencing {
     Acknowledged,
     /// The fence hook reported success.
     Hook,
-    /// It may still run: the operators accepted the risk of split brain.
+    /// Not fenced: it may still run, and the operators accepted the risk of split brain.
     None,
 }
 
@@ -70,7 +70,7 @@ pub(super) struct OldPrimary<'a> {
     node: &'a Node,
     pub(super) name: CentreName,
     members: BTreeSet<NodeId>,
-    /// It runs a rival line of this epoch, not the line that the promotion continues.
+    /// Whether it runs a rival line of this epoch, not the line that the promotion continues.
     is_rival: bool,
 }
 

@@ -17,7 +17,7 @@ use super::{join_ids, rejected};
 use crate::config::address::HostPort;
 use crate::convert::status::Refusal;
 
-/// What the reinstatement of a centre would do.
+/// The plan for reinstating an old primary, as shown to the operators.
 pub struct Reinstatement {
     /// The returning nodes, under their new ids.
     pub add: Vec<cluster::Node>,
@@ -132,7 +132,7 @@ pub async fn assess_reinstatement(
     if centres.named(name).is_none() {
         return Err(rejected(node, state, Rejection::NoSuchCentre));
     }
-    // The last incarnation of each node slot.
+    // Keep only the last incarnation of each node slot.
     let mut slots = BTreeSet::new();
     let retired = centres.retired.iter().rev();
     let retired = retired.filter(|(id, was)| was.centre == *name && slots.insert(id.place()));

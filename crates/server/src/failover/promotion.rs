@@ -1,6 +1,6 @@
 //! Coordinates a promotion: freeze and assess, collect approvals, fence, start the new main line.
 //!
-//! No step needs the main line, because that is what was lost.
+//! No step needs a working main line, because a promotion runs when that line is lost.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -40,10 +40,10 @@ impl PendingPromotion {
     }
 }
 
-/// What a promotion of a frozen centre would do.
+/// The expected result of promoting a frozen centre.
 #[derive(Debug)]
 pub struct Assessment {
-    /// The terms to sign, with the loss that can be claimed now and no reason yet.
+    /// The terms to sign, with the loss that can be claimed at present. Their `reason` is empty.
     pub terms: Terms,
     /// The state of each node of the centre.
     pub reports: FreezeReports,
@@ -55,7 +55,7 @@ pub struct Assessment {
     pub best_loss: Loss,
     /// The centre to fence.
     pub old_primary: Option<CentreName>,
-    /// Its reachable nodes.
+    /// The old primary's reachable nodes.
     pub reachable: Vec<NodeId>,
     /// Whether this node was frozen before the assessment.
     pub was_frozen: bool,
@@ -63,14 +63,14 @@ pub struct Assessment {
     pub is_contested: bool,
 }
 
-/// How far an approval brought a promotion.
+/// The state of a promotion after an approval.
 #[derive(Debug)]
 pub struct Progress {
     /// Approvals so far.
     pub approvals: u32,
     /// Approvals that the policy requires.
     pub needed: u32,
-    /// Set once the approvals are complete and the old primary is dealt with.
+    /// Set once the approvals are complete and the fencing step has finished.
     pub decision: Option<Decision>,
 }
 
@@ -111,7 +111,8 @@ impl Coordinator<'_> {
             let (main, is_own) = (self.node.main(), terms.centre == centre.name);
             let is_contested = standing.conflicting.is_some() || standing.apart >= terms.epoch;
             if is_own && !is_contested && main.state().header().epoch < terms.epoch {
-                // Already promoted, unless too many nodes were lost since.
+                // The order is already accepted. Wait for the new line, which starts unless too
+                // many nodes are lost.
                 drop(self.started(terms, Instant::now() + START_TIMEOUT).await);
             }
         }
@@ -270,7 +271,8 @@ impl Coordinator<'_> {
         centre.ok_or_else(|| not_promoted(format!("node {id} is not a member of a centre")))
     }
 
-    /// A primary needs no promotion, except during a switchover or against a rival line.
+    /// Whether `centre` is the primary, with no switchover or rival line. It then needs no
+    /// promotion.
     fn is_settled_primary(&self, centre: &Centre) -> bool {
         let centres = self.node.centres();
         let is_settled = centres.switch.is_none() && rival_order(self.node).is_none();
@@ -285,7 +287,8 @@ impl Coordinator<'_> {
         Ok(())
     }
 
-    /// A fenced node's state predates the promotion, and may still name its centre as the primary.
+    /// Refuses at a fenced node, whose state predates the promotion and may still name it as
+    /// primary.
     fn refuse_if_fenced(&self, centre: &Centre) -> Result<(), Refusal> {
         let epoch = self.node.main().reference().epoch;
         match self.node.failover().standing().accepted {
@@ -343,7 +346,7 @@ impl Coordinator<'_> {
         Ok((found, best.clone()))
     }
 
-    /// Adds the caller's approval to the unexpired ones of the same terms.
+    /// Adds the caller's approval to the unexpired approvals of the same terms.
     fn add_approval(
         &self,
         state: &State,

@@ -8,7 +8,8 @@ use crate::convert::status::Refusal;
 use crate::edge::request::RpcCall;
 use crate::edge::{self, AppliedCommand, Edge, WriteMode};
 
-/// What became of a change. Its holder is told by mail: the entry itself put the notice (S28).
+/// Returns whether an applied change survives the rollover. The entry itself has queued the mail
+/// that notifies the account's holder (S28).
 pub(crate) fn carry(settled: &AppliedCommand) -> Result<Carry, Refusal> {
     let Answer::Changed { carry } = settled.answer else {
         return Err(edge::rejected_or_unexpected(&settled.answer));
@@ -16,8 +17,8 @@ pub(crate) fn carry(settled: &AppliedCommand) -> Result<Carry, Refusal> {
     Ok(carry)
 }
 
-/// Has a change carried out, or judged alone where that is asked; what becomes, or would become,
-/// of it.
+/// Commits a change, or only validates it if `validate_only`. Returns whether the change survives
+/// the rollover.
 pub(crate) async fn propose<B>(
     edge: &Edge,
     ask: &RpcCall<B>,

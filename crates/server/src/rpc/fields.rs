@@ -18,7 +18,7 @@ pub(crate) fn read_mask(mask: Option<&FieldMask>, known: &[&str]) -> Result<(), 
     Err(Refusal::malformed(Field::Other("update_mask"), &should_be))
 }
 
-/// Reads a timestamp that may be left out.
+/// Reads an optional timestamp field.
 pub(crate) fn read_optional_time(
     at: Option<&Timestamp>,
     field: &'static str,
@@ -28,7 +28,7 @@ pub(crate) fn read_optional_time(
         .transpose()
 }
 
-/// A person's or firm's name.
+/// Trims and validates the display name of a person or participant.
 pub(crate) fn read_title(title: &str) -> Result<String, Refusal> {
     let title = title.trim();
     if title.is_empty() || title.len() > TITLE_BYTES_MAX {

@@ -76,7 +76,7 @@ macro_rules! service {
 }
 pub(crate) use service;
 
-/// A service with the limits of this surface. The size limit also applies after decompression.
+/// Builds a service with gzip and size limits. The size limit also applies after decompression.
 macro_rules! limited {
     ($server:ident, $edge:expr) => {
         $server::new($edge.clone())
@@ -86,10 +86,10 @@ macro_rules! limited {
     };
 }
 
-/// The services of a listener, with health for each of them.
+/// Returns a listener's services, with a health check for each.
 ///
 /// # Errors
-/// When the descriptors cannot be served by reflection: a fault in the protos.
+/// If reflection cannot load the descriptors, which is a bug in the protos.
 pub fn routes(edge: &Edge, listener: Listener) -> Result<Routes, tonic_reflection::server::Error> {
     let mut served = RouteSet::new();
     match listener {
@@ -179,13 +179,14 @@ impl RouteSet {
         let probe: health::Probe = Arc::new(move |name| {
             let table = &edge.parts().table;
             match name {
-                // The node as a whole.
+                // The empty name checks the node as a whole.
                 "" => Some(health::probes::readiness(&edge).is_ok()),
                 name if !names.contains(&name) => None,
                 name if table.follows_sessions(name) => {
                     Some(health::probes::open_session(&edge).is_ok())
                 }
-                // Everything works without the file until the next start.
+                // Only this service reports a key file problem: the others work until the next
+                // restart.
                 name if name == KeyServiceServer::<Edge>::NAME => Some(
                     edge.keys().problem().is_none()
                         && edge.router().has_leader(&edge.node().main()),

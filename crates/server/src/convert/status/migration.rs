@@ -8,7 +8,7 @@ use domain::schedule::calendar::Day;
 use super::shape::Shape;
 
 pub(super) fn revocation_list_older(number: u64) -> Shape {
-    // `u64::MAX` stands for every longer number.
+    // `u64::MAX` also represents any list number that is too large for a `u64`.
     let held = match number {
         u64::MAX => "a list with the same or a greater number".to_owned(),
         _ => format!("list {number}"),
@@ -57,7 +57,7 @@ pub(super) fn enrolment_closed(session: &SessionId, last: Day) -> Shape {
     .with("last_day", last)
 }
 
-/// Says since when, and what to use (R2).
+/// The error for a disabled login method. It names the period and the method to use instead (R2).
 pub(super) fn method_off(method: Method, from: Option<UnixMs>, until: Option<UnixMs>) -> Shape {
     let (word, name, instead) = match method {
         Method::Smartcard => (

@@ -32,11 +32,11 @@ mod words;
 /// The domain of every `ErrorInfo`.
 pub const DOMAIN: &str = "tidemark";
 
-/// How long a client waits before it tries again, where nothing better is known.
+/// The default retry delay for transient errors.
 const RETRY_SOON: Duration = Duration::from_millis(500);
 const RETRY_LATER: Duration = Duration::from_secs(60);
 
-/// A field that can be malformed, by its name on the wire.
+/// A request field, named as on the wire, for `MALFORMED_<FIELD>` errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Field {
     /// `request_id`
@@ -51,7 +51,7 @@ pub enum Field {
     NewPassword,
     /// `client_address`
     ClientAddress,
-    /// An enumeration that was left out, or a message that must be there.
+    /// A required enum or message field.
     Required(&'static str),
     /// Any other field.
     Other(&'static str),
@@ -71,77 +71,77 @@ impl Field {
     }
 }
 
-/// Why a message never reached the service that it was sent to.
+/// The reason why a request was rejected before it reached its handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unread {
-    /// It is compressed with an unsupported algorithm.
+    /// The message is compressed with an unsupported algorithm.
     Compression,
-    /// It is not a message of the rpc's type.
+    /// The message cannot be decoded as the RPC's request type.
     Malformed,
-    /// It is larger than the listener takes.
+    /// The message exceeds the listener's size limit.
     TooLarge,
-    /// No rpc of this name is here.
+    /// The listener has no RPC of this name.
     UnknownRpc,
 }
 
-/// Why a call has no answer.
+/// The reason why a call failed. `from_refusal` converts it to a gRPC status.
 #[derive(Debug)]
 pub enum Refusal {
-    /// The line said no, at this time of its clock.
+    /// The state machine rejected the command.
     Rejected {
-        /// Why.
+        /// The state machine's reason.
         rejection: Rejection,
-        /// The line's clock, from which waits are counted.
+        /// The line's clock at the rejection. Retry delays are relative to it.
         clock: UnixMs,
     },
-    /// A factor was wrong, or there was nothing to check it against: one answer for all.
+    /// A factor was wrong, or the account or factor does not exist. All get the same error.
     CredentialsRejected,
-    /// The call carries no token, or one that is good for nothing.
+    /// The call's token is missing, unknown or expired.
     TokenExpired,
-    /// The caller is not who may call here.
+    /// The caller could not be identified, or may not use this listener.
     Caller(identity::Error),
-    /// The line has no answer.
+    /// The line could not serve the call, for example because it has no leader.
     Line(line::Error),
-    /// The command may have been carried out: the request id to repeat with.
+    /// The command may or may not have been committed. The client must retry with the same id.
     OutcomeUnknown {
         /// The call's request id; empty if it had none.
         request_id: String,
     },
-    /// The password was not hashed.
+    /// Password hashing failed or was refused.
     Hashing(hashing::Error),
-    /// The call's message never reached the service.
+    /// The request was rejected before it reached its handler.
     Unread(Unread),
-    /// A field cannot be read.
+    /// A request field is malformed.
     Malformed {
-        /// Which.
+        /// The malformed field.
         field: Field,
-        /// What it should be.
+        /// The expected form. Completes the sentence "`field` must be ...".
         should_be: String,
     },
-    /// Several things are wrong with a file or a list of rows.
+    /// A file or a list of rows has one or more errors.
     Problems {
-        /// A stable reason.
+        /// The stable `ErrorInfo` reason.
         reason: &'static str,
-        /// Where, and what.
+        /// The location and description of each error.
         problems: Vec<(String, String)>,
     },
-    /// The new password is refused, and why is told (S18).
+    /// The new password breaks a password rule, which the error names (S18).
     Password(credential::password::rules::Refusal),
-    /// A new password is longer than any may be.
+    /// The new password exceeds the maximum length.
     PasswordTooLong,
     /// The session was opened already.
     AlreadyOpen {
-        /// Which.
+        /// The session's id.
         session: SessionId,
     },
-    /// The session is held here, and its branch does not serve yet, or not again.
+    /// The session is at this centre, but its branch is still starting or restarting.
     CentreChanging {
-        /// Which.
+        /// The session's id.
         session: SessionId,
     },
-    /// What a branch leaves behind is not here yet, or not everywhere that it must be.
+    /// A branch's evidence is not yet on this node, or not on enough nodes.
     NoEvidence {
-        /// What is missing.
+        /// A description of the missing evidence.
         why: String,
     },
     /// This node cannot read the audit records that were requested.
@@ -149,88 +149,88 @@ pub enum Refusal {
         /// The cause.
         why: String,
     },
-    /// What is looked at before an act is not as it must be.
+    /// A check that runs before the operation failed.
     CheckFailed {
-        /// What was looked at.
+        /// The check's name.
         check: String,
-        /// What was found.
+        /// The problem that the check found.
         text: String,
     },
-    /// A promotion cannot be done as it was asked for.
+    /// The promotion cannot be done as requested.
     NotPromoted {
-        /// Why.
+        /// The cause.
         why: String,
     },
-    /// An old primary cannot be brought back as it was asked for.
+    /// The old primary cannot be reinstated as requested.
     NotReinstated {
-        /// Why.
+        /// The cause.
         why: String,
     },
     /// A session cannot be opened without the primary.
     NotOpened {
-        /// Why.
+        /// The cause.
         why: String,
     },
-    /// A session is opened without the primary only if the primary does not answer.
+    /// An unplanned open was refused because the primary is reachable.
     PrimaryAnswers {
-        /// It.
+        /// The primary centre.
         centre: CentreName,
-        /// Its nodes that were heard.
+        /// The primary's reachable nodes.
         nodes: Vec<NodeId>,
     },
-    /// The old primary may still go on: nothing was promoted.
+    /// Nothing was promoted, because the old primary is not fenced and may still be running.
     NotFenced {
-        /// It.
+        /// The old primary centre.
         centre: CentreName,
-        /// How many of its nodes said that they have stopped.
+        /// The number of its nodes that confirmed that they have stopped.
         stopped: u32,
     },
-    /// The other centre did not keep pace, and the switchover was given up.
+    /// The switchover was cancelled because the target centre did not catch up in time.
     SwitchoverGivenUp {
         /// The centre that did not become the primary.
         to: CentreName,
     },
-    /// A session cannot be given up before its end: its branch runs.
+    /// The session cannot be abandoned before its end, because its branch is running.
     BranchRuns {
-        /// Which.
+        /// The session's id.
         session: SessionId,
-        /// Where it was seen to run.
+        /// The nodes that run the branch.
         nodes: Vec<NodeId>,
     },
-    /// A session cannot be given up before its end: too few nodes refused to start its branch.
+    /// The session cannot be abandoned early: too few nodes agreed not to start its branch.
     NotRefused {
-        /// Which.
+        /// The session's id.
         session: SessionId,
-        /// Who refused.
+        /// The nodes that agreed.
         nodes: Vec<NodeId>,
-        /// When it can be given up all the same.
+        /// The time from which the session can be abandoned without that agreement.
         until: UnixMs,
     },
-    /// Another version than the caller saw.
+    /// The resource has changed since the caller read it.
     EtagMismatch,
-    /// There is no such thing; told to those who may know.
+    /// The resource does not exist. Returned only to callers who are allowed to know that.
     NotFound {
-        /// What was looked for.
+        /// A description of the missing resource.
         what: String,
     },
     /// The caller may not do this.
     NotAllowed {
-        /// What, and who may.
+        /// The error message: the forbidden operation, and who may perform it.
         why: String,
     },
     /// The node's store is damaged, or digests differ.
     DataLoss {
-        /// A stable reason.
+        /// The stable `ErrorInfo` reason.
         reason: &'static str,
-        /// What is damaged.
+        /// A description of the damage.
         what: String,
     },
-    /// A fault of ours. The text goes to the log, not to the caller.
+    /// An internal error. The text is logged, and is not sent to the caller.
     Internal(String),
 }
 
 impl Refusal {
-    /// A field that cannot be read.
+    /// Builds the refusal for a malformed field.
     #[must_use]
     pub fn malformed(field: Field, should_be: &str) -> Self {
         Self::Malformed {
@@ -241,7 +241,7 @@ impl Refusal {
 }
 
 impl Refusal {
-    /// The line's rejection, if that is what it is.
+    /// Returns the state machine's rejection, if this is a `Rejected` refusal.
     #[must_use]
     pub fn rejection(&self) -> Option<&Rejection> {
         if let Self::Rejected { rejection, .. } = self {
@@ -270,10 +270,10 @@ impl From<credential::keys::encryption::Error> for Refusal {
     }
 }
 
-/// The answer of an outcome, or why there is none.
+/// Extracts the `Answer` from a command's outcome.
 ///
 /// # Errors
-/// The rejection. A failed attempt is an answer here: some callers go on with it.
+/// The rejection. A failed attempt is not an error here, because some callers continue after it.
 pub fn answer(outcome: Outcome) -> Result<outcome::Answer, Refusal> {
     match outcome.result {
         outcome::Result::Done(answer) | outcome::Result::FailedAttempt(answer) => Ok(answer),
@@ -284,18 +284,18 @@ pub fn answer(outcome: Outcome) -> Result<outcome::Answer, Refusal> {
     }
 }
 
-/// The status of a refusal. `support` is whom people ask.
+/// Converts a refusal to a gRPC status that names the `support` contact.
 #[must_use]
 pub fn of(refusal: Refusal, support: &Support) -> Status {
     in_zone(refusal, support, &Zone::default())
 }
 
-/// As [`of`], with the times in the message shown in this zone.
+/// As [`from_refusal`], but shows the times in the message in the time zone `zone`.
 #[must_use]
 pub fn in_zone(refusal: Refusal, support: &Support, zone: &Zone) -> Status {
     #[cfg(not(feature = "simulation"))]
     let reference = Uuid::new_v4();
-    // The system's randomness would give one seed two traces.
+    // A random id would make two simulation runs with the same seed differ.
     #[cfg(feature = "simulation")]
     let reference = Uuid::nil();
     if let Refusal::Internal(fault) = &refusal {

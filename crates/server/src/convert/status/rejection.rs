@@ -386,7 +386,8 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
     }
 }
 
-/// The plan is not where the act needs it; what that means depends on where it is.
+/// The error for an operation that the plan's current phase forbids. The reason depends on the
+/// phase.
 fn wrong_phase(phase: Phase) -> Shape {
     let (reason, message) = match phase {
         Phase::Opening => (

@@ -12,15 +12,15 @@ use crate::admission::hashing;
 use crate::config::MESSAGE_BYTES_MAX;
 use crate::identity;
 
-/// Most things of a list that a status names. It goes into the answer's headers, of which clients
-/// take 16 KiB in all.
+/// Maximum number of list items in a status. It travels in response headers, which clients limit to
+/// 16 KiB in total.
 pub(super) const NAMED_MAX: usize = 20;
-/// Longest text about one of them, in bytes.
+/// Maximum length of one item's location or description, in bytes.
 const WORDS_BYTES_MAX: usize = 128;
-/// Longest list of them in the message, in bytes.
+/// Maximum length of the joined list in the error message, in bytes.
 const LIST_BYTES_MAX: usize = 1_024;
 
-/// Cuts a text that is longer, and shows that it was cut.
+/// Truncates `text` to `bytes_max` and appends an ellipsis, if it is longer.
 fn shorten(text: &mut String, bytes_max: usize) {
     if text.len() > bytes_max {
         let end = text.floor_char_boundary(bytes_max);
@@ -29,7 +29,7 @@ fn shorten(text: &mut String, bytes_max: usize) {
     }
 }
 
-/// What goes beside the reason.
+/// The error detail that accompanies the `ErrorInfo`.
 pub(super) enum Extra {
     None,
     Retry(Duration),
@@ -44,7 +44,7 @@ pub(super) struct Shape {
     pub(super) message: String,
     pub(super) extra: Extra,
     pub(super) metadata: Vec<(&'static str, String)>,
-    /// What people are shown in Traditional Chinese, if it is data and not ours.
+    /// A Traditional Chinese text that overrides the built-in translation of the reason.
     pub(super) chinese: Option<String>,
 }
 
@@ -68,7 +68,7 @@ impl Shape {
         }
     }
 
-    /// The first of the problems, and how many more there are: a status goes into headers.
+    /// An error that lists the first problems and counts the rest, so that it fits in the headers.
     pub(super) fn problems(reason: &str, mut problems: Vec<(String, String)>) -> Self {
         let more = problems.len().saturating_sub(NAMED_MAX);
         problems.truncate(NAMED_MAX);

@@ -42,7 +42,7 @@ fn every_status_has_reason_support_and_reference_r11() {
 }
 
 #[test]
-fn the_serving_centre_is_named_r19() {
+fn centre_not_serving_error_names_the_serving_centre_r19() {
     let serving = domain::CentreName::parse("west").unwrap();
     let status = rejected(Rejection::CentreNotServing { serving });
     assert_eq!(status.code(), Code::FailedPrecondition);
@@ -52,7 +52,7 @@ fn the_serving_centre_is_named_r19() {
 }
 
 #[test]
-fn a_wait_is_counted_from_the_lines_clock() {
+fn retry_delay_is_relative_to_the_line_clock() {
     let status = rejected(Rejection::RateLimited {
         until: UnixMs(61_000),
     });
@@ -62,7 +62,7 @@ fn a_wait_is_counted_from_the_lines_clock() {
 }
 
 #[test]
-fn an_unknown_outcome_says_what_to_repeat_with() {
+fn unknown_outcome_error_contains_the_request_id() {
     let status = status(Refusal::OutcomeUnknown {
         request_id: "the-request".to_owned(),
     });
@@ -74,21 +74,21 @@ fn an_unknown_outcome_says_what_to_repeat_with() {
 }
 
 #[test]
-fn a_fault_of_ours_is_not_told() {
+fn internal_error_hides_its_cause_from_the_caller() {
     let status = status(Refusal::Internal("/srv/keys.toml".to_owned()));
     assert_eq!(status.code(), Code::Internal);
     assert!(!status.message().contains("keys"));
 }
 
 #[test]
-fn unanswered_items_are_named() {
+fn must_repeat_error_lists_the_unanswered_items() {
     let status = rejected(Rejection::Unanswered(vec![7, 9]));
     assert_eq!(reason(&status), "MUST_REPEAT_UNANSWERED");
     let info = status.get_details_error_info().unwrap();
     assert_eq!(info.metadata["items"], "7, 9");
 }
 
-/// What somebody who logs in, sets up 2FA or changes a factor can be told.
+/// Every error that an end user can get during login, 2FA set-up or a factor change.
 fn told_to_people() -> Vec<Status> {
     let session = SessionId::parse("S1").unwrap();
     let at = UnixMs(61_000);
@@ -146,7 +146,7 @@ fn told_to_people() -> Vec<Status> {
 }
 
 #[test]
-fn what_is_wrong_with_a_password_is_told_in_chinese_too_s18_r12() {
+fn each_password_rule_has_a_chinese_message_s18_r12() {
     let rules = [
         (Rule::TooShort { min: 8 }, "最少 8 個字元"),
         (Rule::Common, "過於常見"),
@@ -163,7 +163,7 @@ fn what_is_wrong_with_a_password_is_told_in_chinese_too_s18_r12() {
 }
 
 #[test]
-fn whatever_people_are_told_has_both_languages_and_no_text_is_left_over_r12() {
+fn end_user_errors_are_translated_and_no_translation_is_unused_r12() {
     let mut told = std::collections::BTreeSet::new();
     for status in told_to_people() {
         let reason = reason(&status);
@@ -190,7 +190,7 @@ fn whatever_people_are_told_has_both_languages_and_no_text_is_left_over_r12() {
 }
 
 #[test]
-fn where_there_is_no_chinese_the_english_stands_alone_r12() {
+fn untranslated_errors_have_only_an_english_message_r12() {
     for status in [
         rejected(Rejection::AlreadySo),
         rejected(Rejection::MakerIsChecker),
@@ -202,7 +202,7 @@ fn where_there_is_no_chinese_the_english_stands_alone_r12() {
 }
 
 #[test]
-fn a_status_with_a_long_list_fits_into_headers_and_says_how_much_is_left_out() {
+fn long_error_list_fits_in_headers_and_counts_omitted_items() {
     let long = "潮".repeat(1_000);
     let problems = (0..10_000)
         .map(|line| (format!("line {line}"), long.clone()))

@@ -2,7 +2,7 @@
 
 use credential::password::rules;
 
-/// What people are shown in Traditional Chinese, by reason; English is canonical (R12).
+/// The Traditional Chinese message for each error reason. The English text is canonical (R12).
 const CHINESE: &[(&str, &str)] = &[
     (
         "CREDENTIALS_REJECTED",
@@ -45,7 +45,7 @@ const CHINESE: &[(&str, &str)] = &[
 const BUSY: &str = "系統繁忙，請稍後再試";
 const ANEW: &str = "請重新開始";
 
-/// What is wrong with a new password (S18).
+/// Returns the Chinese message for a broken password rule (S18).
 pub(super) fn of_password(refusal: rules::Refusal) -> String {
     match refusal {
         rules::Refusal::TooShort { min } => return format!("密碼太短，請使用最少 {min} 個字元"),
@@ -58,13 +58,13 @@ pub(super) fn of_password(refusal: rules::Refusal) -> String {
     .to_owned()
 }
 
-/// The text for a reason; elsewhere the English one stands.
+/// Returns the Chinese message for a reason, or `None` if it has only an English one.
 pub(super) fn chinese(reason: &str) -> Option<&'static str> {
     let found = CHINESE.iter().find(|(known, _)| *known == reason);
     found.map(|(_, text)| *text)
 }
 
-/// Every reason that has a text.
+/// Lists the reasons that have a translation.
 #[cfg(test)]
 pub(super) fn reasons() -> impl Iterator<Item = &'static str> {
     CHINESE.iter().map(|(reason, _)| *reason)

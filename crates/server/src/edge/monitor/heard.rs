@@ -23,7 +23,7 @@ const RESPONSIVE_WITHIN: Duration = Duration::from_millis(1_500);
 const REFRESH_MAX: Duration = Duration::from_millis(300);
 const REFRESH_POLL: Duration = Duration::from_millis(2);
 
-/// A line at a node.
+/// The last known status of one line on one node.
 pub(crate) struct Heard {
     pub(crate) reference: LineRef,
     pub(crate) applied: Option<LogId>,
@@ -31,19 +31,19 @@ pub(crate) struct Heard {
     pub(crate) leader: Option<NodeId>,
     pub(crate) role: operator::LineRole,
     pub(crate) running: bool,
-    /// The last entry in its log, committed or not.
+    /// The index of the last entry in the node's log, committed or not.
     pub(crate) last_index: u64,
     pub(crate) voters: Vec<NodeId>,
     /// How far the line's clock is ahead of the node's, if that affects logins.
     pub(crate) clock_ahead_ms: Option<u64>,
 }
 
-/// A node, as it is known here.
+/// The last known status of one node.
 pub(crate) struct Known {
     pub(crate) id: NodeId,
-    /// The id that the machine at its place has, by its own word.
+    /// The node id reported by the machine in this node slot.
     pub(crate) runs_as: NodeId,
-    /// Whether that machine has stopped for good, by its own word.
+    /// Whether that machine reports that it is fenced.
     pub(crate) is_fenced: bool,
     /// Whether it is frozen for a promotion. None for version 0.1.0, which does not report it.
     pub(crate) frozen: Option<bool>,
@@ -55,18 +55,18 @@ pub(crate) struct Known {
     pub(crate) round_trip: Option<Duration>,
     pub(crate) ahead_ms: Option<i64>,
     pub(crate) clock_is_off: bool,
-    /// How old what it has of the main line is.
+    /// The node's replication lag on the main line, as measured by the leader.
     pub(crate) canary_age_ms: Option<u64>,
-    /// Empty if it was never heard.
+    /// Empty if the node has never responded.
     pub(crate) version: String,
-    /// Why it does not talk to this one, as it says.
+    /// The reason that the node gave for refusing this node's calls.
     pub(crate) refusal: Option<String>,
     pub(crate) facts: Facts,
     pub(crate) lines: Vec<Heard>,
 }
 
 impl Known {
-    /// A node that has said nothing yet.
+    /// The status of a node that has not responded yet.
     pub(crate) fn unheard(id: NodeId, centre: &CentreName) -> Self {
         Self {
             id,
@@ -250,7 +250,7 @@ fn known(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Node) -
 
 fn own_line(node: &consensus::Node, line: &Line) -> Heard {
     let applied: Option<LogId> = *line.applied().borrow();
-    // An engine that ended by a fault had no time to take its role back.
+    // A Raft engine that crashed still shows its last role.
     let role = match edge::fault(line) {
         Some(_) => Role::Stopped,
         None => line.role(),
@@ -302,7 +302,7 @@ fn heard_line(line: peer::LineStatus) -> Option<Heard> {
     })
 }
 
-/// Nodes that have another digest than others at one entry of a line, and where.
+/// Describes each log entry at which the nodes' state digests differ, and names the nodes.
 pub(crate) fn differing(edge: &Edge, nodes: &[Known]) -> Vec<String> {
     let own = edge.node();
     differing_from(own.id(), nodes, |line, at| {
@@ -310,7 +310,7 @@ pub(crate) fn differing(edge: &Edge, nodes: &[Known]) -> Vec<String> {
     })
 }
 
-/// The same, with what this node had at an entry that others have applied.
+/// As `digest_mismatches`. `here` returns this node's digest at an entry that a peer has applied.
 pub(crate) fn differing_from(
     own: NodeId,
     nodes: &[Known],
@@ -322,11 +322,12 @@ pub(crate) fn differing_from(
             let (Some(at), Some(digests)) = (line.applied, &line.digests) else {
                 continue;
             };
-            // Each epoch counts its entries anew.
+            // Log indexes restart in each epoch, so the epoch is part of the key.
             let of = convert::line_reference(&line.reference);
             let entry = at_entries.entry((of.line, of.epoch, at)).or_default();
             entry.entry(digests.full).or_default().push(node.id);
-            // What the others have applied, this node has mostly applied before or just after.
+            // Nodes are rarely at the same entry, so also compare this node's digest at the peer's
+            // entry.
             if let Some(here) = here(&line.reference, at) {
                 let known = entry.entry(here).or_default();
                 if !known.contains(&own) {

@@ -30,9 +30,9 @@ pub(crate) struct Lag {
     node: NodeId,
     pub(crate) line: LineRef,
     applied: u64,
-    /// How many entries it is behind.
+    /// The number of entries that the node is behind.
     pub(crate) entries: u64,
-    /// When it was first and last seen behind at `applied`.
+    /// When the node was first and last seen behind at `applied`.
     first_seen: Instant,
     last_seen: Instant,
 }
@@ -90,7 +90,8 @@ impl ProgressTracker {
                 if applied >= target {
                     continue;
                 }
-                // A peer's report ages: one that has gone silent must not look stalled.
+                // Allow for the age of the peer's report, so that a silent peer does not look
+                // stalled.
                 let age = Duration::from_millis(node.heard_ms.unwrap_or(0));
                 let seen = now.checked_sub(age).unwrap_or(now);
                 let mut earlier = lags.iter();
@@ -205,7 +206,7 @@ mod tests {
         nodes.map(|(id, at)| Known::example(id, at)).collect()
     }
 
-    /// The stalled nodes after two samples that are `apart`.
+    /// Returns the stalled nodes after two samples taken `apart` from each other.
     fn stalled(first: &[Known], second: &[Known], apart: Duration) -> Vec<u64> {
         let (tracker, start) = (ProgressTracker::default(), Instant::now());
         tracker.record(first, None, start);
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_node_and_a_line_without_a_leader_are_not_stalls() {
+    fn node_is_not_stalled_if_silent_or_without_a_leader() {
         let mut silent = cluster([9, 9, 8]);
         silent[2].heard_ms = Some(4_000);
         assert!(stalled(&cluster([9, 9, 8]), &silent, STALLED_AFTER).is_empty());

@@ -11,14 +11,14 @@ use domain::{LineId, LineRef};
 
 use crate::edge::Edge;
 
-/// Rows that are read at once.
+/// The number of audit rows in one read.
 const PAGE: u32 = 4_096;
-/// Most pages that one status reads; the next one goes on.
+/// Maximum number of pages that one status call reads. The next call continues from there.
 const PAGES_MAX: usize = 16;
-/// How long a node of the branch may take to send a page, beyond the round trips.
+/// The timeout for fetching a page from a node of the branch, in addition to the round trips.
 const ANSWER_MAX: Duration = Duration::from_millis(500);
 
-/// What was counted of a branch so far.
+/// The running count of a branch's changes, and the position reached in its audit trail.
 #[derive(Debug)]
 pub(crate) struct Tally {
     line: LineRef,
@@ -29,7 +29,7 @@ pub(crate) struct Tally {
     repeats: BTreeSet<(Whose, Repeat, Option<Method>)>,
 }
 
-/// The numbers.
+/// The numbers of changes, affected accounts and must-repeat items on a branch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) changes: u64,
@@ -49,8 +49,8 @@ impl Tally {
         }
     }
 
-    /// As the evidence counts at the close (`domain::schedule::session::Evidence::count`), which makes one
-    /// item of a firm's where there are too many.
+    /// Counts rows by the same rules as `domain::schedule::session::Evidence::count`, except that
+    /// the evidence merges a participant's must-repeat items if there are too many.
     fn add(&mut self, rows: &[Row]) {
         for row in rows {
             self.next = row.sequence.saturating_add(1);
@@ -75,7 +75,7 @@ impl Tally {
     }
 }
 
-/// The branch counted up to now; none if nobody who has its rows can be asked.
+/// Updates and returns the branch's counts. `None` if no node with its audit rows is reachable.
 pub(crate) async fn count(edge: &Edge, line: &LineRef, voters: &[NodeId]) -> Option<Counts> {
     let mut kept = edge.tally().lock().await;
     let tally = match kept.as_mut() {
@@ -95,7 +95,7 @@ pub(crate) async fn count(edge: &Edge, line: &LineRef, voters: &[NodeId]) -> Opt
 async fn rows(edge: &Edge, line: &LineRef, from: u64, voters: &[NodeId]) -> Option<Vec<Row>> {
     let node = edge.node();
     let page = usize::try_from(PAGE).unwrap_or(usize::MAX);
-    // A trail that is being copied grows from its beginning.
+    // A partial local copy is usable, because a trail is copied from its beginning.
     if let Ok(rows) = node.audit().audit_rows(line, from, page).await
         && (!rows.is_empty() || node.line(line).is_ok())
     {

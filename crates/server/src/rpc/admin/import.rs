@@ -30,7 +30,7 @@ service! {
     fn import_accounts(admin::ImportAccountsRequest) -> admin::ImportAccountsResponse = import;
 }
 
-/// Rows as they are read, and what is wrong with them.
+/// The parsed rows of an import, and the problems found in them.
 #[derive(Default)]
 struct Rows {
     participants: Vec<Firm>,
@@ -57,8 +57,8 @@ struct Row {
 }
 
 impl Row {
-    /// Whether the account is what the row would make, apart from a verifier, which a login may
-    /// have made anew.
+    /// Whether the existing account matches this row. Ignores the verifier, which a login may
+    /// rehash.
     fn is(&self, there: &Account) -> bool {
         let card = there.card.as_ref().map(|card| &card.number);
         !there.deleted()
@@ -211,7 +211,8 @@ impl Rows {
         }
     }
 
-    /// What contradicts the state. The line judges it again; here it is for all rows at once.
+    /// Reports every row that conflicts with the state, for a dry run. A real import is checked in
+    /// `apply`.
     fn compare(&mut self, state: &State) {
         let mut wrong = Vec::new();
         let mut imported = Vec::new();
@@ -315,7 +316,7 @@ async fn import(
         let new = |id: &ParticipantId| state.participant(id).is_none();
         let participants = rows.participants.iter().filter(|firm| new(&firm.row.id));
         let participants = participants.count();
-        // What is there already is told, so that it is a read.
+        // The response reveals which rows already exist, so record it as a read.
         let looked_up = rows.participants.len().saturating_add(rows.accounts.len());
         edge.reads().record(
             &ask,
@@ -336,7 +337,7 @@ async fn import(
             verifiers: verifiers(&body.accounts),
         }),
     };
-    // What contradicts the state is the line's to say: a repeated call finds its own rows there.
+    // Leave conflicts with the state to `apply`: here, a retry would conflict with its own rows.
     if !rows.problems.is_empty() {
         return Err(refusal(rows.problems));
     }

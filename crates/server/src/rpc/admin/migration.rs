@@ -15,7 +15,8 @@ use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::rpc::fields::read_optional_time;
 
-/// Other callers are refused before the proposal, so that they leave no audit record.
+/// The error for non-operators. They are refused before the proposal, so they leave no audit
+/// record.
 pub(super) const OPERATORS_ONLY: &str =
     "only operators can manage the migration; use the operator listener";
 
@@ -215,7 +216,7 @@ fn proposal(of: &Proposal) -> admin::MigrationProposal {
     }
 }
 
-/// A change in words, for an operator who is to say the same.
+/// Describes a proposed change, so that another operator can approve the same one.
 fn in_words(change: &Change, topic: &Topic) -> String {
     let what = match topic {
         Topic::GoLive => "go-live".to_owned(),

@@ -39,7 +39,7 @@ service! {
         -> admin::WithdrawGoLiveResponse = migration::withdraw;
 }
 
-/// Why the account cannot be initiated; nothing if it can or was.
+/// Returns why the account cannot be initiated, or `None` if it can be or already is.
 fn unready_reason(state: &State, account: &Account) -> Option<admin::UnreadyReason> {
     match account.stage() {
         Stage::NoEmail => Some(admin::UnreadyReason::NoEmail),

@@ -15,13 +15,13 @@ use crate::edge::{self, Edge};
 use crate::rpc::paging;
 use crate::rpc::scope::{AdminScope, accounts};
 
-/// Somebody to remind: the user id and the resource name.
+/// An account that is due a reminder: its user id and resource name.
 struct Person {
     id: AccountId,
     name: String,
 }
 
-/// Those whom a reminder is for today, at most so many, from behind an id on.
+/// Returns up to `limit` accounts that are due a reminder today, starting after the id `after`.
 fn due(
     state: &State,
     participant: Option<&ParticipantId>,
@@ -88,7 +88,8 @@ pub(super) async fn send(
     let Answer::Reminded { count, through } = settled.answer else {
         return Err(edge::unexpected(&settled.answer));
     };
-    // After those whom the entry named, which a repeated call may not find among the due any more.
+    // Continue after the last account in the committed entry. On a retry, `page` may hold other
+    // accounts.
     let more = !from(through.as_ref(), 1).is_empty();
     Ok(admin::SendRemindersResponse {
         reminded_count: count,

@@ -15,7 +15,7 @@ use crate::edge::request::RpcCall;
 
 const MAIN: &str = "main";
 
-/// A gap with a known end.
+/// Builds a gap whose end is known.
 pub(super) fn gap(line: &str, kind: AuditGapKind, rows: Range<u64>, cause: &str) -> AuditGap {
     let last = rows.end.saturating_sub(1);
     AuditGap {
@@ -97,7 +97,7 @@ pub(super) fn fencing_gap(edge: &Edge) -> Option<AuditGap> {
     })
 }
 
-/// The gaps of a trail that requests call `line`, in order.
+/// The gaps of a trail, in order. `line` is the trail's name in the request.
 pub(super) async fn gaps(
     edge: &Edge,
     source: &Source,
@@ -144,12 +144,12 @@ async fn stored_gaps(
     gaps
 }
 
-/// Whether a trail without a head in the state has its last row. The name of dropped records ends
-/// with the start of their head, and a branch ends with its close.
+/// Whether a trail that has no head in the state is complete at its end. A dropped trail's name
+/// ends with a prefix of its head hash. A branch's trail ends with a `SessionClosed` row.
 async fn ends_properly(edge: &Edge, stored: &StoredTrail) -> bool {
     let is_dropped = layout::is_dropped(&stored.name);
     let Some(head) = stored.head else {
-        // A promotion may have dropped nothing.
+        // A dropped trail is empty if the promotion dropped nothing.
         return is_dropped && stored.damage.is_none();
     };
     if is_dropped {
@@ -164,7 +164,7 @@ async fn ends_properly(edge: &Edge, stored: &StoredTrail) -> bool {
         .is_some_and(|row| row.kind == Kind::SessionClosed)
 }
 
-/// Answers `ListAuditTrails`. It names no person, so the read is not recorded.
+/// Handles `ListAuditTrails`. The response names no person, so the read is not recorded.
 pub(super) async fn list_trails(
     edge: &Edge,
     ask: RpcCall<wired::ListAuditTrailsRequest>,
@@ -191,7 +191,8 @@ pub(super) async fn list_trails(
         let line = session.map_or_else(|| stored.name.clone(), |id| id.to_string());
         let mut sealed = sealed.iter();
         let sealed = sealed.find(|of| layout::line_name(&of.line) == stored.name);
-        // A branch that was lost while it ran has no last row anywhere. Callers compare counts.
+        // A branch that was lost while running has no closing row on any node, so report no gap for
+        // it. Callers compare the nodes' counts instead.
         let gaps = match sealed.is_some() || stored.damage.is_some() {
             true => stored_gaps(edge, &stored, sealed.map(SealedTrail::rows), &line).await,
             false => Vec::new(),

@@ -24,9 +24,9 @@ use crate::edge::read_log::WatchRecord;
 use crate::edge::request::RpcCall;
 use crate::identity::Caller;
 
-/// The most bytes in one message.
+/// Maximum size of one streamed chunk, in bytes.
 const CHUNK_BYTES: usize = 256 * 1024;
-/// How much of the main line is included before and after a role change.
+/// The time span of main-line records that is included before and after a role change.
 const MARGIN_MS: u64 = 60_000;
 
 /// A range of one trail to copy into the bundle.
@@ -106,7 +106,7 @@ impl Selection<'_> {
         let evidence = sealed.and_then(|sealed| sealed.evidence.as_ref());
         let mut start = self.first_at(since.min(plan.opened_at)).await?;
         if let Some(evidence) = evidence {
-            // The branch's first row links to this one.
+            // Include the main-line row that the branch's first row links to.
             start = start.min(evidence.audit_from.saturating_sub(1));
         }
         let end = match sealed {
@@ -130,7 +130,7 @@ impl Selection<'_> {
         Ok(BundleSubject::Session(Box::new(plan.clone())))
     }
 
-    /// Searches backwards for a completed promotion or switchover.
+    /// Searches backwards for a completed promotion or switchover, skipping the latest `skip`.
     async fn find_role_change(&self, skip: u32) -> Result<Row, Refusal> {
         let (mut end, mut found) = (self.head(), 0);
         while end > 0 {
@@ -198,14 +198,14 @@ impl Selection<'_> {
     }
 }
 
-/// When the last session at the primary before a time opened.
+/// The opening time of the last session at the primary that opened no later than `before`.
 fn last_primary_session(state: &State, before: UnixMs) -> Option<UnixMs> {
     let at_primary = state.plans().filter(|plan| plan.boundary.is_none());
     let opened = at_primary.map(|plan| plan.opened_at);
     opened.filter(|at| *at <= before).max()
 }
 
-/// The epoch that a promotion ended: its approvals were signed in it. None for a switchover.
+/// The epoch that a promotion ended, taken from its approvals. `None` for a switchover.
 fn ended_epoch(change: &Row) -> Option<u64> {
     Some(change.approved.as_ref()?.by.first()?.statement.epoch)
 }
@@ -268,7 +268,7 @@ fn participants(state: &State, subject: &BundleSubject) -> BTreeMap<ParticipantI
         .collect()
 }
 
-/// Answers `ExportEvidence`.
+/// Handles `ExportEvidence`.
 pub(super) async fn export(
     edge: &Edge,
     ask: RpcCall<wired::ExportEvidenceRequest>,
@@ -385,7 +385,7 @@ impl BundleExport {
             .source
             .page(&self.edge, range.rows.start, ROWS_AT_ONCE);
         let mut rows = match page.await {
-            // The facts name the missing trail.
+            // The bundle's `ClusterFacts` already list the missing trail as a gap.
             Err(_) if self.has_gaps && !range.source.is_main() => Vec::new(),
             rows => rows?,
         };

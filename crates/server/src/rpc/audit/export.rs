@@ -20,13 +20,13 @@ use crate::edge::read_log::{ReadRecord, WatchRecord};
 use crate::edge::request::RpcCall;
 use crate::tasks::checkpoints;
 
-/// Rows in one part of an export.
+/// The number of rows in one streamed message.
 const ROWS_A_PART: usize = 256;
 
-/// Signs what is here of a trail.
+/// Signs a checkpoint over a trail's head.
 ///
 /// # Errors
-/// `Internal` without the key in use, which no running node is.
+/// `Internal` if the active key is missing, which cannot happen on a running node.
 pub(super) fn sign(
     edge: &Edge,
     trail: Trail,
@@ -70,7 +70,7 @@ async fn durable_head(edge: &Edge, trail: &Trail) -> Result<Head, Refusal> {
     }
 }
 
-/// The end of a trail here, signed.
+/// Handles `GetCheckpoint`: returns the signed head of this node's copy of a trail.
 pub(super) async fn checkpoint(
     edge: &Edge,
     ask: RpcCall<wired::GetCheckpointRequest>,
@@ -112,7 +112,7 @@ struct Section {
 }
 
 impl Section {
-    /// Reads the checkpoints. This comes before the rows are read, so that all signed rows exist.
+    /// Reads the section's checkpoints. Call it before reading rows, so that all signed rows exist.
     async fn open(edge: &Edge, trail: Trail, after: Head) -> Result<Self, Refusal> {
         let folder = match &trail {
             Trail::Line(line) => layout::audit(edge.node().data(), line),
@@ -123,7 +123,7 @@ impl Section {
             reason: "LOG_DAMAGED",
             what: error.to_string(),
         })?;
-        // A new epoch may be signed before its first row.
+        // Skip checkpoints that were signed before the epoch's first row.
         signed.retain(|signed| signed.seen.head != after);
         Ok(Self {
             trail,
@@ -160,7 +160,7 @@ impl Section {
 /// The sections of an export, and the events that it lacks.
 struct ExportPlan {
     sections: VecDeque<Section>,
-    /// The head that the first row must follow; none for a branch, which starts at its boundary.
+    /// The head that the first row must follow. `None` for a branch, which starts at its boundary.
     start: Option<Head>,
     gaps: Vec<AuditGap>,
 }
@@ -177,10 +177,10 @@ impl ExportPlan {
         section.end = durable_head(edge, &section.trail)
             .await
             .map_or(u64::MAX, |head| head.sequence);
-        // A trail that is not here is refused at once, not in the middle of a stream.
+        // Refuse a trail that this node lacks before the stream starts.
         source.page(edge, 0, 1).await?;
         let gaps = coverage::gaps(edge, &source, name).await?;
-        // The signature would present the trail as whole.
+        // Refuse a trail with missing rows, because the signature would present it as complete.
         if let Some(gap) = gaps.iter().find(|gap| gap.end_sequence.is_some()) {
             return Err(unavailable(&gap.description));
         }
@@ -237,11 +237,11 @@ struct Export {
     first: Option<u64>,
     head: Head,
     done: bool,
-    /// Its end is noted when the export is dropped, told to its end or not.
+    /// Records the end of the export in the read log when dropped, even if it is incomplete.
     watch: WatchRecord,
 }
 
-/// The whole trail as it is here, which ends with a signature over its end.
+/// Handles `ExportAudit`: streams this node's copy of a trail, then a signature over its head.
 pub(super) async fn export(
     edge: &Edge,
     ask: RpcCall<wired::ExportAuditRequest>,
@@ -317,7 +317,8 @@ impl Export {
         }
     }
 
-    /// Whether what was signed is of this trail, by a key that is still there to tell.
+    /// Whether the checkpoint is for this trail, and its signature is valid. The signature is not
+    /// checked if its key has left the keyring.
     fn is_ours(&self, signed: &Checkpoint) -> bool {
         let keyring = self.edge.keyring();
         let mut keys = keyring.checkpoint_keys();

@@ -16,10 +16,10 @@ use crate::edge::request::RpcCall;
 use crate::rpc::fields::read_optional_time;
 use crate::rpc::scope::AdminScope;
 
-/// Most kinds in one filter.
+/// Maximum number of event kinds in one filter.
 const KINDS_MAX: usize = 64;
 
-/// What is wanted, and may be read.
+/// The request's filter, restricted to the events that the caller may read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Filter {
     account: Option<AccountId>,
@@ -28,13 +28,13 @@ pub(super) struct Filter {
     from: Option<UnixMs>,
     until: Option<UnixMs>,
     session: Option<SessionId>,
-    /// The one participant that the caller may read about.
+    /// For a delegated administrator, the only participant whose events may be read.
     own: Option<ParticipantId>,
 }
 
 impl Filter {
-    /// Reads what is asked for, and what the caller may read: an operator everything, a delegated
-    /// administrator what is about its own participant.
+    /// Builds the filter from the request and the caller's scope. Operators may read all events,
+    /// delegated administrators only those of their own participant.
     pub(super) fn read<B>(
         edge: &Edge,
         ask: &RpcCall<B>,
@@ -76,8 +76,8 @@ impl Filter {
         })
     }
 
-    /// Whether the row is wanted, and may be read. A row after the time range does not end a
-    /// search, because times step back at a clock repair.
+    /// Whether the row matches. A row after the time range does not end a search, because times
+    /// step back at a clock repair.
     pub(super) fn fits(&self, row: &Row) -> bool {
         fn is<T: PartialEq>(wanted: Option<&T>, found: Option<&T>) -> bool {
             wanted.is_none() || wanted == found
@@ -91,7 +91,7 @@ impl Filter {
             && self.until.is_none_or(|until| row.at < until)
     }
 
-    /// The conditions that the index can check. Every row that `fits` meets them.
+    /// The conditions that the index can check. Every matching row meets them.
     pub(super) fn selector(&self) -> Selector {
         Selector {
             account: self.account.clone(),
@@ -101,7 +101,7 @@ impl Filter {
         }
     }
 
-    /// The account, if it is one account that is wanted.
+    /// The account that the filter selects, if any.
     pub(super) fn account(&self) -> Option<AccountId> {
         self.account.clone()
     }

@@ -16,10 +16,10 @@ use crate::rpc::paging;
 
 const PAGE_DEFAULT: usize = 100;
 const PAGE_MAX: usize = 1_000;
-/// Most pages of rows that one call looks through; what it found by then is answered.
+/// Maximum number of row batches that one call scans. It then returns the events found so far.
 const LOOKS_MAX: usize = 16;
 
-/// A page of what is wanted. Where few rows fit, it may be short.
+/// Returns a page of matching events. The page may be short if few rows match.
 pub(super) async fn list(
     edge: &Edge,
     ask: RpcCall<wired::ListAuditEventsRequest>,
@@ -34,7 +34,7 @@ pub(super) async fn list(
     };
     let state = edge.router().serving_line().state();
     let filter = Filter::read(edge, &ask, &state, &source, body.filter.as_ref())?;
-    // Before the rows: a gap that is filled meanwhile may still have been skipped.
+    // Read the gaps before the rows: the scan may skip rows of a gap that is filled meanwhile.
     let mut gaps = coverage::gaps(edge, &source, &body.line).await?;
     gaps.retain(|gap| gap.end_sequence.is_none_or(|end| end > from));
     let mut events = Vec::new();

@@ -17,7 +17,7 @@ use crate::edge::request::RpcCall;
 
 type Cell = (SessionId, ParticipantId, AccountId, Class, Method);
 
-/// The cells that are not empty.
+/// Handles `GetCompletionMatrix`: returns the cells that have an attempt or a completion.
 pub(super) async fn matrix(
     edge: &Edge,
     ask: RpcCall<wired::GetCompletionMatrixRequest>,
@@ -41,7 +41,7 @@ pub(super) async fn matrix(
         let mut from = 0;
         loop {
             let rows = match source.page(edge, from, ROWS_AT_ONCE).await {
-                // A branch's rows may be at other nodes alone, which its gaps say.
+                // A branch's rows may exist only on other nodes. `gaps` reports that.
                 Err(_) if !of_main => break,
                 found => found?,
             };

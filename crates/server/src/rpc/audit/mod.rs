@@ -27,7 +27,7 @@ mod list;
 mod matrix;
 mod watch;
 
-/// Rows that are read at once.
+/// The number of audit rows in one read.
 const ROWS_AT_ONCE: u32 = 4_096;
 
 type Parts<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -52,19 +52,19 @@ service! {
         -> wired::GetCompletionMatrixResponse = matrix::matrix;
 }
 
-/// A trail that is read.
+/// An audit trail to read from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Source {
-    /// A line's. The main line's includes its earlier epochs.
+    /// The trail of a line. The main line's trail includes its earlier epochs.
     Line(LineRef),
-    /// Dropped records, or a branch whose plan has left the state, by the name of its folder.
+    /// A trail named by its folder: dropped records, or a branch whose plan has left the state.
     Folder(String),
-    /// What was read at this node.
+    /// This node's read log.
     Reads,
 }
 
 impl Source {
-    /// The trail by its name on the wire: `main`, the session whose branch is meant, or `reads`.
+    /// Resolves a trail name from a request: `main`, `reads`, or a session id for its branch.
     fn named(edge: &Edge, name: &str) -> Result<Self, Refusal> {
         match name {
             layout::READS => Ok(Self::Reads),
@@ -72,7 +72,7 @@ impl Source {
         }
     }
 
-    /// Whether it is the main line's, which the other centre may lack the end of.
+    /// Whether this is the main line's trail, whose latest rows the other centre may lack.
     fn is_main(&self) -> bool {
         match self {
             Self::Line(line) => line.line == LineId::Main,
@@ -80,7 +80,7 @@ impl Source {
         }
     }
 
-    /// At most `rows_max` stored rows from a sequence number on. Missing rows are skipped.
+    /// Returns up to `rows_max` stored rows from sequence number `from`. Skips missing rows.
     async fn page(&self, edge: &Edge, from: u64, rows_max: u32) -> Result<Vec<Row>, Refusal> {
         let all = self.search(edge, from, Selector::default(), rows_max);
         Ok(all.await?.rows)
@@ -119,15 +119,15 @@ fn unavailable(why: impl std::fmt::Display) -> Refusal {
     }
 }
 
-/// Only operators may: whoever else reaches the service reads what is about one participant.
+/// Admits only operators and scripts. Other callers may read only one participant's events.
 fn operators_only<B>(ask: &RpcCall<B>) -> Result<(), Refusal> {
     ask.require_operator("only operators can read whole audit trails")
 }
 
-/// At most `rows_max` rows of one line and epoch from a sequence number on, as this node has them.
+/// Returns up to `rows_max` local rows of one line and epoch, from sequence number `from`.
 ///
 /// # Errors
-/// `NO_EVIDENCE` when the trail is not here.
+/// `NO_EVIDENCE` if this node does not have the trail.
 async fn page(edge: &Edge, line: &LineRef, from: u64, rows_max: u32) -> Result<Vec<Row>, Refusal> {
     let node = edge.node();
     let rows_max = usize::try_from(rows_max).unwrap_or(usize::MAX);
@@ -137,7 +137,7 @@ async fn page(edge: &Edge, line: &LineRef, from: u64, rows_max: u32) -> Result<V
         .map_err(unavailable)
 }
 
-/// The line by its name on the wire: `main`, or the session whose branch is meant.
+/// Resolves a line name from a request: `main`, or a session id for its branch.
 pub(super) fn named(edge: &Edge, name: &str) -> Result<LineRef, Refusal> {
     let main = edge.node().main();
     if name == "main" {
@@ -151,10 +151,10 @@ pub(super) fn named(edge: &Edge, name: &str) -> Result<LineRef, Refusal> {
     branch(edge, &main.state(), &session).ok_or_else(absent)
 }
 
-/// The branch of a session: the one that runs here, or the one that the plan knows.
+/// The reference of a session's branch, from its plan or from its unplanned order.
 pub(super) fn branch(edge: &Edge, state: &State, session: &SessionId) -> Option<LineRef> {
     let Some(plan) = state.plan(session) else {
-        // Opened without the main line, which has yet to hear of it.
+        // An unplanned session that the main line has not recorded yet.
         let order = edge.node().order_store().order(session)?;
         return Some(
             edge.node()
@@ -206,7 +206,7 @@ pub(super) fn event(row: &Row) -> wired::AuditEvent {
     }
 }
 
-/// What a caller without a right to it is told.
+/// The refusal for a caller who may not read the trail.
 fn not_allowed(edge: &Edge, state: &State) -> Refusal {
     Refusal::Rejected {
         rejection: Rejection::NotAllowed,

@@ -1,6 +1,6 @@
-//! Streams audit events from a position, with the start and end of each line.
+//! Streams audit events from a position, and reports the start and end of each line.
 //!
-//! It reads the trails on disk, so a slow client loses nothing and delays nobody.
+//! A watch reads the trails on disk, so a slow client loses no events and delays no other work.
 
 use std::time::Duration;
 
@@ -22,22 +22,22 @@ use crate::edge::request::RpcCall;
 use crate::identity::Caller;
 use crate::transport::gate::ReadConsistency;
 
-/// Rows of one trail that are read at once.
+/// The number of rows in one read of a trail.
 const ROWS_AT_ONCE: u32 = 256;
-/// Most trails that a position may name: the main line and its branch, and one to spare.
+/// Maximum number of trails in a position: the main line, its branch and one spare.
 const TRAILS_MAX: usize = 3;
-/// How often a watch looks again when nothing was applied: a branch may have come or gone.
+/// The poll interval while no entry is applied. A branch may start or end in that time.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How long a watch waits for missing rows to be copied before it reports them and goes on.
+/// The time that a watch waits for missing rows to be copied, before it reports and skips the gap.
 const GAP_WAIT: Duration = Duration::from_secs(5);
 
-/// Where a watch is in one trail.
+/// A watch's position in one trail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Cursor {
     name: String,
     source: Source,
     next: u64,
-    /// Since when the row at `next` has been missing.
+    /// The time since which the row at `next` has been missing.
     blocked_since: Option<Instant>,
 }
 
@@ -52,12 +52,12 @@ impl Cursor {
     }
 }
 
-/// How far one read took a cursor.
+/// The state of a cursor after one read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Progress {
     /// There are no more rows for now.
     CaughtUp,
-    /// More rows can be read at once.
+    /// More rows are ready to be read.
     More,
     /// The next rows are missing, or not confirmed yet.
     Blocked,
@@ -69,19 +69,19 @@ enum Progress {
 
 type Messages = Vec<wired::WatchAuditEventsResponse>;
 
-/// A watch.
+/// A running watch stream.
 struct AuditWatch {
     edge: Edge,
     ask: RpcCall<()>,
     filter: Filter,
     cursors: Vec<Cursor>,
-    /// Whether branches that begin are told too.
+    /// Whether the watch also follows branches that start later.
     all: bool,
     ended: bool,
     watch: WatchRecord,
 }
 
-/// A position holds the epoch, because a promotion can reuse the latest sequence numbers.
+/// The trail's epoch. Positions include it, because a promotion can reuse sequence numbers.
 fn epoch_of(source: &Source) -> u64 {
     match source {
         Source::Line(line) => line.epoch,
@@ -117,7 +117,8 @@ fn read_position(edge: &Edge, text: &str) -> Result<Vec<Cursor>, Refusal> {
             let epoch: u64 = epoch.parse().map_err(|_| malformed())?;
             let next = next.parse().map_err(|_| malformed())?;
             let source = match source {
-                // The watch carries the cursor over to the current epoch.
+                // An earlier epoch is valid: `follow_promotion` moves the cursor to the current
+                // one.
                 Source::Line(main) if main.line == LineId::Main && epoch <= main.epoch => {
                     Source::Line(LineRef { epoch, ..main })
                 }
@@ -129,7 +130,7 @@ fn read_position(edge: &Edge, text: &str) -> Result<Vec<Cursor>, Refusal> {
         .collect()
 }
 
-/// The branch that runs here.
+/// The session and trail of the branch that runs on this node, if any.
 fn running(edge: &Edge) -> Option<(SessionId, Source)> {
     let reference = edge.node().branch()?.reference();
     match reference.line.clone() {
@@ -138,7 +139,7 @@ fn running(edge: &Edge) -> Option<(SessionId, Source)> {
     }
 }
 
-/// How many records there are, by what was applied; none for a line that does not run here.
+/// The number of applied records in the trail. `None` unless the trail is live on this node.
 fn length(edge: &Edge, source: &Source) -> Option<u64> {
     match source {
         Source::Folder(_) => None,
@@ -160,7 +161,7 @@ fn cursor(edge: &Edge, name: &str, from_start: bool) -> Result<Cursor, Refusal> 
     Ok(Cursor::new(name.to_owned(), source, next))
 }
 
-/// Tells what happens.
+/// Handles `WatchAuditEvents`.
 pub(super) async fn watch(
     edge: &Edge,
     ask: RpcCall<wired::WatchAuditEventsRequest>,
@@ -178,7 +179,7 @@ pub(super) async fn watch(
         }
         cursors
     } else {
-        // A name that is none is refused as such.
+        // Reject an unknown line name with its own error.
         named_or_reads(edge, &body.line)?;
         vec![cursor(edge, &body.line, body.from_start)?]
     };
@@ -213,7 +214,7 @@ pub(super) async fn watch(
         Some((stream::iter(told), watching))
     });
     let stopped = async move {
-        // The sender is gone only when the node is.
+        // An error means that the sender was dropped, so the node has stopped too.
         let _stopped = stopping.wait_for(|stop| *stop).await;
     };
     Ok(told.flatten().take_until(stopped).boxed())
@@ -227,7 +228,7 @@ fn named_or_reads(edge: &Edge, name: &str) -> Result<(), Refusal> {
 }
 
 impl AuditWatch {
-    /// Waits until there is something to tell.
+    /// Waits for the next messages to send.
     async fn next(&mut self) -> Result<Vec<wired::WatchAuditEventsResponse>, Refusal> {
         loop {
             let line = self.edge.router().serving_line();
@@ -245,7 +246,7 @@ impl AuditWatch {
         }
     }
 
-    /// A delegated administrator watches for as long as its token lives.
+    /// Checks that the caller is still authorised: its token is live, or it is still registered.
     fn may_go_on(&self, state: &State) -> Result<(), Refusal> {
         match &self.ask.caller {
             Caller::FrontEnd(..) => {
@@ -298,7 +299,8 @@ impl AuditWatch {
             self.ended = true;
             return Ok((told, false));
         }
-        // After what led to it: the boundary is the main line's.
+        // Announce a branch only after the main line has caught up, so that its boundary is sent
+        // first.
         if let Some((session, source)) = running(&self.edge).filter(|_| self.all && caught_up)
             && self.cursors.iter().all(|at| at.source != source)
         {
@@ -314,8 +316,8 @@ impl AuditWatch {
         Ok((told, more))
     }
 
-    /// Moves a cursor of an earlier epoch to the current one. If it is past the promotion boundary,
-    /// it goes back there, and the rows in between are reported as dropped.
+    /// Moves a cursor from an earlier epoch to the current one. A cursor past the promotion
+    /// boundary is moved back to it, and the rows in between are reported as dropped.
     async fn follow_promotion(
         &mut self,
         index: usize,
@@ -357,7 +359,7 @@ impl AuditWatch {
                 return Ok(Progress::Fenced);
             }
             Some(_) => return Ok(Progress::CaughtUp),
-            // Another epoch began a moment ago.
+            // A new epoch has just started.
             None if is_main => return Ok(Progress::Blocked),
             None => {}
         }
@@ -381,7 +383,7 @@ impl AuditWatch {
                     Progress::More
                 }
                 (None, None) => Progress::Ended,
-                // The rows were copied just now.
+                // The missing rows have just been copied; the next poll reads them.
                 (Some(_), _) | (None, Some(_)) => Progress::Blocked,
             });
         }
@@ -408,7 +410,8 @@ impl AuditWatch {
         })
     }
 
-    /// Handles a gap between the cursor and the first stored row; none if there is no such gap.
+    /// Waits for or skips a gap between the cursor and the first stored row. `None` if there is
+    /// none.
     async fn pass_gap(
         &mut self,
         index: usize,

@@ -44,7 +44,7 @@ service! {
         -> operator::ChangeCanaryPasswordResponse = change_password;
 }
 
-/// Looks a user id up: among the canaries for a script, else among the real accounts.
+/// Looks up a user id among the canaries if the caller is a script, else among the real accounts.
 pub(super) fn claimed_user<B>(
     edge: &Edge,
     ask: &RpcCall<B>,
@@ -62,7 +62,7 @@ pub(super) fn claimed_user<B>(
     })
 }
 
-/// The call's live token: a canary's for a script, else one of the calling front end.
+/// The call's live token: a canary's if the caller is a script, else one issued to the front end.
 pub(super) fn live_token<'a, B>(
     ask: &RpcCall<B>,
     state: &'a State,
@@ -102,7 +102,7 @@ async fn admit<B>(edge: &Edge, ask: &RpcCall<B>) -> Result<(Line, Arc<State>), R
     Ok((line, state))
 }
 
-/// The same call with another message, for one of the ordinary handlers.
+/// Copies the call with a different message, to pass it to an ordinary login handler.
 fn relayed<B, T>(ask: &RpcCall<B>, body: T) -> RpcCall<T> {
     RpcCall {
         caller: ask.caller.clone(),
@@ -190,7 +190,8 @@ async fn disable(
     Ok(operator::DisableCanariesResponse {})
 }
 
-/// The activation code that a person would get by mail and by voice never leaves this handler.
+/// Handles `BeginCanaryInitiation`. Both halves of the activation code, which a person would get by
+/// mail and by voice, stay inside this handler.
 async fn begin_initiation(
     edge: &Edge,
     ask: RpcCall<operator::BeginCanaryInitiationRequest>,

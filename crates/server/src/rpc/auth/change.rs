@@ -24,7 +24,7 @@ use crate::mail::Letter;
 use crate::rpc::admin::change_request;
 use crate::rpc::carry_forward;
 
-/// The person behind the call's token.
+/// The token and account of the logged-in caller.
 struct Person<'a> {
     token: &'a Token,
     account: &'a Account,
@@ -36,7 +36,7 @@ fn person<'a, B>(ask: &RpcCall<B>, state: &'a State, now: UnixMs) -> Result<Pers
     Ok(Person { token, account })
 }
 
-/// Sets another password of the token's method.
+/// Changes the password of the login method that issued the token.
 pub(super) async fn password(
     edge: &Edge,
     ask: RpcCall<auth::ChangePasswordRequest>,
@@ -90,7 +90,7 @@ fn read_act(body: &auth::BeginStepUpRequest) -> Result<Act, Refusal> {
     }
 }
 
-/// What a card signs for a step-up: the act stands where a login has its option.
+/// Builds the card challenge for a step-up. Its `option` field names the operation.
 fn challenge(
     line: &consensus::Line,
     person: &Person<'_>,
@@ -113,7 +113,7 @@ fn challenge(
     }
 }
 
-/// Asks for a step-up; mails a code if the current channel is e-mail.
+/// Starts a step-up. Mails a code if the person logged in by OTP and the channel is e-mail.
 pub(super) async fn begin_step_up(
     edge: &Edge,
     ask: RpcCall<auth::BeginStepUpRequest>,
@@ -147,7 +147,7 @@ pub(super) async fn begin_step_up(
     let kept = after
         .procedure(&procedure, edge.now(&after))
         .and_then(sealed_code);
-    // A repeated call sealed another code than the one that was kept and sent.
+    // A retry encrypts a new code that is not stored. Only the first call's code is mailed.
     let is_first = sealed.is_some() && kept == sealed.as_ref();
     if let (Some(code), Some(email), true) = (code, &person.account.email, is_first) {
         let letter = Letter::ConfirmationCode(code, ends_at);
@@ -168,7 +168,7 @@ fn sealed_code(procedure: &Procedure) -> Option<&domain::Sealed> {
     }
 }
 
-/// Proves the current channel or card.
+/// Completes a step-up by verifying a code from the current channel, or a card.
 pub(super) async fn verify_step_up(
     edge: &Edge,
     ask: RpcCall<auth::VerifyStepUpRequest>,
@@ -224,7 +224,7 @@ pub(super) async fn verify_step_up(
     })
 }
 
-/// Names the new channel.
+/// Starts replacing the OTP channel. Needs the current password and a step-up.
 pub(super) async fn begin_replacement(
     edge: &Edge,
     ask: RpcCall<auth::BeginReplaceChannelRequest>,
@@ -266,7 +266,7 @@ pub(super) async fn begin_replacement(
     })
 }
 
-/// Shows a code of the new channel, and sets it.
+/// Verifies a code from the new channel, and makes it the account's channel.
 pub(super) async fn confirm_replacement(
     edge: &Edge,
     ask: RpcCall<auth::ConfirmReplaceChannelRequest>,

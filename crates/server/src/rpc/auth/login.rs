@@ -32,7 +32,7 @@ type Begin = RpcCall<auth::BeginLoginRequest>;
 type Verify = RpcCall<auth::VerifyFactorRequest>;
 type Resend = RpcCall<auth::ResendCodeRequest>;
 
-/// Opens a login. The answer is the same for everybody.
+/// Starts a login. The response does not reveal whether the user id or password is correct.
 pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginResponse, Refusal> {
     let body = &ask.body;
     let key = ask.key(&body.request_id, edge.keyring())?;
@@ -50,8 +50,8 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
     };
     let claimed = canary::claimed_user(edge, &ask, &state, &body.user_id)?;
     let method = option.method();
-    // A fact of the whole service, told before anything of the person is looked at. That it was
-    // tried is recorded all the same: by the line, which says the same.
+    // A service-wide method switch is reported before any account check. The attempt is still
+    // proposed, so that the state machine rejects it too and audits it.
     if let Err(rejection) = migration::admit(&state, method, now)
         && !is_canary
     {
@@ -64,7 +64,7 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
         });
     }
     edge.throttle().charge(&ask, address)?;
-    // Asked before hashing: who must wait costs nothing.
+    // Check the delay before hashing, so that a delayed attempt costs no hashing.
     if let Some(until) = wait_until(&state, &claimed.subject, method, address, now) {
         edge.throttle().refused.count(address);
         return Err(Refusal::Rejected {
@@ -77,7 +77,7 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
         factor::verify_and_rehash(edge, &lane, password, claimed.account.as_ref(), method).await?;
     let login = LoginId(edge.derived("login id", &key));
     let nonce = edge.derived("login nonce", &key);
-    // Drawn and sealed for everybody; it is kept only where a code is to be sent.
+    // Generated and encrypted for every user id, but stored only if a code is to be mailed.
     let code = Code::random(edge.entropy());
     let associated = Associated::login_code(&claimed.row(), login);
     let sealed = factor::encrypt(edge, code.as_bytes(), &associated)?;
@@ -108,7 +108,7 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
     if send_code {
         post_code(edge, &after, login, &sealed, code, settled.at);
     }
-    // A repeated call is answered with what the first one opened.
+    // The nonce derives from the request key, so a retry gets the same challenge.
     let challenge = Challenge {
         line: line.reference(),
         portal: option.portal(),
@@ -124,8 +124,8 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
     })
 }
 
-/// Has the line refuse a login that it would refuse whatever the password is, so that there is a
-/// record of it. Nothing was hashed for it, and nothing is opened.
+/// Proposes a login that the state machine will reject whatever the password, only to create its
+/// audit record. No password is hashed.
 async fn note_refused(
     edge: &Edge,
     ask: &Begin,
@@ -145,15 +145,15 @@ async fn note_refused(
     };
     let command = domain::Command::Login(command);
     match edge.propose(ask, line, Some(key), command).await {
-        // In the moment in which a method goes on again, a wrong password would be counted: the
-        // person is told of the method all the same, and tries again.
+        // `Ok` means that the method was just enabled again, and a wrong password is counted. The
+        // person still gets the method error, and retries.
         Ok(_) | Err(Refusal::Rejected { .. }) => Ok(()),
         Err(refusal) => Err(refusal),
     }
 }
 
-/// Mails the code, if the login is still the one that it was sealed for: a repeated call finds
-/// another, and its code was sent already.
+/// Mails the code only if the login holds it. On a retry, the login holds the first call's code,
+/// which was already sent.
 fn post_code(
     edge: &Edge,
     state: &State,
@@ -177,7 +177,7 @@ fn post_code(
     }
 }
 
-/// Sends another code, where one was sent; answers alike where none was.
+/// Mails a new code if the login uses e-mail. The response is the same if it does not.
 pub(super) async fn resend(edge: &Edge, ask: Resend) -> Result<auth::ResendCodeResponse, Refusal> {
     let key = ask.key(&ask.body.request_id, edge.keyring())?;
     let address = ask.client_address(&ask.body.client_address)?;
@@ -211,12 +211,12 @@ pub(super) async fn resend(edge: &Edge, ask: Resend) -> Result<auth::ResendCodeR
     })
 }
 
-/// A login id that is none of ours is as good as one that has ended.
+/// Parses a login id. A malformed id gets the same error as an expired login.
 fn read_login_id(text: &str) -> Result<LoginId, Refusal> {
     text.parse().map_err(|_| Refusal::CredentialsRejected)
 }
 
-/// Checks the factor, and yields the token or the one rejection.
+/// Verifies the second factor. Returns a token, or the same rejection for any wrong credential.
 pub(super) async fn verify(
     edge: &Edge,
     ask: Verify,
@@ -230,7 +230,7 @@ pub(super) async fn verify(
     edge.throttle()
         .charge_step(&ask, address, login.map(|login| login.id.0))?;
     let id = read?;
-    // Proposed even if there is no such login: a repeated call must find its first answer.
+    // Propose even if the login is not found, so that a retry gets the first call's result.
     let proof = match login {
         Some(login) => prove(edge, &state, login, ask.body.factor.as_ref(), &line, now)?,
         None => Proof::None,
@@ -251,14 +251,16 @@ pub(super) async fn verify(
         return Err(edge::rejected_or_unexpected(&settled.answer));
     };
     edge.throttle().refund(&ask, address, &issued.account);
-    // The login's own: by now the token may have ended, with the session or otherwise.
+    // Take the scopes from the login: the token may already have ended, for example with the
+    // session.
     let scopes = login.map_or_else(Vec::new, |login| {
         state.policy().institution().scopes(login.option).to_vec()
     });
     Ok(issued_token(edge, &line.state(), &token, &issued, scopes))
 }
 
-/// The login, if it is the caller's and has not ended. It ends after as many tries for everybody.
+/// Returns the login if it is in progress and the caller started it. The attempt limit that ends a
+/// login is the same for all user ids.
 fn under_way<'a>(
     state: &'a State,
     id: Option<&LoginId>,
@@ -269,7 +271,7 @@ fn under_way<'a>(
         .filter(|login| is_callers(&login.front_end, caller))
 }
 
-/// Whether what was begun through the front end is the caller's.
+/// Whether the caller owns a login or procedure that was started through `front_end`.
 pub(super) fn is_callers(front_end: &FrontEndId, caller: &Caller) -> bool {
     match caller {
         Caller::FrontEnd(id, _) => front_end == id,
@@ -278,7 +280,7 @@ pub(super) fn is_callers(front_end: &FrontEndId, caller: &Caller) -> bool {
     }
 }
 
-/// That there is no such login must look like any other failure.
+/// Maps an unknown login to `CredentialsRejected`, so that it looks like any other failure.
 fn rejected_alike(refusal: Refusal) -> Refusal {
     if refusal.rejection() == Some(&Rejection::ProcedureEnded) {
         return Refusal::CredentialsRejected;
@@ -310,7 +312,8 @@ fn prove(
                 nonce: login.nonce,
                 expires_at: login.ends_at,
             };
-            // Checked for nobody too, so that it takes as long (S23); a number is an account's.
+            // Verify for unknown user ids too, so that the timing is the same (S23), but drop the
+            // result.
             let holder = account.and_then(|id| state.account(id));
             let verdict = CardVerdict::verify(edge, state, holder, proof, Some(&challenge), now);
             Ok(match account {
@@ -346,7 +349,7 @@ fn code_proof(
             factor::own_code_proof(edge, account, None, typed, now)
         }
         (Some(_) | None, None) | (None, Some(_)) => {
-            // As much work as for somebody who has a code.
+            // Do the same work as for an account with a channel, so that the timing is the same.
             let decoy = credential::otp::totp::decoy(edge.entropy(), now)
                 .map_err(|fault| Refusal::Internal(fault.to_string()))?;
             let _never = Code::parse(typed).is_ok_and(|typed| typed.matches(&decoy));

@@ -54,7 +54,7 @@ service! {
     fn end_own_tokens(auth::EndOwnTokensRequest) -> auth::EndOwnTokensResponse = end_own_tokens;
 }
 
-/// A configured text, whose Chinese form is optional.
+/// Builds a configured label. An empty Chinese text falls back to the English one.
 fn label(en: &str, zh_hant: &str) -> auth::Text {
     text(en, if zh_hant.is_empty() { en } else { zh_hant })
 }
@@ -103,7 +103,7 @@ pub(super) fn text(en: &str, zh_hant: &str) -> auth::Text {
     }
 }
 
-/// What a landing page offers: facts of the whole service, and of nobody.
+/// Returns the landing page's content. It is the same for all users.
 async fn landing_options(
     edge: &Edge,
     ask: RpcCall<auth::ListLandingOptionsRequest>,
@@ -111,7 +111,7 @@ async fn landing_options(
     let portal = convert::read_portal(ask.body.portal)?;
     let state = edge.router().serving_line().state();
     let now = edge.now(&state);
-    // What is off for everybody is not offered; what is off for somebody is nobody else's business.
+    // Hide methods that are off for the whole service. Per-account switches must not be revealed.
     let anchors = edge.parts().anchors.get();
     let mut anchors = anchors.issuers().iter();
     let cards = anchors.any(|anchor| revocation::admit(&state, &anchor.id, now).is_ok());
@@ -160,7 +160,7 @@ async fn landing_options(
     })
 }
 
-/// The session that is open or comes next, as the serving line has it.
+/// The open or next session, from the serving line's state.
 fn session_window(edge: &Edge) -> Option<auth::SessionWindow> {
     let line = edge.router().serving_line();
     let state = line.state();
@@ -174,7 +174,7 @@ fn session_window(edge: &Edge) -> Option<auth::SessionWindow> {
         .map(|plan| plan.session.clone());
     let is_open = open.is_some();
     let session = match open {
-        // The line may have moved since the session opened.
+        // A switchover may have moved the line to the other centre since the session opened.
         Some(open) => Session {
             centre: state.serving_centre()?.clone(),
             ..open

@@ -16,14 +16,14 @@ use tokio::sync::oneshot;
 use crate::edge::Edge;
 use crate::edge::factor;
 
-/// Whose password it is, and what was found about it.
+/// The account, login method and result of a password verification.
 pub(super) struct VerifiedPassword {
     pub(super) account: AccountId,
     pub(super) method: Method,
     pub(super) verdict: Verdict,
 }
 
-/// Proposes the new verifier once it is there; nothing if none comes.
+/// Spawns a task that proposes the new verifier when it arrives, if one does.
 pub(super) fn later(
     edge: &Edge,
     line: &Line,

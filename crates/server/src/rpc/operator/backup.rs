@@ -24,11 +24,11 @@ use crate::edge::{Edge, WriteMode};
 use crate::identity::Caller;
 use crate::rpc::service;
 
-/// Pieces that may wait for the caller.
+/// Maximum number of chunks buffered for the client.
 const PIECES_WAITING_MAX: usize = 4;
-/// Backups that a node streams at once; others wait.
+/// Maximum number of backups that a node streams concurrently. Further calls wait.
 const AT_ONCE: usize = 2;
-/// How long a caller may take over a piece before it is given up.
+/// The backup is aborted if the client does not accept a chunk within this time.
 const STALLED: Duration = Duration::from_secs(60);
 
 static STREAMED: Semaphore = Semaphore::const_new(AT_ONCE);
@@ -62,7 +62,8 @@ async fn take(edge: &Edge, ask: RpcCall<operator::TakeBackupRequest>) -> Result<
     if validity == WriteMode::ValidateOnly {
         return Ok(stream::empty().boxed());
     }
-    // As every read: nothing is told of that the secondary could still lose. The note is in it.
+    // Like any read, this returns only state that the secondary has too. It includes the backup's
+    // entry.
     let state = line.read_state().await?;
     let taken = Taken {
         id,
@@ -87,7 +88,7 @@ async fn take(edge: &Edge, ask: RpcCall<operator::TakeBackupRequest>) -> Result<
         let failed = to.clone();
         if let Err(error) = write(&writer, backup, (&header, &state), to) {
             tracing::warn!(%error, "backup stream ended early; take the backup again");
-            // One that went away hears nothing any more.
+            // Sending fails if the client has disconnected; ignore that.
             let _gone = failed.try_send(Err(Status::internal(error.to_string())));
         }
         drop(turn);
@@ -95,7 +96,7 @@ async fn take(edge: &Edge, ask: RpcCall<operator::TakeBackupRequest>) -> Result<
     Ok(until_stopped(edge, from))
 }
 
-/// Seals the state piece by piece. Blocks.
+/// Encrypts the state and sends it in chunks. Blocks.
 fn write(
     edge: &Edge,
     backup: Backup,
@@ -117,7 +118,7 @@ fn write(
     send(&to, sealer.end()?)
 }
 
-/// What is written becomes pieces of the file.
+/// A writer that buffers bytes, and encrypts and sends them as chunks of the backup file.
 struct Pieces {
     sealer: Sealer,
     waiting: Vec<u8>,
@@ -160,13 +161,13 @@ impl Write for Pieces {
     }
 }
 
-/// The pieces as they come, until the node stops: what was told by then is no backup, and says so.
+/// Streams the chunks. If the node stops, ends with an error, because a partial backup is unusable.
 fn until_stopped(edge: &Edge, from: mpsc::Receiver<Result<Vec<u8>, Status>>) -> Parts {
     let stopping = edge.parts().stopping.clone();
     let parts = stream::unfold(Some((from, stopping)), |open| async move {
         let (mut from, mut stopping) = open?;
         let stopped = async {
-            // The sender is gone only when the node is.
+            // An error means that the sender was dropped, so the node has stopped too.
             let _stopped = stopping.wait_for(|stop| *stop).await;
         };
         let next = tokio::select! {

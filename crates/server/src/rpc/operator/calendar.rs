@@ -13,9 +13,9 @@ use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
 use crate::rpc::service;
 
-/// How far ahead sessions are shown, in milliseconds.
+/// Sessions are listed up to this far in the future, in milliseconds.
 const SHOWN_MS: u64 = 35 * 24 * 3_600_000;
-/// How far back.
+/// Sessions are listed up to this far in the past, in milliseconds.
 const SHOWN_BEFORE_MS: u64 = 7 * 24 * 3_600_000;
 
 service! {
@@ -49,7 +49,7 @@ fn sessions(
         .collect()
 }
 
-/// The sessions that `calendar` adds to, moves in and removes from the one in force.
+/// The sessions that `calendar` adds, moves and removes, compared with the current calendar.
 fn changes(
     edge: &Edge,
     calendar: &Calendar,
@@ -100,10 +100,10 @@ async fn get(
     })
 }
 
-/// The calendar with another timetable; the holidays stay.
+/// Parses a timetable, and combines it with the current holidays.
 fn read(state: &State, text: &str) -> Result<Calendar, Vec<calendar::Problem>> {
     let timetable = Timetable::parse(text)?;
-    // Leaving the key out must not move a cluster to the default zone.
+    // A missing `zone` key must not move a cluster to the default zone.
     let zone = state.calendar().zone.name();
     if timetable.zone.is_none() && zone != Zone::default().name() {
         return Err(vec![calendar::Problem {
@@ -114,7 +114,7 @@ fn read(state: &State, text: &str) -> Result<Calendar, Vec<calendar::Problem>> {
     Ok(Calendar::new(timetable, state.calendar().holidays.clone()))
 }
 
-/// The calendar that a call asks for: what it does not name stays.
+/// Builds the calendar that the request describes. Parts that it omits keep their current values.
 fn asked(
     state: &State,
     asked: &operator::SetTimetableRequest,
@@ -131,7 +131,7 @@ fn asked(
             (Ok(holidays), Ok(calendar)) => calendar.holidays = holidays,
             (Ok(_), Err(_)) => {}
             (Err(problems), found) => {
-                // Everything that is wrong is told at once.
+                // Report the timetable's and the holidays' problems together.
                 let mut all = calendar_problems(found);
                 all.extend(problems.into_iter().map(|problem| calendar::Problem {
                     at: format!("holidays, {}", problem.at),
@@ -144,7 +144,7 @@ fn asked(
     calendar
 }
 
-/// The calendar with its sessions moved, if that is asked.
+/// Applies the request's move of sessions to another centre, if there is one.
 fn moved(
     state: &State,
     calendar: Calendar,
@@ -166,7 +166,7 @@ fn moved(
     };
     let (from, to) = (named(&asked.from)?, named(&asked.to)?);
     let (mut moved, _) = calendar.moved(&from, &to, now, Which::All);
-    // The open session is served here until it closes.
+    // A session that is open at the primary stays there until it closes.
     let (open, primary) = (state.header().current.as_ref(), state.primary());
     for session in &mut moved.timetable {
         if Some(&session.id) == open && primary.is_some_and(|primary| primary.name == from) {

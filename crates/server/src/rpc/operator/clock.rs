@@ -13,7 +13,7 @@ use crate::edge::request::{REASON_BYTES_MAX, RpcCall, check_shown};
 use crate::edge::{Edge, WriteMode};
 use crate::rpc::service;
 
-/// Audit records per read, and the most reads, in the search for the start of the wrong time.
+/// The page size and page limit for searching the audit trail for the start of the wrong time.
 const PAGE_ROWS: usize = 1_000;
 const PAGES_MAX: usize = 200;
 
@@ -34,8 +34,8 @@ async fn clock(
     })
 }
 
-/// Moves the simulated clock ahead: on the main line, whose offset all nodes follow, and on the
-/// branch that runs here, which refuses jumps that it was not told of.
+/// Advances the simulated clock on the main line, whose offset all nodes follow. Advances the local
+/// branch too, which would otherwise reject the jump.
 async fn advance(
     edge: &Edge,
     ask: RpcCall<operator::AdvanceClockRequest>,
@@ -81,7 +81,7 @@ async fn repair(
         let should_be = format!("at most {REASON_BYTES_MAX} bytes");
         return Err(Refusal::malformed(Field::Other("reason"), &should_be));
     }
-    // The branch comes first: it serves, and its primary may be switched off.
+    // Repair the branch first: it serves the logins, and the primary centre may be switched off.
     let lines = edge.node().branch().into_iter().chain([edge.node().main()]);
     let mut repairs = Vec::new();
     for line in lines {
@@ -124,7 +124,7 @@ async fn repair_line(
     }))
 }
 
-/// The time of the line's first audit record after `now`; none if the trail does not show it.
+/// The time of the line's first audit record after `now`. `None` if the search does not find it.
 async fn first_time_after(edge: &Edge, line: &Line, now: UnixMs) -> Option<UnixMs> {
     let state = line.state();
     let (mut end, mut first) = (state.header().audit.sequence, state.header().clock);

@@ -24,8 +24,8 @@ service! {
         -> operator::RevokeFactorOnMainLineResponse = revoke_on_main;
 }
 
-/// What an operator is told after an act on the main line, and is to do where people log in on
-/// another.
+/// Builds the operator's notice after a main-line change. If a branch is open, the notice also asks
+/// for `branch_action` on the branch.
 fn main_line_notice(edge: &Edge, there: &str) -> String {
     let said = edge.notice_text(Carry::CarriedForward);
     match edge.node().main().state().header().fence.clone() {

@@ -45,7 +45,7 @@ service! {
         -> admin::EndAccountTokensResponse = end_tokens;
 }
 
-/// What is left of the accounts that were deleted, for who asks for them by that status alone.
+/// Iterates over deleted accounts. They are listed only if the filter selects the `Deleted` status.
 fn tombstones<'a>(
     state: &'a State,
     scope: &'a AdminScope,
@@ -72,7 +72,7 @@ async fn get(
     let account = state
         .account(&name.id)
         .filter(|account| name.is_of(account) && scope.holds(account))
-        // Of one that went with its firm nothing is shown, erased or not yet.
+        // Hide accounts that were deleted with their participant, even if they are not erased yet.
         .filter(|account| account.deleted() || !state.gone(account))
         .ok_or_else(|| scope.absent(now))?;
     let read = ReadRecord::new(ask.body.name.clone(), 1).about(Some(name.id));
@@ -93,7 +93,7 @@ async fn list(
     let scope = AdminScope::of_caller(&ask, &state, now)?;
     let participant = scope.participant(&ask.body.parent, now)?;
     let mut filter = ask.body.filter.clone().unwrap_or_default();
-    // A malformed id stays as it is and matches nobody; emptied, it would match everybody.
+    // Keep a malformed id, which matches no account. An empty id would match all accounts.
     if let Ok(id) = AccountId::parse(&credential::typed::identifier(&filter.user_id)) {
         filter.user_id = id.to_string();
     }
@@ -118,7 +118,7 @@ async fn list(
     })
 }
 
-/// Which accounts a list is to show.
+/// A validated account filter, with its description for the read log.
 struct AccountMatcher<'a> {
     filter: &'a admin::AccountFilter,
     said: String,
@@ -152,7 +152,7 @@ impl AccountMatcher<'_> {
     }
 }
 
-/// The account that a change is about: the name must be its own, or there is none.
+/// Finds the account with this resource name. It must match fully and be in the caller's scope.
 fn named<B>(ask: &RpcCall<B>, state: &State, name: &str, now: UnixMs) -> Result<Account, Refusal> {
     let name = convert::read_account_name(name)?;
     let scope = AdminScope::of_caller(ask, state, now)?;
@@ -285,7 +285,7 @@ async fn issue_activation(
     let Answer::HalfIssued { carry, .. } = settled.answer else {
         return Err(edge::unexpected(&settled.answer));
     };
-    // Half a code that nobody noted would be told in vain.
+    // A dry run stores no code, so it returns none.
     let told = (!body.validate_only).then(|| factor::plain(&half.text()));
     Ok(admin::IssueActivationCodeResponse {
         second_half: told.unwrap_or_default(),

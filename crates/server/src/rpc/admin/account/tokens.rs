@@ -65,7 +65,7 @@ pub(super) async fn get(
     let (_, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let scope = AdminScope::of_caller(&ask, &state, now)?;
-    // One of another firm is as one that is not there.
+    // A token of another participant is reported as not found.
     let token = live(&state, &id, now)
         .filter(|token| !token.account.is_canary())
         .filter(|token| {
@@ -87,8 +87,8 @@ fn live<'a>(state: &'a State, id: &domain::auth::token::TokenId, now: UnixMs) ->
     token.filter(|token| now < token.idle_until)
 }
 
-/// For operators: endings name no account, so that a delegated administrator could not be told
-/// those of its own firm alone.
+/// Streams ended tokens. Only for operators: the events name no account, so they cannot be filtered
+/// to a delegated administrator's participant.
 pub(super) async fn watch(
     edge: &Edge,
     ask: RpcCall<admin::WatchAccountTokensRequest>,

@@ -61,7 +61,7 @@ pub(crate) fn read_name(text: &str) -> Result<ChangeRequestId, Refusal> {
         .ok_or_else(|| Refusal::malformed(Field::Other("name"), "changeRequests/{id}"))
 }
 
-/// Proposes a decision of the caller's; what becomes of it.
+/// Proposes the caller's decision. Returns whether it survives the rollover.
 async fn decide<B: prost::Message>(
     edge: &Edge,
     ask: &RpcCall<B>,
@@ -95,13 +95,14 @@ async fn create(
     let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let scope = AdminScope::of_caller(&ask, &state, now)?;
-    // A name that is not the account's own names nobody, before anything is hashed for it.
+    // Reject a name that does not match the account or the caller's scope, before any work on
+    // secrets.
     let there = state.account(&name.id);
     let fits = there.is_none_or(|account| name.is_of(account)) && scope.may_name(&name);
     if !fits {
         return Err(scope.absent(now));
     }
-    // Who could choose a verifier could choose the password (S25).
+    // An administrator who could choose the verifier could choose the password (S25).
     if card(asked).is_some() && matches!(scope, AdminScope::UsersOf(_)) {
         return Err(Refusal::NotAllowed {
             why: "only operators can register cards".to_owned(),
@@ -137,7 +138,7 @@ async fn create(
     })
 }
 
-/// The card that comes with it, if one does.
+/// Returns the new card in the requested change, if any.
 fn card(asked: &Asked) -> Option<&admin::NewCard> {
     match asked {
         Asked::Create(new) => new.card.as_ref(),
@@ -153,7 +154,7 @@ fn card(asked: &Asked) -> Option<&admin::NewCard> {
     }
 }
 
-/// What is asked for, with its secrets sealed.
+/// Converts the requested change to its domain type, and encrypts its secrets.
 fn read_act(edge: &Edge, asked: &Asked, name: &Name) -> Result<Act, Refusal> {
     Ok(match asked {
         Asked::Create(new) => {
@@ -200,8 +201,8 @@ fn read_email(address: &str) -> Result<String, Refusal> {
     Ok(address.to_owned())
 }
 
-/// A card's number and the sealed verifier of its password. That comes from whoever issued the
-/// card: an administrator neither chooses a password nor sees one (S25).
+/// Returns a card's number and its encrypted password verifier. The card issuer supplies the
+/// verifier, so an administrator never chooses or sees the password (S25).
 fn read_card(
     edge: &Edge,
     card: &admin::NewCard,
@@ -241,7 +242,7 @@ async fn get(
     })
 }
 
-/// Whether the caller may see the request: a delegated administrator those about its firm's users.
+/// Whether the caller may see the request. Delegated administrators see only their own users'.
 fn sees(scope: &AdminScope, request: &ChangeRequest) -> bool {
     match scope {
         AdminScope::All => true,
@@ -301,7 +302,7 @@ fn by(by: &By) -> String {
     }
 }
 
-/// A request without its secrets.
+/// Converts a change request to a message, without its secrets.
 fn shown(request: &ChangeRequest, now: UnixMs) -> admin::ChangeRequest {
     use admin::ChangeRequestState as State;
     let (state, rejection_reason) = match &request.decided {
@@ -377,7 +378,8 @@ async fn approve(
     let command = domain::Command::ChangeRequest(Command::Approve { id, token });
     let (line, state) = edge.router().read_latest(&ask).await?;
     let command = match (&ask.caller, &body.approval) {
-        // A delegated administrator's approval rests on its token and a step-up, which the line knows.
+        // A delegated administrator does not sign. The state machine checks their token and
+        // step-up.
         (Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_), None) => command,
         (Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_), Some(_)) => {
             let should_be = "omitted: only operators sign approvals";
@@ -400,7 +402,7 @@ async fn approve(
     };
     let request = (key, body.validate_only);
     let carry = match carry_forward::propose(edge, &ask, &line, request, command).await {
-        // Everything else was found right.
+        // The unsigned dry run passed every check except the signature.
         Err(Refusal::Rejected {
             rejection: Rejection::ApprovalUnsigned,
             ..

@@ -22,7 +22,7 @@ fn read_name(text: &str) -> Result<ReviewId, Refusal> {
         .ok_or_else(|| Refusal::malformed(Field::Other("name"), "actReviews/{number}"))
 }
 
-/// Whether the caller may see the act: a delegated administrator those about its firm's users.
+/// Whether the caller may see the review. Delegated administrators see only their own users'.
 fn sees(scope: &AdminScope, review: &Review) -> bool {
     match scope {
         AdminScope::All => true,

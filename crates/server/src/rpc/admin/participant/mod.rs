@@ -53,7 +53,7 @@ fn shown(of: &Participant, terms: Option<&Terms>) -> admin::Participant {
     }
 }
 
-/// Whether its people may log in.
+/// Converts a participant's status to its protobuf enum.
 pub(super) fn state(of: &Participant) -> admin::ParticipantState {
     match of.status {
         Status::Active => admin::ParticipantState::Active,
@@ -67,7 +67,7 @@ fn read_name(text: &str) -> Result<ParticipantId, Refusal> {
         .ok_or_else(|| Refusal::malformed(Field::Other("name"), "participants/{p}"))
 }
 
-/// The participant that a message names, as it is to be.
+/// Reads the desired participant and its optional etag from a message.
 fn read(asked: Option<&admin::Participant>) -> Result<(Participant, Option<Digest>), Refusal> {
     let asked = asked.ok_or_else(|| Refusal::malformed(Field::Required("participant"), "set"))?;
     let seen = convert::read_etag(&asked.etag)?;
@@ -180,8 +180,8 @@ fn read_session(text: &str) -> Result<SessionId, Refusal> {
         .map_err(|_| Refusal::malformed(Field::Other("session"), "a session's id"))
 }
 
-/// Says whether the participant is enrolled for the session; gives the participant after it, and
-/// the last day for it.
+/// Enrols the participant for a session, or withdraws it. Returns the updated participant and the
+/// last day for enrolment.
 async fn set_enrolment<B: prost::Message>(
     edge: &Edge,
     ask: &RpcCall<B>,

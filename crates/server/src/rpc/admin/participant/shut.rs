@@ -13,8 +13,8 @@ use crate::edge::approvals::{self, ApprovalRequest, approval_request};
 use crate::edge::request::RpcCall;
 use crate::rpc::carry_forward;
 
-/// Suspends the participant of this name on the line that the rpc speaks to, for a reason; says
-/// what becomes of it.
+/// Suspends the named participant on the call's line. Returns whether the suspension survives the
+/// rollover, and the updated participant.
 pub(in crate::rpc) async fn suspended<B>(
     edge: &Edge,
     ask: &RpcCall<B>,

@@ -28,7 +28,7 @@ use crate::identity::Caller;
 use crate::mail::Letter;
 use crate::rpc::carry_forward;
 
-/// Asks for a code. The answer is the same for everybody (R8).
+/// Handles a request for an activation code. The response is the same for every user id (R8).
 pub(super) async fn request(
     edge: &Edge,
     ask: RpcCall<auth::RequestActivationRequest>,
@@ -73,7 +73,7 @@ pub(super) async fn request(
     })
 }
 
-/// What a card signs to go with a mailed code: the act stands where a login has its option.
+/// Builds the card challenge that accompanies a mailed code. Its `option` is `initiation`.
 fn to_sign(
     line: &consensus::Line,
     portal: Portal,
@@ -90,7 +90,7 @@ fn to_sign(
     }
 }
 
-/// Mails the half that is in the state, if it is this one: a repeated call sends none.
+/// Mails this half of the activation code only if the state holds it, so a retry sends nothing.
 fn post_half(
     edge: &Edge,
     state: &State,
@@ -109,7 +109,7 @@ fn post_half(
     }
 }
 
-/// Shows the codes and names the channel.
+/// Verifies the activation code and the second proof, and starts setting up the chosen channel.
 pub(super) async fn begin(
     edge: &Edge,
     ask: RpcCall<auth::BeginInitiationRequest>,
@@ -136,7 +136,8 @@ pub(super) async fn begin(
         &body.activation_code,
     )?;
     let given = body.proof.as_ref().map(SubmittedProof::read).transpose()?;
-    // Who lacks the mailed code is told nothing of what goes with it, and costs no hashing.
+    // Without the mailed code, the second proof is not checked: it reveals nothing and costs no
+    // hashing.
     let second = match (account, activation, given) {
         (Some(account), Some(activation), Some(given)) if code_matched => {
             let holder = Holder {
@@ -188,7 +189,7 @@ pub(super) async fn begin(
     })
 }
 
-/// What is set up, and what the person must be told or sent for it.
+/// The factors to set up, and the secret that the person needs to confirm them.
 struct PendingSetUp {
     setting: Setting,
     set_up: SetUp,
@@ -196,8 +197,8 @@ struct PendingSetUp {
     code: Option<Code>,
 }
 
-/// What somebody can set up: the channel that was named, but for a password that was reset. Then
-/// the channel that is there proves the person (S26).
+/// Prepares the set-up of the chosen channel. After a password reset, the existing channel is kept
+/// instead, and authenticates the person (S26).
 fn setting(
     edge: &Edge,
     line: &consensus::Line,
@@ -236,7 +237,7 @@ fn setting(
     }
 }
 
-/// When a procedure that was opened ends.
+/// Returns the expiry time from a `ProcedureOpened` result, or the refusal for any other result.
 pub(super) fn opened(answer: Answer) -> Result<UnixMs, Refusal> {
     let Answer::ProcedureOpened { ends_at } = answer else {
         return Err(edge::rejected_or_unexpected(&answer));
@@ -260,7 +261,7 @@ fn half_matches(
     Ok(Half::parse(text).is_ok_and(|kept| kept.matches(&typed)))
 }
 
-/// Shows a code of the channel, and sets what was begun at once.
+/// Verifies a code from the channel, then sets the password and channel atomically.
 pub(super) async fn confirm(
     edge: &Edge,
     ask: RpcCall<auth::ConfirmInitiationRequest>,
@@ -285,7 +286,7 @@ pub(super) async fn confirm(
     edge.throttle()
         .charge_step(&ask, address, under_way.map(|procedure| procedure.id.0))?;
     let account = found.and_then(|procedure| state.account(&procedure.account));
-    // Proposed even if nothing is found: a repeated call must find its first answer.
+    // Propose even if the procedure is not found, so that a retry gets the first call's result.
     let proof = match (account, setting) {
         (Some(account), Some(Setting::Password { code })) => {
             let associated = Associated::procedure_code(&account.id, id);
@@ -301,7 +302,7 @@ pub(super) async fn confirm(
     };
     let set_up = account.and_then(Account::set_up);
     let password = match (account, set_up, body.new_password.as_str()) {
-        // Whoever names nothing that was begun costs no hashing.
+        // An unknown procedure costs no hashing.
         (None, _, _) | (Some(_), Some(SetUp::Channel), "") => None,
         (Some(_), Some(SetUp::Channel), _) => {
             let should_be = "omitted, because only the channel is being set up";
@@ -332,7 +333,7 @@ pub(super) async fn confirm(
     })
 }
 
-/// What a typed code proves of a channel that is being set up, if there is one.
+/// Verifies a typed code against the channel being set up. No match without account or channel.
 pub(super) fn confirmed(
     edge: &Edge,
     account: Option<&Account>,
@@ -349,7 +350,7 @@ pub(super) fn confirmed(
     }
 }
 
-/// The id of a procedure; one that is none of ours is as good as one that has ended.
+/// Parses a procedure id from the request field `field`.
 pub(super) fn read_procedure(text: &str, field: &'static str) -> Result<ProcedureId, Refusal> {
     text.parse()
         .map_err(|_| Refusal::malformed(Field::Other(field), "an id returned by an earlier call"))

@@ -19,17 +19,19 @@ use crate::edge::card::{CardEvidence, CardVerdict};
 use crate::edge::factor;
 use crate::edge::request::RpcCall;
 
-/// What was shown, as far as it can be read without looking at the account.
+/// The second proof from the request, parsed but not yet verified against the account.
 pub(super) enum SubmittedProof<'a> {
-    /// A password, as one of this method.
+    /// A password, and the login method that it belongs to.
     Password(Method, Password),
     SecondHalf(&'a str),
     Card(CardEvidence<'a>),
 }
 
 impl<'a> SubmittedProof<'a> {
+    /// Parses the proof in a request.
+    ///
     /// # Errors
-    /// `MALFORMED_…` for a password that is empty or longer than any.
+    /// `MALFORMED_<FIELD>` for a password that is empty or too long.
     pub(super) fn read(proof: &'a Proof) -> Result<Self, Refusal> {
         let password = |method, text: &str, field| {
             let typed = factor::parse_password(text, Field::Other(field))?;
@@ -45,7 +47,7 @@ impl<'a> SubmittedProof<'a> {
     }
 }
 
-/// Somebody who has the mailed code.
+/// A person who has submitted the correct mailed code.
 pub(super) struct Holder<'a> {
     pub(super) account: &'a Account,
     pub(super) activation: &'a Activation,
@@ -55,10 +57,11 @@ pub(super) struct Holder<'a> {
 }
 
 impl Holder<'_> {
-    /// Whether what was shown with the code is right.
+    /// Verifies the second proof.
     ///
     /// # Errors
-    /// `RATE_LIMITED` while a wait holds for the password, `HASHING_QUEUE_FULL` when too many wait.
+    /// `RATE_LIMITED` during the delay after failed passwords; `HASHING_QUEUE_FULL` if too many
+    /// passwords are queued.
     pub(super) async fn second<B>(
         &self,
         edge: &Edge,

@@ -75,8 +75,8 @@ pub(super) fn terms(terms: &Terms) -> operator::PromotionTerms {
     }
 }
 
-/// The nodes that a client declares dead. Clients before release 0.3.0 drop the field. They demand
-/// `--name-dead` before they sign, so the signed list of left-out nodes stands in for it.
+/// The nodes that a client declares dead. Clients before release 0.3.0 omit the field, but require
+/// `--name-dead` before signing, so their signed list of left-out nodes is used instead.
 pub(super) fn read_dead_nodes(terms: &operator::PromotionTerms) -> BTreeSet<NodeId> {
     let declared = terms.dead_nodes.as_ref();
     let ids = declared.map_or(&terms.left_out_node_ids, |dead| &dead.node_ids);
@@ -91,7 +91,7 @@ pub(super) fn loss(of: Loss) -> operator::Loss {
     }
 }
 
-/// The upper bound on lost entries, if there is one.
+/// The upper bound on lost entries, or 0 if the loss is none or unknown.
 pub(super) fn loss_entries(of: Loss) -> u64 {
     match of {
         Loss::AtMost(entries) => entries,

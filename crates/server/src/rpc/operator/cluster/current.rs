@@ -10,27 +10,27 @@ use super::status::waiting;
 use crate::edge::Edge;
 use crate::edge::monitor::heard::Known;
 
-/// Whether a session is open.
+/// Whether a session is open, and whether its line has a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Open {
-    /// It is, and whoever leads its line was heard lately.
+    /// Open, and its line has a reachable leader.
     Served,
-    /// It is by the plan, and nobody was heard who serves it.
+    /// Open according to the plan, but no reachable node serves it.
     Unheard,
-    /// It comes next, or waits for its rollover.
+    /// Not open: it is the next session, or it awaits its rollover.
     Not,
 }
 
 pub(super) struct Current {
     pub(super) id: SessionId,
-    /// The centre that serves it, or is to.
+    /// The centre that serves the session, or will serve it.
     pub(super) centre: String,
     role: &'static str,
     pub(super) open: Open,
 }
 
 impl Current {
-    /// The session that is open, is fencing the main line, or comes next.
+    /// Finds the session that is open, pauses the main line, or comes next.
     pub(super) fn of(edge: &Edge, state: &State, known: &[Known]) -> Option<Self> {
         let now = edge.now(state);
         let line = edge.router().serving_line();
@@ -38,7 +38,7 @@ impl Current {
         let open = serving.open_session(now).ok().map(|plan| &plan.session);
         let fence = state.header().fence.as_ref().and_then(|id| state.plan(id));
         let primary = state.primary().map(|primary| &primary.name);
-        // What the main line serves is at the primary, wherever it was at the opening.
+        // Use the line's serving centre: a switchover may have moved an open session.
         let here = open.and(serving.serving_centre());
         let current = |session: &Session, open| {
             let centre = here.unwrap_or(&session.centre);
@@ -76,7 +76,7 @@ impl Current {
     }
 }
 
-/// The status in one sentence.
+/// Summarises the status in one sentence.
 pub(super) fn summary(
     state: &State,
     current: Option<&Current>,

@@ -33,7 +33,7 @@ service! {
     fn export_log(operator::ExportLogRequest) -> Self::ExportLogStream = super::export::log;
 }
 
-/// The line that runs here by its name: `main`, or the session whose branch it is.
+/// Finds a line that runs on this node by name: `main`, or a session id for its branch.
 pub(super) fn running(edge: &Edge, name: &str) -> Result<Line, Refusal> {
     if name == "main" {
         return Ok(edge.node().main());
@@ -50,7 +50,7 @@ pub(super) fn running(edge: &Edge, name: &str) -> Result<Line, Refusal> {
     })
 }
 
-/// How long a call waits for an entry to be applied here, if its caller waits that long.
+/// The longest time that `GetDigests` with `wait` waits for the entry to be applied on this node.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
 
 async fn digests(
@@ -69,7 +69,7 @@ async fn digests(
     if ask.body.wait {
         let reached =
             applied.wait_for(|applied| applied.is_some_and(|applied| applied.index >= at.index));
-        // What was not applied by then has no digest here, and is told so.
+        // On timeout, continue: the lookup below reports the entry as not found.
         if let Ok(Err(_)) = tokio::time::timeout(APPLIED_WITHIN, reached).await {
             return Err(Refusal::Line(consensus::replication::line::Error::Stopped));
         }

@@ -11,7 +11,7 @@ use crate::edge::monitor::heard::{Known, listed};
 use crate::edge::monitor::progress::Lag;
 use crate::health::certificates;
 
-/// The reasons as node `own` reports them. `machine_time` is the time that TLS goes by.
+/// The reasons as node `own` reports them. `machine_time` is the time that TLS checks expiry by.
 pub(super) fn reasons(own: NodeId, known: &[Known], machine_time: UnixMs) -> Vec<Reason> {
     let nodes: Vec<&Known> = known.iter().filter(|node| node.is_reachable()).collect();
     let mut reasons = frozen(&nodes);

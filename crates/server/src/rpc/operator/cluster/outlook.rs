@@ -10,7 +10,8 @@ use proto::operator::v1 as operator;
 
 use crate::edge::monitor::heard::Known;
 
-/// None where no other centre could take over, or a switchover is under way.
+/// Estimates the outlook. `None` if there is no secondary with nodes, or a switchover is in
+/// progress.
 pub(super) fn of(
     centres: &Centres,
     state: &State,
@@ -37,7 +38,7 @@ pub(super) fn of(
     };
     let (claim, reason) = found.claim();
     let (fenced, _) = LossEvidence {
-        // One that is not heard acknowledges nothing.
+        // The primary can acknowledge fencing only if a majority of its nodes is reachable.
         stopped: (answering > voters / 2).then_some(Stopped {
             gave_up: false,
             beyond: None,
@@ -45,7 +46,7 @@ pub(super) fn of(
         ..found
     }
     .claim();
-    // `claim` words its reason for a primary that has failed. Here the primary is still running.
+    // The reason from `claim` assumes a failed primary, but this primary is still running.
     let reason = match (claim, fenced) {
         (Loss::Unknown, Loss::None) => format!(
             "replication is synchronous; fencing {primary} during a promotion confirms that \
@@ -66,7 +67,7 @@ pub(super) fn of(
     })
 }
 
-/// How many nodes a centre has, and how many of them are heard.
+/// Returns the number of a centre's nodes, and the number of reachable ones.
 fn heard(known: &[Known], centre: &CentreName) -> (usize, usize) {
     let there = || known.iter().filter(|node| node.centre == *centre);
     let reachable = there().filter(|node| node.is_reachable());
@@ -91,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_that_is_not_heard_acknowledges_no_fence() {
+    fn fencing_rules_out_loss_only_if_the_primary_majority_is_reachable() {
         let centre = |name: &str| Centre {
             name: CentreName::parse(name).unwrap(),
             nodes: Vec::new(),

@@ -17,7 +17,7 @@ use crate::edge::Edge;
 use crate::edge::monitor::heard::{Known, listed};
 use crate::edge::monitor::progress::BEHIND_MAX;
 
-/// Whose access waits for an operator's answer.
+/// Describes the subject of a hold: an account, a participant or a set of cards.
 fn held(of: &Whose) -> String {
     match of {
         Whose::Account(id) => format!("account {id}"),
@@ -26,12 +26,12 @@ fn held(of: &Whose) -> String {
     }
 }
 
-/// How long a notice may wait for its mail without being told of.
+/// A notice that has waited this long to be mailed causes a warning.
 const MAIL_LATE_MS: u64 = 10 * 60_000;
 
 pub(super) type Reason = (Verdict, String);
 
-/// What is not as it should be: the worst first.
+/// Collects all status reasons, worst first.
 pub(super) fn all(
     edge: &Edge,
     state: &State,
@@ -78,7 +78,7 @@ pub(super) fn all(
         );
         reasons.push((Verdict::Warning, text));
     }
-    // They wait while all is as planned: `doctor` says when it is for too long.
+    // Pending reviews are normal. `doctor` warns when they wait too long.
     let reviews = waiting::reviews(state, now);
     reasons.extend(reviews.map(|text| (Verdict::Ok, text)));
     for finding in domain::schedule::calendar::lint_for_cluster(state, state.calendar(), now) {
@@ -116,13 +116,13 @@ fn of_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
     }
 }
 
-/// Whether two lines began in the epoch of this one.
+/// Whether two rival main lines started in this node's current epoch.
 pub(super) fn is_contested(node: &consensus::Node) -> bool {
     let epoch = node.main().reference().epoch;
     node.failover().standing().is_contested(epoch)
 }
 
-/// Why a promotion has stopped the main line at this node. `node_faults` reports a frozen node.
+/// Describes why a promotion has stopped this node's main line. `node_faults` reports frozen nodes.
 fn stands_still(node: &consensus::Node) -> Option<String> {
     let (standing, id) = (node.failover().standing(), node.id());
     let epoch = node.main().reference().epoch;
@@ -166,7 +166,7 @@ fn stands_still(node: &consensus::Node) -> Option<String> {
     }
 }
 
-/// Who cannot be reached. It is an error where it leaves a line without a majority.
+/// Reports unreachable nodes. The verdict is an error if a line has lost its quorum.
 fn of_centres(edge: &Edge, state: &State, known: &[Known], reasons: &mut Vec<Reason>) {
     let centres = edge.node().centres();
     let branch_at = waiting(state).map(|plan| &plan.session.centre);
@@ -201,16 +201,16 @@ fn of_centres(edge: &Edge, state: &State, known: &[Known], reasons: &mut Vec<Rea
     }
 }
 
-/// Why a machine will not come to the main line of this epoch by itself: an old primary gave it an id,
-/// and a promotion dropped that. It gives its disk up for a greater id alone.
+/// Explains why a machine cannot join this epoch's main line without help. An old primary gave it a
+/// node id that the promotion dropped, and a machine wipes its disk only for a greater id.
 fn left_behind(node: &Known, epoch: u64) -> Option<String> {
     let main = node
         .lines
         .iter()
         .find(|line| line.reference.line == LineId::Main)?;
     let its = main.reference.epoch;
-    // It may have accepted the promotion order, but the entries for its slot name another id. If it
-    // has applied some, or is in a later epoch, then this node is the one that is behind.
+    // The machine may have accepted the promotion order, but its slot's entries name another id. If
+    // it has applied entries, or is in a later epoch, then the local node is behind instead.
     let gets_no_entries = its < epoch || (its == epoch && main.applied.is_none());
     match node.runs_as.cmp(&node.id) {
         Ordering::Greater if gets_no_entries => Some(format!(
@@ -290,7 +290,7 @@ fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
     }
 }
 
-/// Whether a node was heard lately that leads the session's branch.
+/// Whether any node's last report says that it leads the session's branch.
 pub(super) fn branch_is_led(known: &[Known], id: &SessionId) -> bool {
     known.iter().flat_map(|node| &node.lines).any(|line| {
         let is_branch = match &line.reference.line {
@@ -301,7 +301,7 @@ pub(super) fn branch_is_led(known: &[Known], id: &SessionId) -> bool {
     })
 }
 
-/// A branch that should serve and does not, or that should be gone and is not.
+/// Reports a branch that should serve but cannot, or whose rollover is overdue.
 fn of_plan(state: &State, known: &[Known], now: domain::UnixMs, reasons: &mut Vec<Reason>) {
     let Some(plan) = waiting(state) else { return };
     let id = &plan.session.id;
@@ -336,7 +336,7 @@ fn of_plan(state: &State, known: &[Known], now: domain::UnixMs, reasons: &mut Ve
     }
 }
 
-/// Answers that the secondary does not confirm.
+/// Reports that the secondary is not acknowledging writes.
 fn of_protection(state: &State, reasons: &mut Vec<Reason>) {
     let Some(since) = state.header().protection.degraded_since else {
         return;
@@ -353,13 +353,13 @@ fn of_protection(state: &State, reasons: &mut Vec<Reason>) {
     reasons.push((Verdict::Warning, text));
 }
 
-/// Notices that do not leave, and those that had to make room.
+/// Reports notices that are late to be mailed, and the number dropped from a full queue.
 fn of_mail(edge: &Edge, now: UnixMs, reasons: &mut Vec<Reason>) {
     let node = edge.node();
     for line in std::iter::once(node.main()).chain(node.branch()) {
         let (state, name) = (line.state(), line.reference().line);
         let outbox = state.outbox();
-        // A branch before its first entry still shows the main line's.
+        // Until its first entry, a branch's state still holds the main line's outbox.
         let late = outbox
             .iter()
             .next()
@@ -379,7 +379,7 @@ fn of_mail(edge: &Edge, now: UnixMs, reasons: &mut Vec<Reason>) {
     }
 }
 
-/// A go-live that has not come to be.
+/// Reports a go-live whose date has come without approval.
 fn of_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
     if let Some(date) = state.migration().unapproved(now, &state.calendar().zone) {
         let text = format!(
@@ -391,8 +391,8 @@ fn of_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
     }
 }
 
-/// Revocation lists that will not do for long, or are not there, of the authorities that this node
-/// believes: another's cards are refused whatever its list is.
+/// Reports overdue or missing revocation lists of the authorities that this node trusts. Cards of
+/// other authorities are refused anyway.
 fn of_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
     let (anchors, policy) = (edge.parts().anchors.get(), state.policy());
     let believed = state.revocations().filter(|list| anchors.has(list.anchor));
@@ -476,12 +476,13 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_whose_id_two_lines_have_given_is_named_once_it_has_stopped_for_good() {
+    fn machine_fenced_under_a_reused_id_is_reported_for_replacement() {
         let fenced = |known| Known {
             is_fenced: true,
             ..known
         };
-        // The second gives its disk up by itself; the last has yet to be shown the certificate.
+        // The second node will wipe its disk by itself. The third has not received the promotion
+        // order yet.
         let known = [
             fenced(node(1_001, 1_001, 1)),
             fenced(node(1_002, 2, 1)),
@@ -495,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_replacement_is_named_after_it_accepted_the_promotion_order() {
+    fn dropped_replacement_is_reported_after_accepting_the_promotion_order() {
         let mut known = [node(6, 1_006, 2)];
         let mut reasons = Vec::new();
         of_lines(&known, 2, &mut reasons);
@@ -503,14 +504,15 @@ mod tests {
                     main line: tidemark node replace 6";
         assert_eq!(reasons, [(Verdict::Warning, text.to_owned())]);
 
-        // It receives entries, so it is a member, and this node has not applied that yet.
+        // The machine receives entries, so it is a member; the local node has not applied that
+        // change yet.
         known[0].lines[0].applied = Some(LogId::default());
         assert_eq!(left_behind(&known[0], 2), None);
     }
 
     #[test]
-    fn a_machine_that_a_dropped_line_replaced_is_named_with_what_to_do() {
-        // The third has yet to give up what it has, which it does by itself; the last is in a later line.
+    fn machine_with_a_dropped_id_is_reported_with_the_replace_command() {
+        // The third node will wipe its disk by itself. The fourth is in a later epoch.
         let known = [
             node(4, 4, 2),
             node(5, 1_005, 1),

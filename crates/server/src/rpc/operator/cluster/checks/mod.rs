@@ -7,12 +7,12 @@ use proto::operator::v1::{Check, Verdict};
 use crate::edge::Edge;
 use crate::edge::monitor::heard::{self, Known, differing};
 
-/// Entries that a node of the other centre may lack.
+/// Maximum number of entries that a node of the target centre may be behind.
 const LAG_MAX: u64 = 1_000;
 
-/// From how long before its end on a certificate is a warning, in milliseconds: 30 days.
+/// A certificate that expires within this time causes a warning: 30 days, in milliseconds.
 const CERTIFICATE_SOON_MS: u64 = 30 * 86_400_000;
-/// Below this much room the role does not move, and below that it is a warning; in percent.
+/// Free disk space, in percent, below which a switchover is refused or causes a warning.
 const DISK_FULL_PERCENT: u64 = 2;
 const DISK_LITTLE_PERCENT: u64 = 10;
 
@@ -24,8 +24,8 @@ fn check(name: &str, verdict: Verdict, text: impl Into<String>) -> Check {
     }
 }
 
-/// The checks before a switchover to this centre, the worst first. Every node is asked anew: one
-/// that was lost in the last seconds is seen.
+/// Runs the checks for a switchover to `to`, and returns them worst first. Polls every node first,
+/// so that a very recent failure is detected.
 pub(in crate::rpc) async fn before_switchover(
     edge: &Edge,
     state: &State,
@@ -51,7 +51,7 @@ pub(in crate::rpc) async fn before_switchover(
     checks
 }
 
-/// What is known of the nodes, each asked anew.
+/// Polls all nodes and returns their status. A node that does not respond is marked unreachable.
 async fn asked_anew(edge: &Edge) -> Vec<Known> {
     let answered = edge.node().monitor().hear().await;
     let mut known = heard::nodes(edge);
@@ -62,7 +62,7 @@ async fn asked_anew(edge: &Edge) -> Vec<Known> {
     known
 }
 
-/// Whether a majority of the centre's nodes answers, each asked anew: a session could be held there.
+/// Polls the nodes, and checks that a majority of `centre` responds, so that it can hold a session.
 pub(in crate::rpc) async fn of_nodes(edge: &Edge, centre: &CentreName) -> Check {
     let known = asked_anew(edge).await;
     let there: Vec<&Known> = known.iter().filter(|node| node.centre == *centre).collect();
@@ -114,7 +114,7 @@ fn nodes(there: &[&Known], to: &CentreName) -> Check {
     check("NODES", Verdict::Warning, text)
 }
 
-/// How far nodes there are behind the last entry applied here.
+/// Checks how far the target nodes are behind `last`, the last entry applied on this node.
 fn lag(last: u64, there: &[&Known]) -> Check {
     let mut furthest = 0;
     for node in there.iter().filter(|node| node.is_reachable()) {
@@ -158,8 +158,8 @@ fn digests(differing: &[String]) -> Check {
     check("DIGESTS", Verdict::Error, text)
 }
 
-/// After a cut, each of two halves can have gone on by its own measure, and count as good: who asks
-/// sees that they differ.
+/// Checks clock verdicts and offsets. After a partition, each side may consider its own clock good,
+/// so the offsets from this node are compared too.
 fn clocks(known: &[Known]) -> Check {
     let differs = |node: &Known| {
         let ahead = node.ahead_ms.map(i64::unsigned_abs);
@@ -208,11 +208,12 @@ fn keys(there: &[&Known]) -> Check {
     }
 }
 
-/// The certificate there that ends first; by the machines' clock, which TLS goes by.
+/// Checks the earliest certificate expiry on the target nodes. `now` is the machine time, as in
+/// TLS.
 fn certificates(now: UnixMs, there: &[&Known]) -> Check {
     let all = there.iter().flat_map(|node| {
         let certificates = node.facts.certificates.iter();
-        // Those that callers showed are theirs to renew.
+        // Ignore client certificates, which their callers must renew.
         let own = certificates.filter(|one| one.name == "node" || one.name.starts_with("anchor/"));
         own.map(|one| (one.not_after, node.id, &one.name))
     });

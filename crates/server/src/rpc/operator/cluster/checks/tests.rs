@@ -1,4 +1,4 @@
-//! Tests that each pre-check refuses on its own.
+//! Tests that each pre-check can refuse a switchover by itself.
 
 use consensus::cluster::monitor::facts::{Certificate, DiskSpace, Facts};
 use domain::{Digest, Digests, LineRef, LogId, NodeId};
@@ -40,7 +40,7 @@ fn verdict(check: &Check) -> Verdict {
 }
 
 #[test]
-fn what_would_stop_the_other_centre_tonight_is_seen_before_the_role_moves() {
+fn certificate_disk_key_and_version_problems_are_reported_before_switchover() {
     let now = UnixMs(1_000);
     let soon = CERTIFICATE_SOON_MS;
     for (ends, wanted) in [
@@ -76,7 +76,7 @@ fn what_would_stop_the_other_centre_tonight_is_seen_before_the_role_moves() {
     assert_eq!(verdict(&versions(&[good, bad])), Verdict::Warning);
 }
 
-/// A node that was just heard, with its main line at an entry.
+/// A reachable node whose main line has applied entry `index`, with a digest built from `full`.
 fn following(id: u64, index: u64, full: u8) -> Known {
     let reference = LineRef {
         cluster: domain::ClusterId([7; 16]),
@@ -108,7 +108,7 @@ fn following(id: u64, index: u64, full: u8) -> Known {
 }
 
 #[test]
-fn a_node_that_trails_or_does_not_follow_refuses_the_switchover() {
+fn lag_check_fails_if_a_node_is_far_behind_or_not_replicating() {
     let last = 5_000;
     for (at, wanted) in [
         (last, Verdict::Ok),
@@ -130,14 +130,14 @@ fn a_node_that_trails_or_does_not_follow_refuses_the_switchover() {
         let found = lag(last, &[&following(4, last, 2), &bad]);
         assert_eq!(verdict(&found), Verdict::Error, "{found:?}");
     }
-    // One that cannot be reached is told of by NODES: what it said before says nothing now.
+    // The NODES check reports an unreachable node. LAG ignores its stale position.
     let mut away = following(5, 0, 2);
     away.heard_ms = None;
     assert_eq!(verdict(&lag(last, &[&away])), Verdict::Ok);
 }
 
 #[test]
-fn a_stalled_node_refuses_the_switchover_however_little_it_trails() {
+fn lag_check_fails_for_a_stalled_node_one_entry_behind() {
     let nodes = [Known::example(1, 9), Known::example(2, 8)];
     let tracker = crate::edge::monitor::progress::ProgressTracker::default();
     let start = tokio::time::Instant::now();
@@ -150,7 +150,7 @@ fn a_stalled_node_refuses_the_switchover_however_little_it_trails() {
 }
 
 #[test]
-fn digests_that_differ_at_one_entry_refuse_the_switchover() {
+fn digest_check_fails_if_digests_differ_at_the_same_entry() {
     let nothing = |_: &LineRef, _: LogId| None;
     let own = NodeId(1);
     let alike = [following(4, 100, 2), following(5, 100, 2)];
@@ -163,7 +163,7 @@ fn digests_that_differ_at_one_entry_refuse_the_switchover() {
     let found = digests(&differing_from(own, &two, nothing));
     assert_eq!(verdict(&found), Verdict::Error, "{found:?}");
     assert!(found.text.contains("entry"), "{found:?}");
-    // Nor may they differ from what this node had at an entry that it has passed.
+    // A peer's digest must also match this node's digest at an earlier entry.
     let here = |_: &LineRef, at: LogId| (at.index == 100).then_some(Digest([9; 32]));
     let found = digests(&differing_from(own, &[following(4, 100, 2)], here));
     assert_eq!(verdict(&found), Verdict::Error, "{found:?}");
@@ -171,7 +171,7 @@ fn digests_that_differ_at_one_entry_refuse_the_switchover() {
 }
 
 #[test]
-fn a_clock_that_is_off_refuses_the_switchover() {
+fn clock_check_fails_if_a_reachable_node_reports_a_wrong_clock() {
     let good = following(4, 1, 2);
     let mut off = following(5, 1, 2);
     off.clock_is_off = true;
@@ -186,7 +186,7 @@ fn a_clock_that_is_off_refuses_the_switchover() {
 }
 
 #[test]
-fn clocks_that_differ_refuse_the_switchover_though_none_is_known_to_be_off() {
+fn clock_check_fails_on_a_large_offset_that_no_node_reports() {
     for (ahead_ms, wanted) in [
         (-2_000, Verdict::Ok),
         (30_000, Verdict::Error),
@@ -200,7 +200,7 @@ fn clocks_that_differ_refuse_the_switchover_though_none_is_known_to_be_off() {
 }
 
 #[test]
-fn a_centre_without_a_majority_refuses_the_switchover() {
+fn node_check_fails_without_a_reachable_majority() {
     let west = CentreName::parse("west").unwrap();
     let away = |id| node(id, Facts::default(), "1");
     let here = |id| following(id, 1, 2);
