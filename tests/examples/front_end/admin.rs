@@ -1,5 +1,5 @@
-//! What delegated administrators give, at DMS with their own tokens: one asks for it, and another
-//! approves it. Nothing is changed before.
+//! Change requests that delegated administrators make at DMS, with their own tokens. A change takes
+//! effect only when a second administrator approves it.
 
 use client::rpc;
 use proto::account::v1::{Account, ChangeReason, Method};
@@ -17,13 +17,13 @@ use tests::Person;
 
 use super::{FIRM, FrontEnd, PERSON_AT};
 
-/// What is asked for.
+/// Wraps the requested change in its message.
 fn act(of: Act) -> Option<ChangeAct> {
     Some(ChangeAct { act: Some(of) })
 }
 
 impl FrontEnd<'_> {
-    /// What gives access wants the card once more.
+    /// Proves the card again, as every operation that grants access requires.
     async fn step_up_by_card(&self, admin: &Person, token: &str, act: (StepUpAct, &str)) {
         self.step_up(token, act, async |begun| {
             Factor::Card(self.cluster.sign(admin, begun.card_challenge.as_ref()))
@@ -31,7 +31,7 @@ impl FrontEnd<'_> {
         .await;
     }
 
-    /// Makes a request; its name, for whoever approves it.
+    /// Creates a change request, and returns its name for the approver.
     async fn ask(&self, token: &str, asked: CreateChangeRequestRequest) -> String {
         let message = CreateChangeRequestRequest {
             request_id: self.request_id(),
@@ -54,7 +54,7 @@ impl FrontEnd<'_> {
         made.name
     }
 
-    /// A new user of the firm, without a card: cards are the clearing house's to register.
+    /// Requests a new user without a card. Only the clearing house registers cards.
     pub(super) async fn create_a_user(&self, token: &str, name: &str) -> String {
         let user = NewAccount {
             title: "Au Ka Man".to_owned(),
@@ -70,7 +70,7 @@ impl FrontEnd<'_> {
         self.ask(token, asked).await
     }
 
-    /// The e-mail address of somebody who has none yet and so cannot set up 2FA, or another one.
+    /// Requests a first or a new e-mail address. A user needs an address to set up 2FA.
     pub(super) async fn register_an_email(
         &self,
         token: &str,
@@ -81,16 +81,16 @@ impl FrontEnd<'_> {
             account: seen.name.clone(),
             act: act(Act::SetEmail(address.to_owned())),
             reason: "told at the desk".to_owned(),
-            // Refused if somebody has changed the account since it was shown.
+            // The request is rejected if the account has changed since it was read.
             etag: seen.etag.clone(),
-            // It must be said where a factor or an address is replaced.
+            // Required when a factor or an address is replaced.
             change_reason: ChangeReason::Routine.into(),
             ..CreateChangeRequestRequest::default()
         };
         self.ask(token, asked).await
     }
 
-    /// That somebody who was suspended may log in again.
+    /// Requests that a suspended account be resumed.
     pub(super) async fn resume(&self, token: &str, person: &Person) -> String {
         let asked = CreateChangeRequestRequest {
             account: person.resource(),
@@ -101,7 +101,7 @@ impl FrontEnd<'_> {
         self.ask(token, asked).await
     }
 
-    /// That failures of the card's password be forgotten, and with them a wait or a lock.
+    /// Requests that failed attempts at the card's password be cleared, which ends a delay or lock.
     pub(super) async fn unlock(&self, token: &str, person: &Person) -> String {
         let asked = CreateChangeRequestRequest {
             account: person.resource(),
@@ -112,7 +112,7 @@ impl FrontEnd<'_> {
         self.ask(token, asked).await
     }
 
-    /// That somebody's channel be set up anew.
+    /// Requests a reset of the user's OTP channel.
     pub(super) async fn ask_for_a_reset(&self, token: &str, person: &Person) -> String {
         let asked = CreateChangeRequestRequest {
             account: person.resource(),
@@ -124,7 +124,7 @@ impl FrontEnd<'_> {
         self.ask(token, asked).await
     }
 
-    /// Another administrator of the firm looks at what waits, and approves it: that carries it out.
+    /// Lists the open requests and approves one, as a second administrator. Approval applies it.
     pub(super) async fn approve(&self, admin: &Person, token: &str, name: &str) {
         let message = ListChangeRequestsRequest {
             parent: FIRM.to_owned(),
@@ -161,7 +161,7 @@ impl FrontEnd<'_> {
         println!("  approved: {}", done.unwrap().notice);
     }
 
-    /// Or refuses it, and says why.
+    /// Rejects a request, with a reason.
     pub(super) async fn reject(&self, token: &str, name: &str) {
         let message = RejectChangeRequestRequest {
             request_id: self.request_id(),
@@ -182,7 +182,7 @@ impl FrontEnd<'_> {
         println!("  rejected");
     }
 
-    /// Or its maker takes it back, as long as nobody has decided it.
+    /// Withdraws an undecided request, as its maker.
     pub(super) async fn withdraw(&self, token: &str, name: &str) {
         let message = WithdrawChangeRequestRequest {
             request_id: self.request_id(),
@@ -202,8 +202,8 @@ impl FrontEnd<'_> {
         println!("  withdrawn");
     }
 
-    /// The second half of an activation code, for somebody without a card: shown to the
-    /// administrator this once, and passed on by voice.
+    /// Issues the second half of an activation code, for a user without a card. The administrator
+    /// sees it only once, and passes it on by voice.
     pub(super) async fn issue_half_a_code(
         &self,
         admin: &Person,

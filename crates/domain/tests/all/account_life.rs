@@ -1,9 +1,13 @@
-//! The whole life of accounts over random sequences of what people, administrators, operators and
-//! strangers try, in a session of the main line and on a branch that is thrown away: no sequence
-//! lets an ended or a discarded secret in, initiates by the mailed code alone, takes an account
-//! from a stage to one that it does not lead to, lets a maker approve or an administrator touch
-//! another firm's people, or leaves look-ups that contradict the accounts. What happened is
-//! counted, so that nothing holds for want of anything happening.
+//! Property test of the account life cycle, on the main line and on a discarded branch.
+//!
+//! No random sequence of operations may:
+//! - make an invalidated or discarded secret work,
+//! - complete an initiation with the mailed code alone,
+//! - move an account to a stage that its current stage does not lead to,
+//! - let a maker approve their own request, or an administrator change another firm's account,
+//! - leave an index that contradicts the accounts.
+//!
+//! Events are counted, so that the test cannot pass because nothing happened.
 #![allow(
     clippy::print_stdout,
     clippy::disallowed_methods,
@@ -24,14 +28,14 @@ mod step;
 use happened::Happened;
 use step::{Admins, Known, Step, carry_out};
 
-/// Whose lives are led: users with and without card and address, a delegated administrator, and
-/// somebody who is not there at the beginning.
+/// The accounts under test: users with and without a card or e-mail address, a delegated
+/// administrator, and `AU5`, which does not exist at the start.
 const PEOPLE: [&str; 6] = ["AU1", "AU2", "AU3", "AU4", "BD2", "AU5"];
 const PASSWORDS: [&str; 3] = ["friday", "first", "second"];
-/// What people choose on the branch, and nowhere else.
+/// Passwords that are set on the branch. The last two are never used on the main line.
 const THROWN_AWAY: [&str; 3] = ["first", "on the branch", "there too"];
 
-/// Whether the diagram of stages in docs/accounts.md has the arrow.
+/// Whether the stage diagram in docs/accounts.md allows this transition.
 fn leads_to(from: Stage, to: Stage) -> bool {
     from == to
         || matches!(
@@ -52,7 +56,7 @@ fn leads_to(from: Stage, to: Stage) -> bool {
         )
 }
 
-/// Each account went where its stage leads to, and is the firm's and the class's that it was (R50).
+/// Checks that each account made a valid stage transition and kept its firm and class (R50).
 fn stages_lead_on(before: &State, world: &World) -> TestCaseResult {
     for account in world.state.accounts().filter(|account| !account.deleted()) {
         let to = account.stage();
@@ -69,7 +73,7 @@ fn stages_lead_on(before: &State, world: &World) -> TestCaseResult {
     Ok(())
 }
 
-/// A part of a history on one line: each step, and all that must never be after it.
+/// Runs steps on one line, and checks the invariants after each step.
 fn lives(
     world: &mut World,
     known: &mut Known,
@@ -124,7 +128,7 @@ fn check(history: &History, happened: &Happened) -> TestCaseResult {
     main.open_session_2(SATURDAY_2000.plus(MINUTE));
     let mut branch = main.branch();
     main.at(SATURDAY_2200);
-    // What was begun in session 1 is good for nothing on either line.
+    // Logins and set-ups that began in session 1 are invalid on the branch.
     never::what_another_line_began(&branch, &known, happened)?;
     let mut there = known.clone();
     there.begun.clear();
@@ -143,7 +147,7 @@ fn check(history: &History, happened: &Happened) -> TestCaseResult {
     prop_assert!(step::done(&rolled), "{:?}", rolled);
     main.start("day-2023-06-12", MONDAY_0800);
 
-    // On Monday what counted at the boundary counts, and nothing of the branch does.
+    // On Monday, credentials from the boundary work and those from the branch do not.
     never::an_ended_password(&main, &known, &passwords, happened)?;
     never::what_another_line_began(&main, &known, happened)?;
     never::what_another_line_began(&main, &there, happened)?;
@@ -164,7 +168,7 @@ fn config() -> Config {
 }
 
 #[test]
-fn no_sequence_opens_an_account_to_who_may_not_or_skips_a_stage_r9_r10_s24_s34_i6() {
+fn no_sequence_grants_unauthorised_access_or_skips_a_stage_r9_r10_s24_s34_i6() {
     let happened = Happened::default();
     let ran = runner(config()).run(&histories(), |history| check(&history, &happened));
     if let Err(failure) = ran {
@@ -175,7 +179,7 @@ fn no_sequence_opens_an_account_to_who_may_not_or_skips_a_stage_r9_r10_s24_s34_i
     assert!(too_seldom.is_empty(), "{too_seldom:?} of {happened:?}");
 }
 
-/// The ways in of the person's class.
+/// The landing options of the account's class: card first, then OTP.
 fn options(world: &World, who: &str) -> [domain::auth::portal::LandingOption; 2] {
     use domain::auth::portal::LandingOption as Option;
     use domain::directory::account::Class;
@@ -186,5 +190,5 @@ fn options(world: &World, who: &str) -> [domain::auth::portal::LandingOption; 2]
     }
 }
 
-/// Whose password of which method.
+/// An account id and a login method, which together identify a password.
 type Place = (String, Method);

@@ -16,7 +16,7 @@ fn with_drill() -> String {
     ALWAYS.to_owned() + &drill_on("2023-06-10", "S2", "22:00", "23:00")
 }
 
-/// Starts the session that the leader would, and returns its id.
+/// Starts the session that is due, as the leader would, and returns its id.
 fn start_due(world: &mut World) -> Option<String> {
     let id = due_session(&world.state, world.now)?.id.to_string();
     world.start(&id, world.now);
@@ -77,7 +77,7 @@ fn service_resumes_after_the_rollover_even_if_the_drill_ends_early() {
     for end in [SATURDAY_2300, SATURDAY_2200.plus(10 * MINUTE)] {
         let mut world = after_drill(end);
         log_in(&mut world);
-        // Setting the timetable again does not take the early start back.
+        // Setting the timetable again does not undo the early start.
         world.done(&operator("ann"), set(&with_drill()));
         assert!(is_logged_in(&world));
         assert!(world.state.open_session(MONDAY_0800).is_ok());
@@ -85,7 +85,7 @@ fn service_resumes_after_the_rollover_even_if_the_drill_ends_early() {
 }
 
 #[test]
-fn a_drill_that_nobody_opens_closes_the_service_until_it_ends_or_is_removed() {
+fn unopened_drill_closes_the_service_until_it_ends_or_is_removed() {
     let mut world = serving(&with_drill());
     world.close("open", SATURDAY_2200);
     let due = |world: &World, at| due_session(&world.state, at).unwrap().id;

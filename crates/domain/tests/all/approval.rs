@@ -1,4 +1,4 @@
-//! Operators' signed approvals as the line counts them, who is registered, and what scripts may do.
+//! Operators' signed approvals, caller registration, and the permissions of scripts.
 
 use std::collections::BTreeSet;
 
@@ -31,13 +31,13 @@ pub(crate) fn open() -> Command {
     })
 }
 
-/// Asks as `who` with this very approval.
+/// Submits the command as operator `who`, with the given approval attached.
 fn with(world: &mut World, who: &str, command: Command, approval: Approval) -> Came {
     let signed = Command::Signed(Box::new(Signed { approval, command }));
     world.ask(&operator(who), signed).result
 }
 
-/// Session 1 is over.
+/// A world in which session 1 has closed.
 pub(crate) fn evening() -> World {
     let mut world = World::in_session_1();
     world.close("S1", SATURDAY_2000);
@@ -49,7 +49,7 @@ fn opening(world: &World) -> Act {
 }
 
 #[test]
-fn an_rsa_sized_signature_rejection_under_older_rules_as_older_nodes_refuse_it() {
+fn rsa_sized_signature_is_rejected_only_under_rules_version_1() {
     let rejection = |mut world: World| {
         let mut approval = world.approval("ann", &opening(&world));
         approval.signature = vec![1; 512];
@@ -65,7 +65,7 @@ fn an_rsa_sized_signature_rejection_under_older_rules_as_older_nodes_refuse_it()
 }
 
 #[test]
-fn s34_an_approval_that_does_not_fit_is_refused_and_nothing_is_counted() {
+fn s34_invalid_approval_is_rejected_and_not_counted() {
     let mut world = evening();
     let act = opening(&world);
     let right = world.approval("ann", &act);
@@ -106,7 +106,7 @@ fn s34_an_approval_that_does_not_fit_is_refused_and_nothing_is_counted() {
         let came = with(&mut world, "ann", command, wrong);
         assert_eq!(came, Came::Rejected(rejection));
     }
-    // Ben's own would be another key.
+    // Ann's approval is invalid for Ben, who has a different key.
     let command = approve_opening(&world);
     let came = with(&mut world, "ben", command, right);
     assert_eq!(came, Came::Rejected(Rejection::ApprovalOtherKey));
@@ -121,7 +121,7 @@ fn s34_an_approval_that_does_not_fit_is_refused_and_nothing_is_counted() {
 }
 
 #[test]
-fn s34_an_approval_of_one_session_is_none_of_another_or_of_giving_it_up() {
+fn s34_approval_is_invalid_for_another_session_or_operation() {
     let mut world = evening();
     let other = Act::Session(session::Act::Open(session("S3")), planned(&world));
     let approval = world.approval("ann", &other);
@@ -136,7 +136,7 @@ fn s34_an_approval_of_one_session_is_none_of_another_or_of_giving_it_up() {
 }
 
 #[test]
-fn s34_an_approval_that_expired_before_the_act_does_not_count() {
+fn s34_approval_that_expired_before_the_operation_does_not_count() {
     let mut world = evening();
     let command = approve_opening(&world);
     let mut short = world.approval("ann", &opening(&world));
@@ -157,9 +157,9 @@ fn s34_an_approval_that_expired_before_the_act_does_not_count() {
 }
 
 #[test]
-fn s34_what_takes_two_takes_a_signature_of_each() {
+fn s34_unsigned_approval_is_rejected() {
     let mut world = evening();
-    // Straight to `apply`, as a command that no edge has seen signed.
+    // Call `apply` directly, because `World` would sign the command.
     let unsigned = domain::Envelope {
         at: world.now,
         actor: operator("ann"),
@@ -174,7 +174,7 @@ fn s34_what_takes_two_takes_a_signature_of_each() {
 }
 
 #[test]
-fn s34_the_statement_stays_in_the_audit_with_what_it_approved() {
+fn s34_audit_record_includes_the_signed_approval_statement() {
     let mut world = evening();
     let command = approve_opening(&world);
     world.done(&operator("ann"), command);
@@ -188,7 +188,7 @@ fn s34_the_statement_stays_in_the_audit_with_what_it_approved() {
 }
 
 #[test]
-fn an_approval_of_a_state_is_the_same_after_a_snapshot() {
+fn pending_approvals_survive_a_snapshot() {
     let mut world = evening();
     let command = approve_opening(&world);
     world.done(&operator("ann"), command);
@@ -239,14 +239,14 @@ fn operator_holder(name: &str) -> Holder {
 }
 
 #[test]
-fn registering_takes_two_operators_and_a_key_is_pinned_once_s34() {
+fn registration_needs_two_operators_and_an_unused_key_s34() {
     let mut world = World::founded();
     let cat = operator_holder("cat");
     let one = world.done(&operator("ann"), register(cat.clone(), 60, &[]));
     assert_eq!(one, Answer::Approved { have: 1, need: 2 });
     world.done(&operator("ann"), register(cat.clone(), 60, &[]));
     assert!(world.state.registered(&cat).is_none());
-    // Who says another key begins anew.
+    // An approval for a different key starts a new count.
     let other = world.done(&operator("ben"), register(cat.clone(), 61, &[]));
     assert_eq!(other, Answer::Approved { have: 1, need: 2 });
     assert!(world.state.registered(&cat).is_none());
@@ -268,14 +268,14 @@ fn registering_takes_two_operators_and_a_key_is_pinned_once_s34() {
 }
 
 #[test]
-fn one_operator_retires_at_once_but_never_the_last_two() {
+fn retiring_an_operator_is_immediate_but_two_must_remain() {
     let mut world = evening();
     world.done(&operator("ann"), retire(operator_holder("dan")));
     let need = Rejection::LastOperators { need: 2 };
     let ben = operator_holder("ben");
     assert_eq!(world.rejected(&operator("ann"), retire(ben.clone())), need);
     registered(&mut world, operator_holder("cat"), 60, &[]);
-    // Ben has approved, and is gone before it is done.
+    // Ben approves, but is retired before the session opens.
     let command = approve_opening(&world);
     world.done(&operator("ben"), command.clone());
     world.done(&operator("ann"), retire(ben.clone()));
@@ -298,7 +298,7 @@ pub(crate) fn delete(holder: Holder) -> Command {
 }
 
 #[test]
-fn a_retired_operator_comes_back_with_the_same_key_alone_and_a_deleted_one_never() {
+fn operator_can_register_again_only_with_same_key_and_if_not_deleted() {
     let mut world = World::founded();
     let ann = operator("ann");
     let dan = operator_holder("dan");
@@ -315,7 +315,7 @@ fn a_retired_operator_comes_back_with_the_same_key_alone_and_a_deleted_one_never
     world.at(world.now.plus(MINUTE));
     registered(&mut world, dan.clone(), key, &[]);
     assert!(world.state.registered(&dan).is_some());
-    // What was asked for before does not come back to life.
+    // A request that Dan made before he was retired stays invalid.
     let approved = world.approve_change(&operator("ben"), None, asked);
     assert_eq!(approved.result, Came::Rejected(Rejection::MakerNotActive));
 
@@ -339,7 +339,7 @@ fn a_retired_operator_comes_back_with_the_same_key_alone_and_a_deleted_one_never
     assert!(matches!(pinned, Rejection::KeyPinned { .. }), "{pinned:?}");
     let nobody = world.rejected(&ann, delete(operator_holder("eve")));
     assert_eq!(nobody, Rejection::NoSuchCaller);
-    // A server's next machine is no other person.
+    // Unlike an operator, a front end may register again with a new key.
     let web = Holder::FrontEnd(domain::FrontEndId::parse("web").unwrap());
     world.done(&ann, retire(web.clone()));
     registered(&mut world, web.clone(), 70, &[Portal::Ccms]);
@@ -347,7 +347,7 @@ fn a_retired_operator_comes_back_with_the_same_key_alone_and_a_deleted_one_never
 }
 
 #[test]
-fn a_retired_front_ends_tokens_end_and_it_logs_nobody_in_s32() {
+fn retiring_a_front_end_ends_its_tokens_and_blocks_its_logins_s32() {
     let mut world = World::in_session_1();
     world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     let token = world.tokens[0];
@@ -384,7 +384,7 @@ pub(crate) fn granted(world: &mut World, terms: &Terms) {
     }
 }
 
-/// Session 1 is over, and a script is registered.
+/// A world in which session 1 has closed and a script is registered.
 pub(crate) fn scripted() -> World {
     let mut world = evening();
     registered(&mut world, script_holder(), 50, &[]);
@@ -396,7 +396,7 @@ pub(crate) fn used(world: &World) -> u32 {
 }
 
 #[test]
-fn a_script_runs_a_granted_plan_to_its_rollover_and_each_act_is_counted() {
+fn granted_script_opens_closes_and_rolls_over_using_one_run_each() {
     let mut world = scripted();
     let refused = world.rejected(&script_actor(), open());
     assert_eq!(refused, Rejection::NotGranted);
@@ -433,7 +433,7 @@ fn a_script_runs_a_granted_plan_to_its_rollover_and_each_act_is_counted() {
 }
 
 #[test]
-fn a_script_rolls_nothing_over_that_wants_an_answer_and_gives_none() {
+fn script_cannot_roll_over_a_branch_with_must_repeat_items() {
     let mut world = scripted();
     let terms = terms(&world);
     granted(&mut world, &terms);
@@ -464,7 +464,7 @@ fn a_script_rolls_nothing_over_that_wants_an_answer_and_gives_none() {
 }
 
 #[test]
-fn a_script_acts_within_window_runs_and_plan_alone() {
+fn script_is_limited_to_the_granted_window_runs_and_plan() {
     let outside = |world: &mut World| {
         let refused = world.rejected(&script_actor(), open());
         let Rejection::OutsideWindow { from, until } = refused else {
@@ -481,7 +481,7 @@ fn a_script_acts_within_window_runs_and_plan_alone() {
     world.at(later.until);
     assert_eq!(outside(&mut world), (later.from, later.until));
     assert_eq!(used(&world), 0);
-    // One act more than granted.
+    // One run more than the grant allows.
     let mut world = scripted();
     let mut once = terms(&world);
     once.runs = 1;
@@ -492,7 +492,7 @@ fn a_script_acts_within_window_runs_and_plan_alone() {
     });
     let more = world.rejected(&script_actor(), close.clone());
     assert_eq!(more, Rejection::RunsUsed { runs: 1 });
-    // An act that is not granted.
+    // An operation that the grant does not include.
     let mut world = scripted();
     let mut opens = terms(&world);
     opens.deeds = BTreeSet::from([Deed::Open]);
@@ -502,7 +502,7 @@ fn a_script_acts_within_window_runs_and_plan_alone() {
         world.rejected(&script_actor(), close),
         Rejection::NotGranted
     );
-    // Another plan than the granted one.
+    // The plan has changed since the grant.
     let mut world = scripted();
     let terms = terms(&world);
     granted(&mut world, &terms);
@@ -516,7 +516,7 @@ fn a_script_acts_within_window_runs_and_plan_alone() {
         world.rejected(&script_actor(), open()),
         Rejection::PlanDiffers
     );
-    // Taken back by one.
+    // One operator withdraws the grant.
     let mut world = scripted();
     granted(&mut world, &terms);
     let withdraw = Command::Script(script::Command::Withdraw {
@@ -533,7 +533,7 @@ fn a_script_acts_within_window_runs_and_plan_alone() {
 }
 
 #[test]
-fn a_script_does_nothing_else() {
+fn script_cannot_send_administrative_commands() {
     let mut world = scripted();
     let terms = terms(&world);
     granted(&mut world, &terms);
@@ -573,7 +573,7 @@ fn a_script_does_nothing_else() {
 }
 
 #[test]
-fn a_grant_is_bounded() {
+fn grant_with_invalid_limits_or_unknown_script_is_rejected() {
     let mut world = scripted();
     type Change = fn(&mut Terms);
     let changes: [Change; 6] = [

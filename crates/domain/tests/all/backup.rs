@@ -1,5 +1,5 @@
-//! What a cluster is that begins with a backup: the people are there, what counts once is over, and
-//! nothing of the old cluster's own is left.
+//! Restoring a cluster from a backup. Accounts survive; tokens, single-use codes and the old
+//! cluster's identity do not.
 
 use crate::world::*;
 use domain::access::keys::{Purpose, Stage};
@@ -33,7 +33,7 @@ fn take(world: &mut World) -> Backup {
     Backup::of(&world.state, taken, 1).unwrap()
 }
 
-/// A founding record of a cluster that begins with the backup.
+/// The bootstrap record of a cluster that is restored from the backup.
 fn record(backup: &Backup, state: &State) -> Founding {
     let mut founding = founding();
     founding.cluster = ClusterId([1; 16]);
@@ -53,7 +53,7 @@ fn record(backup: &Backup, state: &State) -> Founding {
     founding
 }
 
-/// The first entry of the new cluster.
+/// Applies the first log entry of the new cluster.
 fn begin(founding: Founding, base: State, at: UnixMs) -> (State, domain::Applied) {
     let mut state = base;
     let envelope = Envelope {
@@ -84,7 +84,7 @@ fn restored(world: &mut World, at: UnixMs) -> (State, domain::Applied) {
 }
 
 #[test]
-fn people_are_there_and_nothing_single_use_comes_back_to_life() {
+fn restore_keeps_accounts_and_invalidates_tokens_and_codes() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.initiate("AU2", "first", true);
@@ -102,14 +102,14 @@ fn people_are_there_and_nothing_single_use_comes_back_to_life() {
     assert_eq!(state.accounts_count(), old.accounts_count());
     assert!(state.tokens().get(&token, later).is_none());
     assert_eq!(state.header().generation, generation + 1);
-    // No step is accepted that could have been, anywhere, by now.
+    // The floor rejects every TOTP step that any node could have accepted so far.
     let greatest = totp::step(later.plus(old.policy().clock_skew_ms));
     assert!(state.header().totp_floor >= greatest);
     assert_eq!(state.header().line_since, later);
     assert_eq!(state.header().clock, later);
     assert_eq!(state.header().epoch, 1);
 
-    // The chain goes on, and its first record says where it came from.
+    // The audit chain continues, and its first new record names the backup.
     let first = &applied.audit[0];
     assert!(first.follows(&old.header().audit));
     assert_eq!(first.kind, Kind::Restored);
@@ -129,7 +129,7 @@ fn people_are_there_and_nothing_single_use_comes_back_to_life() {
 }
 
 #[test]
-fn a_session_of_the_primary_goes_on_while_its_time_lasts() {
+fn restore_keeps_a_primary_session_open_within_its_window() {
     let mut world = World::in_session_1();
     let soon = world.now.plus(MINUTE);
     let (state, _) = restored(&mut world, soon);
@@ -138,7 +138,7 @@ fn a_session_of_the_primary_goes_on_while_its_time_lasts() {
 }
 
 #[test]
-fn callers_are_those_of_the_new_founding_alone() {
+fn restored_cluster_has_only_the_callers_of_its_bootstrap_record() {
     let mut world = World::in_session_1();
     let at = world.now;
     let (state, _) = restored(&mut world, at);
@@ -148,7 +148,7 @@ fn callers_are_those_of_the_new_founding_alone() {
         .collect();
     let ann = Holder::Operator(domain::OperatorId::parse("ann").unwrap());
     assert_eq!(holders.len(), 3, "{holders:?}");
-    // The same name, and another key.
+    // Same operator name, different key.
     assert_ne!(
         state.registered(&ann).unwrap().key,
         world.state.registered(&ann).unwrap().key
@@ -158,7 +158,7 @@ fn callers_are_those_of_the_new_founding_alone() {
 }
 
 #[test]
-fn who_was_deleted_before_a_backup_is_nobody_after_it() {
+fn deleted_operator_stays_deleted_after_restore() {
     let mut world = World::in_session_1();
     let holder = |name| Holder::Operator(domain::OperatorId::parse(name).unwrap());
     world.done(&operator("ann"), crate::approval::retire(holder("dan")));
@@ -170,7 +170,7 @@ fn who_was_deleted_before_a_backup_is_nobody_after_it() {
     let mut all = state.registrations();
     let dan = all.find(|known| known.holder == holder("dan")).unwrap();
     assert!(dan.deleted.is_some() && state.registered(&dan.holder).is_none());
-    // Nor does the new cluster's founding bring the id back.
+    // The new cluster's bootstrap record cannot reuse the deleted id either.
     let backup = take(&mut world);
     let mut founding = record(&backup, &world.state);
     founding.operators[1].id = domain::OperatorId::parse("dan").unwrap();
@@ -183,7 +183,7 @@ fn who_was_deleted_before_a_backup_is_nobody_after_it() {
 }
 
 #[test]
-fn an_open_branch_is_abandoned_with_a_record_and_monday_opens() {
+fn restore_abandons_an_open_branch_and_unpauses_the_main_line() {
     let mut world = World::in_session_1();
     world.close("S1", SATURDAY_2000);
     world.open_session_2(SATURDAY_2000.plus(MINUTE));
@@ -203,7 +203,7 @@ fn an_open_branch_is_abandoned_with_a_record_and_monday_opens() {
 }
 
 #[test]
-fn notices_that_wait_keep_waiting_under_names_of_the_new_line() {
+fn restore_keeps_pending_notices_and_gives_them_new_ids() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.initiate("AU2", "first", true);
@@ -221,7 +221,7 @@ fn notices_that_wait_keep_waiting_under_names_of_the_new_line() {
 }
 
 #[test]
-fn keys_are_proved_for_the_new_cluster() {
+fn restore_needs_a_new_proof_for_every_key() {
     let key = |id, purpose, code| KeyProof {
         id,
         purpose,
@@ -262,7 +262,7 @@ fn keys_are_proved_for_the_new_cluster() {
 }
 
 #[test]
-fn a_cluster_begins_with_the_state_that_its_record_names_and_once() {
+fn restore_needs_the_matching_base_state_and_applies_only_once() {
     let mut world = World::in_session_1();
     let backup = take(&mut world);
     let founding = record(&backup, &world.state);
@@ -275,7 +275,7 @@ fn a_cluster_begins_with_the_state_that_its_record_names_and_once() {
     others.restored.as_mut().unwrap().base = Digest::ZERO;
     let (_, applied) = begin(others, base.clone(), world.now);
     assert_eq!(applied.outcome.result, evidence);
-    // Nor is it founded as if it were new.
+    // The backup's state cannot be bootstrapped as a new, empty cluster.
     let mut plain = founding.clone();
     plain.restored = None;
     let (_, applied) = begin(plain, base.clone(), world.now);
@@ -288,7 +288,7 @@ fn a_cluster_begins_with_the_state_that_its_record_names_and_once() {
 }
 
 #[test]
-fn a_backup_is_noted_by_an_operator_on_the_main_line_with_a_reason() {
+fn backup_needs_an_operator_a_reason_and_the_main_line() {
     let mut world = World::in_session_1();
     let command = |reason: &str| {
         Command::Cluster(cluster::Command::BackUp {
@@ -314,7 +314,7 @@ fn a_backup_is_noted_by_an_operator_on_the_main_line_with_a_reason() {
     let mut branch = world.branch();
     let rejection = branch.rejected(&operator("ann"), command("why"));
     assert_eq!(rejection, Rejection::MainLineOnly);
-    // The main line goes on taking it.
+    // The paused main line still accepts the command.
     world.done(&operator("ann"), command("why"));
     let row = world.rows.last().unwrap();
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Timetable and holiday files mean what their authors expect.
+//! Parsing and interpreting timetable and holiday files.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ fn day(text: &str) -> Day {
     text.parse().unwrap()
 }
 
-/// Also checks that the calendar reads back from the file that it writes.
+/// Parses a timetable, and checks that it survives a round trip through `timetable_file`.
 fn read(text: &str) -> Calendar {
     let parse = |text: &str| Calendar::new(Timetable::parse(text).unwrap(), BTreeSet::new());
     let calendar = parse(text);
@@ -56,7 +56,7 @@ fn finds(calendar: &Calendar, code: &str) -> bool {
 }
 
 #[test]
-fn a_day_with_only_a_drill_keeps_its_business_session_unless_it_says_otherwise() {
+fn drill_day_keeps_its_business_session_unless_business_is_false() {
     let evening = with_drill("", "21:00", "22:00");
     assert_eq!(
         tuesday(&evening),
@@ -69,7 +69,7 @@ fn a_day_with_only_a_drill_keeps_its_business_session_unless_it_says_otherwise()
 }
 
 #[test]
-fn a_drill_within_business_hours_takes_only_its_own_hours() {
+fn drill_within_business_hours_splits_the_business_session() {
     let midday = with_drill("", "12:00", "13:00");
     assert_eq!(
         tuesday(&midday),
@@ -85,7 +85,7 @@ fn a_drill_within_business_hours_takes_only_its_own_hours() {
 }
 
 #[test]
-fn a_weekly_rule_holds_on_the_weekend_days_that_it_names() {
+fn weekly_rule_applies_to_the_weekend_days_that_it_lists() {
     let mut calendar = read(&WEEKLY.replace("Tue", "Sat"));
     let (friday, saturday) = (day("2023-06-16"), day("2023-06-17"));
     assert_eq!(calendar.sessions_on(saturday, &east()).len(), 1);
@@ -94,7 +94,7 @@ fn a_weekly_rule_holds_on_the_weekend_days_that_it_names() {
         calendar.next_business_day(saturday),
         Some(day("2023-06-19"))
     );
-    // As release 0.1.0 stored it.
+    // Release 0.1.0 stored calendars without this flag.
     calendar.weekend_rules = false;
     assert!(calendar.sessions_on(saturday, &east()).is_empty());
     assert!(finds(&calendar, "WEEKEND_IGNORED"));
@@ -177,7 +177,7 @@ fn holidays_are_read_from_icalendar() {
 }
 
 #[test]
-fn an_icalendar_event_with_uncertain_days_is_refused_with_its_line() {
+fn ambiguous_icalendar_event_is_rejected_with_its_line_number() {
     for (event, cause) in [
         ("DTSTART;VALUE=DATE:20270101\nRRULE:FREQ=YEARLY", "repeats"),
         ("DTSTART:20270101T090000", "whole day"),

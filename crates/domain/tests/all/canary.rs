@@ -1,4 +1,4 @@
-//! Canary accounts: who may enable and use them, and that they reach nothing real.
+//! Canary accounts: permission to enable and use them, and their isolation from real accounts.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +46,7 @@ fn enabled() -> World {
     world
 }
 
-/// One run, which the opening uses up.
+/// Grant terms with one run, which opening the session uses up.
 fn canary_terms(world: &World) -> Terms {
     Terms {
         deeds: BTreeSet::from([Deed::Open, Deed::Canary]),
@@ -55,7 +55,7 @@ fn canary_terms(world: &World) -> Terms {
     }
 }
 
-/// Between two sessions, with canaries enabled and granted.
+/// A world between two sessions, with canaries enabled and granted to the script.
 fn ready() -> World {
     let mut world = enabled();
     let terms = canary_terms(&world);
@@ -102,7 +102,7 @@ fn initiate(world: &mut World, account: &AccountId) {
     world.done(&script_actor(), confirm);
 }
 
-/// What the server would find for this password.
+/// The result of the server's password check for the first canary.
 fn verdict(world: &World, password: &str) -> Verdict {
     let stored = world.state.account(&first()).unwrap();
     let stored = stored.password(Method::Otp).unwrap();
@@ -160,7 +160,7 @@ fn change_password(token: TokenId, verdict: Verdict) -> Command {
     })
 }
 
-/// The script's command is rejected, and no account or token changes.
+/// Asserts that the script's command is rejected and changes no account or token.
 fn refusal(world: &mut World, command: Command) -> Rejection {
     let before = (world.state.digests().account, world.state.tokens().ended());
     let rejection = world.rejected(&script_actor(), command);
@@ -170,7 +170,7 @@ fn refusal(world: &mut World, command: Command) -> Rejection {
 }
 
 #[test]
-fn reserved_ids_can_be_stored_but_not_typed() {
+fn reserved_ids_load_from_storage_but_are_rejected_as_input() {
     assert!(AccountId::parse("_CANARY-00").is_err());
     assert!(ParticipantId::parse("_CANARY").is_err());
     assert!(FrontEndId::parse("_CANARY").is_err());
@@ -211,7 +211,7 @@ fn two_operators_enable_canaries_and_one_disables_them() {
 }
 
 #[test]
-fn canary_commands_wait_for_rules_version_3() {
+fn canary_commands_need_rules_version_3() {
     let world = scripted();
     let canary_grant = grant(&canary_terms(&world));
     for command in [enable(), disable(), reset(&first()), canary_grant] {
@@ -277,7 +277,7 @@ fn canary_token_has_no_scope_and_needs_no_offered_option() {
 }
 
 #[test]
-fn branch_change_of_a_canary_is_discarded_whatever_the_session_restricts() {
+fn canary_ignores_session_restrictions_and_its_branch_changes_are_discarded() {
     let mut main = enabled();
     let restricted = "id = \"S2\"\ninitiation = \"deny\"\nenrolled_only = true";
     let timetable = Timetable::parse(&TIMETABLE.replace("id = \"S2\"", restricted)).unwrap();
@@ -344,7 +344,7 @@ fn script_and_front_end_cannot_reach_each_others_accounts() {
         assert_eq!(refusal(&mut world, command), Rejection::ScriptMayNot);
     }
 
-    // A person's token, login and initiation.
+    // The script cannot use a real user's token, login or initiation.
     let token = world.card_token("AU1");
     let refused = refusal(&mut world, change_password(token, right));
     assert_eq!(refused, Rejection::TokenEnded);
@@ -375,7 +375,7 @@ fn script_and_front_end_cannot_reach_each_others_accounts() {
     });
     assert_eq!(refusal(&mut world, hijack), Rejection::ProcedureEnded);
 
-    // A canary's token at a front end.
+    // A front end cannot use a canary's token.
     let token = log_in(&mut world, "old").unwrap();
     let change = change_password(token, verdict(&world, "old"));
     assert_eq!(world.rejected(&front(), change), Rejection::TokenEnded);

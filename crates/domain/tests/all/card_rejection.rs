@@ -1,4 +1,4 @@
-//! The audit records why a card was rejected, and card numbers take four forms.
+//! Audit records of rejected cards, and the four formats of a card number.
 
 use crate::world::*;
 use domain::apply::outcome::Result as Came;
@@ -12,7 +12,7 @@ use domain::auth::portal::LandingOption::SmartcardOnlineAndReports as Card;
 use domain::directory::change_request::Act;
 use domain::{Answer, CardNumber, Command, Outcome, ProcedureId, Rejection};
 
-/// The edge's verdict on a card.
+/// The result of the server's check of a card.
 type Verdict = Result<CardProof, CardRejection>;
 
 fn log_in(world: &mut World, card: Verdict) -> Outcome {
@@ -68,7 +68,7 @@ fn last_detail(world: &World) -> Option<&str> {
 }
 
 #[test]
-fn the_audit_gets_the_reason_and_the_caller_does_not_s23() {
+fn card_rejection_reason_is_audited_but_hidden_from_the_caller_s23() {
     for present in USES {
         for (card, reason) in [
             (Err(CardRejection::Expired), "the certificate has expired"),
@@ -148,7 +148,7 @@ fn a_card_registered_by_its_upn_logs_in() {
 }
 
 #[test]
-fn each_card_identity_has_one_spelling() {
+fn card_numbers_are_parsed_to_one_canonical_form() {
     let issuer = "0123456789ABCDEF0123456789ABCDEF";
     let uuid = "7B13D0E6-1F6E-478E-A0AA-BE0F9AD64A6C";
     for (typed, canonical) in [

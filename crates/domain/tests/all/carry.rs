@@ -1,5 +1,5 @@
-//! The boundary rule over random histories: I1, I3, I4, I5, I7, I8, I10, and the planted faults
-//! that these properties must see.
+//! Property test of the boundary rule (I1, I3, I4, I5, I7, I8, I10), and an injected fault that the
+//! test must detect.
 #![allow(
     clippy::print_stdout,
     clippy::disallowed_methods,
@@ -29,7 +29,7 @@ const PEOPLE: [&str; 12] = [
 ];
 const PASSWORDS: [&str; 4] = ["friday", "first", "second", "third"];
 
-/// One thing that somebody does.
+/// One random operation by a user, an administrator or an operator.
 #[derive(Debug, Clone, Copy)]
 struct Step {
     what: u8,
@@ -76,7 +76,7 @@ fn carry_out(world: &mut World, step: Step) -> Came {
         9 => world.suspend(&operator("ann"), None, who),
         10 => world.revoke_otp(who),
         11 => world.end(latest),
-        // Two administrators of the firm, and what gives access.
+        // Logins and change requests, so that a firm's two administrators can grant access.
         13 => world.login(who, by_card, "friday"),
         14..=16 => {
             let act = match step.how {
@@ -114,7 +114,7 @@ fn carry_out(world: &mut World, step: Step) -> Came {
             world.say_of_firm("ann", firm, wanted);
             world.say_of_firm("ben", firm, wanted)
         }
-        // The wrong portal, and a code that was used already.
+        // A login at the administrators' portal (wrong for users), or without a second factor.
         12 => world.login(who, LandingOption::SmartcardSecurity, "friday"),
         _ => {
             world.begin_login(who, by_otp, password);
@@ -124,7 +124,7 @@ fn carry_out(world: &mut World, step: Step) -> Came {
     outcome.result
 }
 
-/// What operators do to the main line while the branch is open.
+/// An emergency operation by an operator on the main line, while the branch is open.
 fn emergency(world: &mut World, step: Step) -> Came {
     let who = PEOPLE[usize::from(step.who)];
     match step.what % 3 {
@@ -153,7 +153,7 @@ fn histories() -> impl Strategy<Value = History> {
     )
 }
 
-/// How the history went, as far as the main line tells.
+/// The result of running a history.
 struct Told {
     main: World,
     monday: Vec<Came>,
@@ -197,7 +197,7 @@ fn play(history: &History, with_branch: bool) -> Told {
     let outcome = main.roll_over(evidence.clone(), waive(&evidence));
     assert!(matches!(outcome.result, Came::Done(_)), "{outcome:?}");
     main.start("day-2023-06-12", MONDAY_0800);
-    // Nobody holds a token of Saturday.
+    // Do not use Saturday's tokens on Monday.
     main.tokens.clear();
     let monday = history
         .monday
@@ -223,7 +223,7 @@ fn config() -> Config {
     }
 }
 
-/// What happened over all histories, so that nothing holds for want of anything happening.
+/// Event counts across all histories, so that the test cannot pass because nothing happened.
 #[derive(Debug, Default)]
 struct Happened {
     carried: Cell<u64>,
@@ -259,8 +259,8 @@ impl Happened {
 fn check(history: &History, happened: &Happened) -> TestCaseResult {
     let with = play(history, true);
     let without = play(history, false);
-    // I10: the twin that never had the session ends in the same accounts, and its people were
-    // answered alike.
+    // I10: a run without the branch's operations ends with the same accounts and the same responses
+    // on Monday.
     prop_assert_eq!(
         with.main.state.digests().account,
         without.main.state.digests().account
@@ -268,7 +268,7 @@ fn check(history: &History, happened: &Happened) -> TestCaseResult {
     prop_assert_eq!(&with.monday, &without.monday);
     let (branch, evidence) = with.branch.unwrap();
     happened.note(&with.main, &branch);
-    // I5: the list of what is forgotten is what was done.
+    // I5: the evidence counts every change that the branch discards.
     let changes = branch.rows.iter().filter(|row| row.is_change()).count() as u64;
     prop_assert_eq!(evidence.forgotten.values().sum::<u64>(), changes);
     if changes > 0 {
@@ -277,11 +277,11 @@ fn check(history: &History, happened: &Happened) -> TestCaseResult {
     // I4: a replay of the main line's log alone gives the same digests.
     let replayed = replay(&with.main, 0);
     prop_assert_eq!(replayed.digests(), with.main.state.digests());
-    // A snapshot anywhere, and the log from there: the same.
+    // Restoring a snapshot and replaying the rest of the log gives the same digests.
     let from = history.monday.len() * 7 % with.main.log.len();
     let restored = replay(&with.main, from);
     prop_assert_eq!(restored.digests(), with.main.state.digests());
-    // I7: the clock, the audit and the floor never fall.
+    // I7: audit sequence numbers and times never decrease.
     let mut last = (0, UnixMs(0));
     for row in &with.main.rows {
         prop_assert!(row.sequence >= last.0 && row.at >= last.1);
@@ -338,7 +338,7 @@ fn holds() -> Result<(), String> {
 }
 
 #[test]
-fn what_the_secondary_session_changed_is_gone_and_the_rest_stays_i1_i4_i5_i7_i10() {
+fn branch_changes_are_discarded_and_main_line_changes_stay_i1_i4_i5_i7_i10() {
     if let Err(failure) = holds() {
         panic!("{failure}");
     }
@@ -347,7 +347,7 @@ fn what_the_secondary_session_changed_is_gone_and_the_rest_stays_i1_i4_i5_i7_i10
 mod faults {
     use super::*;
 
-    // One process a test (nextest): a planted fault is the process's.
+    // An injected fault is global to the process, so each test needs its own process (nextest).
     fn is_seen(fault: planted::Fault) {
         planted::plant(Some(fault));
         let seen = std::panic::catch_unwind(holds);
@@ -360,13 +360,13 @@ mod faults {
 
     #[test]
     #[ignore = "its process is of no use after it: scripts/check runs it"]
-    fn a_command_of_the_branch_that_leaks_to_the_main_line_is_seen() {
+    fn command_leaked_from_branch_to_main_line_is_detected() {
         is_seen(planted::Fault::LeakFromBranch);
     }
 }
 
 #[test]
-fn a_rollover_twice_is_a_rollover_once_i8() {
+fn rollover_is_idempotent_i8() {
     let mut main = World::in_session_1();
     main.initiate("AU1", "first", false);
     main.close("S1", SATURDAY_2000);

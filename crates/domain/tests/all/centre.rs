@@ -1,4 +1,4 @@
-//! The roles of the centres: switchover, and what a promotion rests on (replication.md).
+//! Switchover, promotion and node changes (replication.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ fn primary(world: &World) -> String {
 }
 
 #[test]
-fn nobody_is_served_between_the_start_of_a_switchover_and_its_end() {
+fn logins_are_rejected_while_a_switchover_is_in_progress() {
     let mut world = World::in_session_1();
     assert!(world.state.open_session(world.now).is_ok());
     world.done(&operator("ann"), start("west"));
@@ -51,7 +51,7 @@ fn nobody_is_served_between_the_start_of_a_switchover_and_its_end() {
     assert_eq!(world.rejected(&operator("ben"), start("east")), switching);
     world.done(&node(), done("west"));
     assert_eq!(primary(&world), "west");
-    // The session goes on at the other centre, and its tokens with it.
+    // The session continues at the other centre.
     assert!(world.state.open_session(world.now).is_ok());
     assert_eq!(world.state.serving_centre(), Some(&centre("west")));
     let protecting: Vec<NodeId> = world.state.secondary_nodes().collect();
@@ -60,7 +60,7 @@ fn nobody_is_served_between_the_start_of_a_switchover_and_its_end() {
 }
 
 #[test]
-fn a_switchover_that_is_given_up_leaves_all_as_it_was() {
+fn aborted_switchover_keeps_the_primary_and_resumes_service() {
     let mut world = World::in_session_1();
     world.done(&operator("ann"), start("west"));
     world.done(&node(), given_up("west"));
@@ -72,7 +72,7 @@ fn a_switchover_that_is_given_up_leaves_all_as_it_was() {
 }
 
 #[test]
-fn a_switchover_is_refused_on_a_branch_to_nowhere_degraded_and_by_nodes() {
+fn switchover_is_rejected_for_bad_target_wrong_caller_degradation_or_open_branch() {
     let mut world = World::in_session_1();
     assert_eq!(
         world.rejected(&operator("ann"), start("east")),
@@ -105,7 +105,7 @@ fn a_switchover_is_refused_on_a_branch_to_nowhere_degraded_and_by_nodes() {
     );
 }
 
-/// What nodes 4 and 5 were sealed for.
+/// The terms of a promotion in which nodes 4 and 5 were frozen.
 pub(crate) fn terms(world: &World) -> Terms {
     Terms {
         centre: centre("west"),
@@ -137,9 +137,9 @@ pub(crate) fn begin(certificate: Certificate) -> domain::Command {
 }
 
 #[test]
-fn a_promotion_ends_what_is_short_lived_moves_the_role_and_drops_a_branch() {
+fn promotion_moves_the_primary_invalidates_tokens_and_abandons_the_branch() {
     let (mut world, _branch) = drill();
-    // Codes of a later step could have been used.
+    // Let time pass, so that codes of a later TOTP step could have been used.
     world.now = world.now.plus(60_000);
     let (generation, floor) = {
         let header = world.state.header();
@@ -161,7 +161,7 @@ fn a_promotion_ends_what_is_short_lived_moves_the_role_and_drops_a_branch() {
     assert_eq!(header.line_since, world.now);
     assert!(header.protection.degraded_since.is_some());
     let centres = state.centres().unwrap();
-    // Two of three are a majority: the third may come back under its id; the old primary may not.
+    // Two of three nodes are a majority, so the third keeps its id. The old primary's are retired.
     let west: Vec<NodeId> = centres.primary.nodes.iter().map(|node| node.id).collect();
     assert_eq!(
         (primary(&world).as_str(), west),
@@ -175,7 +175,7 @@ fn a_promotion_ends_what_is_short_lived_moves_the_role_and_drops_a_branch() {
 }
 
 #[test]
-fn a_lone_survivor_s_others_are_retired() {
+fn promoting_a_single_node_retires_all_other_nodes() {
     let mut world = World::in_session_1();
     let alone = Terms {
         voters: BTreeMap::from([(NodeId(5), SealId([7; 16]))]),
@@ -191,7 +191,7 @@ fn a_lone_survivor_s_others_are_retired() {
 }
 
 #[test]
-fn a_certificate_that_does_not_fit_begins_nothing_s34() {
+fn invalid_promotion_order_is_rejected_and_changes_nothing_s34() {
     let world = World::in_session_1();
     let right = terms(&world);
     let refused = |certificate: Certificate, who| {
@@ -208,7 +208,7 @@ fn a_certificate_that_does_not_fit_begins_nothing_s34() {
     assert_eq!(refused(one, node()), too_few);
     let by_a_person = certified(&world, right.clone(), &both);
     assert_eq!(refused(by_a_person, operator("ann")), Rejection::NotAllowed);
-    // Signed for other terms.
+    // The signatures are for different terms.
     let mut moved = certified(&world, right.clone(), &both);
     moved.terms.accepted_loss = Loss::None;
     assert_eq!(refused(moved, node()), Rejection::ApprovalDiffers);
@@ -235,7 +235,7 @@ fn a_certificate_that_does_not_fit_begins_nothing_s34() {
 }
 
 #[test]
-fn no_loss_is_claimed_only_where_nothing_answered_can_be_gone_i11() {
+fn zero_loss_is_reported_only_if_no_acknowledged_write_can_be_missing_i11() {
     let found = LossEvidence {
         nodes: 3,
         sealed: 2,
@@ -253,10 +253,10 @@ fn no_loss_is_claimed_only_where_nothing_answered_can_be_gone_i11() {
         ..found.clone()
     };
     assert_eq!(loss(sync(stopped(false, Some(7)))), Loss::None);
-    // It may have given this centre up since.
+    // The old primary was not stopped, so it may have degraded to asynchronous replication.
     assert_eq!(loss(sync(None)), Loss::Unknown);
     assert_eq!(loss(sync(stopped(true, None))), Loss::Unknown);
-    // What it has and this centre has not is all that can be gone.
+    // Only entries that the old primary has and this centre lacks can be lost.
     assert_eq!(loss(sync(stopped(true, Some(7)))), Loss::AtMost(7));
     let two_lines = LossEvidence {
         contested: true,
@@ -267,7 +267,7 @@ fn no_loss_is_claimed_only_where_nothing_answered_can_be_gone_i11() {
         sealed: 1,
         ..found.clone()
     };
-    // One of three learners may be the one without the acknowledged entry.
+    // The one frozen learner of three may be the one that lacks an acknowledged entry.
     assert_eq!(loss(too_few), Loss::Unknown);
     let degraded = LossEvidence {
         degraded: true,
@@ -297,7 +297,7 @@ fn no_loss_is_claimed_only_where_nothing_answered_can_be_gone_i11() {
 }
 
 #[test]
-fn who_accepts_a_loss_accepts_a_smaller_one_and_no_greater() {
+fn accepted_loss_covers_only_equal_or_smaller_losses() {
     let rising = [Loss::None, Loss::AtMost(3), Loss::AtMost(9), Loss::Unknown];
     for (at, accepted) in rising.iter().enumerate() {
         for (other, found) in rising.iter().enumerate() {
@@ -307,7 +307,7 @@ fn who_accepts_a_loss_accepts_a_smaller_one_and_no_greater() {
 }
 
 #[test]
-fn a_longer_log_of_an_older_term_is_the_lesser_one() {
+fn log_ids_are_ordered_by_term_and_leader_before_index() {
     let at = |term, node, index| LogId { term, node, index };
     let rising = [
         at(1, 9, 900),
@@ -323,7 +323,7 @@ fn a_longer_log_of_an_older_term_is_the_lesser_one() {
 }
 
 #[test]
-fn a_line_that_began_excludes_those_that_need_its_voters() {
+fn started_promotion_excludes_others_that_need_its_voters() {
     let world = World::in_session_1();
     let of = |voters: &[u64]| Terms {
         voters: voters
@@ -333,7 +333,7 @@ fn a_line_that_began_excludes_those_that_need_its_voters() {
         reason: format!("{voters:?}"),
         ..terms(&world)
     };
-    // Both can have begun.
+    // Both lines can have started.
     for (began, other) in [
         (&[4][..], &[5, 6][..]),
         (&[5, 6], &[4]),
@@ -344,7 +344,7 @@ fn a_line_that_began_excludes_those_that_need_its_voters() {
         assert!(!of(began).excludes(&of(other)), "{began:?} {other:?}");
         assert_ne!(of(began).line(), of(other).line());
     }
-    // Whoever began had a node that the other needs.
+    // Any quorum that started the first line includes a node that the second needs.
     for (began, other) in [
         (&[5, 6][..], &[4, 5, 6][..]),
         (&[4, 5, 6], &[5, 6]),
@@ -356,7 +356,7 @@ fn a_line_that_began_excludes_those_that_need_its_voters() {
 }
 
 #[test]
-fn terms_replace_those_whose_promises_were_taken_back() {
+fn promotion_terms_replace_earlier_ones_that_can_no_longer_reach_quorum() {
     let world = World::in_session_1();
     let of = |voters: &[(u64, u8)]| Terms {
         voters: voters
@@ -368,7 +368,7 @@ fn terms_replace_those_whose_promises_were_taken_back() {
     let first = of(&[(4, 1), (5, 1), (6, 1)]);
     for (later, replaces) in [
         (&[(4, 2), (5, 2), (6, 2)][..], true),
-        // Node 4 may have accepted the first; alone it begins nothing.
+        // Node 4 may have accepted the first terms, but cannot start a line alone.
         (&[(5, 2), (6, 2)], true),
         (&[(4, 1), (5, 1), (6, 2)], false),
         (&[(6, 2)], false),
@@ -403,7 +403,7 @@ fn changing(change: &Change) -> domain::Command {
 }
 
 #[test]
-fn a_node_is_replaced_by_the_next_life_at_its_place_and_by_two_operators_s34() {
+fn two_operators_replace_a_node_with_its_next_incarnation_s34() {
     let mut world = World::in_session_1();
     let change = nodes(&[1_005], &[5]);
     world.done(&operator("ann"), changing(&change));
@@ -425,7 +425,7 @@ fn a_node_is_replaced_by_the_next_life_at_its_place_and_by_two_operators_s34() {
     assert_eq!(centres.next_at(NodeId(5)), NodeId(2_005));
     assert!(centres.retired.contains_key(&NodeId(5)));
 
-    // Until both sets have the entry, both protect, and nothing else moves.
+    // Until both node sets have the entry, both count for protection and other changes must wait.
     let former = centres.former.clone().unwrap();
     assert_eq!(former.nodes, BTreeSet::from([4, 5, 6].map(NodeId)));
     let refused = world.rejected(&operator("ann"), changing(&nodes(&[7], &[])));
@@ -442,9 +442,10 @@ fn a_node_is_replaced_by_the_next_life_at_its_place_and_by_two_operators_s34() {
     world.done(&operator("ann"), changing(&nodes(&[7], &[])));
 }
 
-/// Whether the voters go on through a change is judged before its entry, by the nodes of then.
+/// The quorum check runs before the entry is proposed, so it is valid only for the nodes at that
+/// time.
 #[test]
-fn a_change_of_nodes_that_was_approved_before_another_one_is_refused_i11() {
+fn node_change_approved_before_another_node_change_is_rejected_i11() {
     let mut world = World::in_session_1();
     let replaced = |id: u64| Change {
         centre: centre("east"),
@@ -470,7 +471,7 @@ fn a_change_of_nodes_that_was_approved_before_another_one_is_refused_i11() {
         nodes.map(|id| id.0).collect()
     };
     assert_eq!(east(&world), [1, 3, 1_002]);
-    // Approved by who knows of the other one, it is done.
+    // Approvals that are signed after the other change are accepted.
     for who in ["ann", "ben"] {
         let anew = signed(&world, who);
         world.done(&operator(who), anew);
@@ -479,7 +480,7 @@ fn a_change_of_nodes_that_was_approved_before_another_one_is_refused_i11() {
 }
 
 #[test]
-fn nodes_that_cannot_be_are_refused_with_every_reason() {
+fn invalid_node_change_is_rejected_with_its_reason() {
     let mut world = World::in_session_1();
     let mut elsewhere = nodes(&[8], &[]);
     elsewhere.add[0].address = "somewhere".to_owned();
@@ -520,7 +521,7 @@ fn nodes_that_cannot_be_are_refused_with_every_reason() {
 }
 
 #[test]
-fn an_old_primary_comes_back_under_fresh_ids() {
+fn old_primary_rejoins_only_with_new_node_ids() {
     let mut world = World::in_session_1();
     let certificate = certified(&world, terms(&world), &["ann", "ben"]);
     world.done(&node(), begin(certificate));
@@ -535,6 +536,6 @@ fn an_old_primary_comes_back_under_fresh_ids() {
     world.done(&operator("ben"), changing(&change));
     let protecting: Vec<u64> = world.state.secondary_nodes().map(|id| id.0).collect();
     assert_eq!(protecting, [1_001, 1_002, 1_003]);
-    // Degraded: there was nobody who protected before.
+    // Replication was degraded, so there is no former set of secondary nodes to wait for.
     assert!(world.state.centres().unwrap().former.is_none());
 }

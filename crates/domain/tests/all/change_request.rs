@@ -1,4 +1,4 @@
-//! Change requests through `apply`: what gives access takes two people (S34).
+//! Change requests: granting access needs a maker and a checker (S34).
 
 use std::cell::RefCell;
 
@@ -42,7 +42,7 @@ pub(crate) fn refused(outcome: &domain::Outcome) -> Rejection {
     }
 }
 
-/// Both administrators of firm A, logged in.
+/// A world in session 1, and the tokens of firm A's two administrators.
 pub(crate) fn two_admins() -> (World, Digest, Digest) {
     let mut world = World::in_session_1();
     let maker = world.card_token("AD1");
@@ -51,7 +51,7 @@ pub(crate) fn two_admins() -> (World, Digest, Digest) {
 }
 
 #[test]
-fn what_gives_access_takes_a_maker_and_a_checker_s34() {
+fn granting_access_needs_a_maker_and_a_different_checker_s34() {
     let (mut world, maker, checker) = two_admins();
     world.suspend(&operator("ann"), None, "AU1");
     let (request, made) = world.make(&front(), Some(maker), "AU1", Act::Resume);
@@ -75,7 +75,7 @@ fn what_gives_access_takes_a_maker_and_a_checker_s34() {
 }
 
 #[test]
-fn approving_twice_changes_nothing_and_nobody_decides_again() {
+fn approval_is_idempotent_and_final() {
     let (mut world, maker, checker) = two_admins();
     let (request, _) = world.make(&front(), Some(maker), "AU5", new_user("A", "AU5"));
     world.approve_change(&front(), Some(checker), request);
@@ -92,7 +92,7 @@ fn approving_twice_changes_nothing_and_nobody_decides_again() {
 }
 
 #[test]
-fn a_da_acts_on_its_own_firm_s_users_alone_and_an_operator_on_das_r9() {
+fn admins_manage_only_their_own_users_and_operators_manage_admins_r9() {
     let (mut world, maker, _) = two_admins();
     for (who, act) in [
         ("BU1", Act::Delete),
@@ -108,7 +108,7 @@ fn a_da_acts_on_its_own_firm_s_users_alone_and_an_operator_on_das_r9() {
     assert_eq!(refused(&made), Rejection::LookedAfterByAdmins);
     let (request, made) = world.make(&operator("ann"), None, "AD2", Act::Delete);
     assert_eq!(made.result, CARRIED);
-    // A DA sees no request about itself or its colleagues.
+    // An administrator cannot see requests about administrators.
     let seen = world.approve_change(&front(), Some(maker), request);
     assert_eq!(refused(&seen), Rejection::NoSuchChangeRequest);
     let approved = world.approve_change(&operator("ben"), None, request);
@@ -117,7 +117,7 @@ fn a_da_acts_on_its_own_firm_s_users_alone_and_an_operator_on_das_r9() {
 }
 
 #[test]
-fn an_operator_checks_where_the_firm_has_no_other_administrator() {
+fn operator_may_approve_only_if_the_firm_has_no_second_administrator() {
     let (mut world, maker, _) = two_admins();
     let (request, _) = world.make(&front(), Some(maker), "AU5", new_user("A", "AU5"));
     let early = world.approve_change(&operator("ann"), None, request);
@@ -129,7 +129,7 @@ fn an_operator_checks_where_the_firm_has_no_other_administrator() {
 }
 
 #[test]
-fn a_request_does_not_outlive_its_time_or_its_maker_s_rights() {
+fn request_cannot_be_approved_after_expiry_or_suspension_of_its_maker() {
     let (mut world, maker, checker) = two_admins();
     let (request, _) = world.make(&front(), Some(maker), "AU5", new_user("A", "AU5"));
     world.suspend(&operator("ann"), None, "AD1");
@@ -142,7 +142,7 @@ fn a_request_does_not_outlive_its_time_or_its_maker_s_rights() {
     world.at(world.now.plus(life));
     let late = world.approve_change(&operator("ben"), None, request);
     assert_eq!(refused(&late), Rejection::ChangeRequestExpired);
-    // It can be read for a month, and goes then.
+    // An expired request stays readable for `KEPT_MS`, and is then deleted.
     assert!(
         world
             .state
@@ -155,7 +155,7 @@ fn a_request_does_not_outlive_its_time_or_its_maker_s_rights() {
 }
 
 #[test]
-fn a_refused_or_withdrawn_request_is_never_carried_out() {
+fn rejected_or_withdrawn_request_cannot_be_approved() {
     let (mut world, maker, checker) = two_admins();
     for (by, command) in [
         (
@@ -190,7 +190,7 @@ fn a_refused_or_withdrawn_request_is_never_carried_out() {
 }
 
 #[test]
-fn who_is_no_administrator_makes_no_request() {
+fn non_administrator_cannot_make_a_change_request() {
     let mut world = World::in_session_1();
     let user = world.card_token("AU1");
     let (_, made) = world.make(&front(), Some(user), "AU2", Act::Delete);
@@ -265,7 +265,7 @@ fn a_card_belongs_to_one_account() {
     };
     let (_, made) = world.make(&ann, None, "AU3", register("CARD-AU1"));
     assert_eq!(refused(&made), Rejection::CardInUse);
-    // Judged again at approval: two requests for one new card.
+    // Of two requests for the same new card, the second fails validation at approval.
     let (first, _) = world.make(&ann, None, "AU1", register("CARD-NEW"));
     let (second, _) = world.make(&ann, None, "AU2", register("CARD-NEW"));
     world.approve_change(&operator("ben"), None, first);
@@ -276,7 +276,7 @@ fn a_card_belongs_to_one_account() {
 }
 
 #[test]
-fn a_changed_address_gets_no_codes_for_a_day_and_who_changed_it_resets_nothing() {
+fn email_change_temporarily_blocks_codes_and_resets_by_the_same_admins() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", true);
     let maker = world.card_token("AD1");
@@ -310,7 +310,7 @@ fn a_changed_address_gets_no_codes_for_a_day_and_who_changed_it_resets_nothing()
 }
 
 #[test]
-fn the_first_address_of_an_account_gets_codes_at_once_r8() {
+fn first_email_address_of_an_account_receives_codes_immediately_r8() {
     let (mut world, maker, checker) = two_admins();
     let act = Act::SetEmail("au4@example.com".into());
     let (request, _) = world.make(&front(), Some(maker), "AU4", act);
@@ -319,7 +319,7 @@ fn the_first_address_of_an_account_gets_codes_at_once_r8() {
 }
 
 #[test]
-fn unlocking_forgets_failures_and_nothing_else() {
+fn unlock_clears_failed_attempts_and_is_rejected_if_there_are_none() {
     let (mut world, maker, checker) = two_admins();
     for _ in 0..10 {
         world.begin_login("AU1", LandingOption::SmartcardOnlineAndReports, "wrong");
@@ -335,7 +335,7 @@ fn unlocking_forgets_failures_and_nothing_else() {
 }
 
 #[test]
-fn a_branch_takes_requests_of_administrators_and_none_of_operators_r47() {
+fn branch_accepts_change_requests_from_administrators_but_not_operators_r47() {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
     main.open_session_2(SATURDAY_2000);
@@ -361,7 +361,7 @@ fn a_branch_takes_requests_of_administrators_and_none_of_operators_r47() {
 }
 
 #[test]
-fn firms_are_entered_and_renamed_by_operators_alone() {
+fn only_operators_create_and_rename_firms() {
     let mut world = World::in_session_1();
     let set = |title: &str, new, seen| {
         Command::Account(account::Command::SetParticipant {
@@ -392,7 +392,7 @@ fn firms_are_entered_and_renamed_by_operators_alone() {
     );
 }
 
-/// One thing that somebody tries.
+/// One random operation.
 #[derive(Debug, Clone, Copy)]
 struct Try {
     what: u8,
@@ -453,7 +453,7 @@ fn attempt(world: &mut World, tokens: &[Digest; 4], step: Try) {
     world.make(&actor, token, who, act);
 }
 
-/// What must have been done by two people, so that what else holds, holds of something.
+/// Each kind of change must be approved at least once, or the test would prove nothing about it.
 const EXPECTED: [Kind; 8] = [
     Kind::AccountCreated,
     Kind::AccountResumed,
@@ -485,7 +485,7 @@ fn tried(steps: Vec<(u8, u8, u8)>, done: &RefCell<Vec<Kind>>) -> TestCaseResult 
                     .map(|maker| maker.participant.clone())
             }
             account::By::Operator(_) => {
-                // Cards come from the clearing house alone, users' too.
+                // Only operators register cards, even for users.
                 let brings_card = match &request.act {
                     Act::RegisterCard { .. } => true,
                     Act::Create(one) => one.card.is_some(),
@@ -501,7 +501,7 @@ fn tried(steps: Vec<(u8, u8, u8)>, done: &RefCell<Vec<Kind>>) -> TestCaseResult 
             done.borrow_mut().push(request.act.kind());
         }
     }
-    // Every change of an account is by who may: its own firm's DA, or an operator.
+    // An administrator changes only users of the same firm.
     for row in world.rows.iter().skip(rows).filter(|row| row.is_change()) {
         let by = domain::AccountId::parse(&row.by).ok();
         let by = by.and_then(|by| world.state.account(&by).cloned());
@@ -513,9 +513,8 @@ fn tried(steps: Vec<(u8, u8, u8)>, done: &RefCell<Vec<Kind>>) -> TestCaseResult 
     Ok(())
 }
 
-/// No sequence of tries lets a DA touch another firm, or a maker approve.
 #[test]
-fn no_maker_approves_and_no_da_touches_another_firm_s34_r9() {
+fn no_sequence_allows_self_approval_or_changes_to_another_firm_s34_r9() {
     let config = Config {
         failure_persistence: None,
         ..Config::default()

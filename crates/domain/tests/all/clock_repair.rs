@@ -17,7 +17,7 @@ use domain::{Command, Digest, Envelope, LoginId, Rejection, UnixMs};
 const MONDAY: &str = "day-2023-06-12";
 const NINE: UnixMs = UnixMs(MONDAY_0800.0 + HOUR);
 
-/// Monday at nine, with AU1 set up for app codes and logged in.
+/// Monday at 09:00. `AU1` has an authenticator app and is logged in.
 fn monday() -> World {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
@@ -60,7 +60,7 @@ fn keyed(world: &mut World, key: request::Key) -> Came {
 }
 
 #[test]
-fn logins_work_within_a_minute_and_nothing_used_is_revived() {
+fn repair_restores_logins_without_reviving_tokens_codes_or_requests() {
     let mut world = monday();
     let token = *world.tokens.last().unwrap();
     let executed = world.key("before");
@@ -103,7 +103,7 @@ fn a_code_used_at_the_wrong_time_stays_used_when_that_time_comes() {
 }
 
 #[test]
-fn sessions_that_the_wrong_time_closed_and_opened_follow_the_timetable_again() {
+fn sessions_follow_the_timetable_again_after_a_repair() {
     let mut world = monday();
     let tuesday = NINE.plus(24 * HOUR);
     world.close(MONDAY, tuesday);
@@ -131,7 +131,7 @@ fn a_session_that_an_operator_closed_stays_closed() {
 }
 
 #[test]
-fn waits_from_the_wrong_time_end_alike_for_known_and_unknown_ids_s23() {
+fn repair_shortens_login_delays_equally_for_known_and_unknown_ids_s23() {
     let mut world = monday();
     world.at(NINE.plus(8 * HOUR));
     let subjects = [world.subject("AU1"), Subject::Unknown(Digest([7; 32]))];
@@ -170,7 +170,7 @@ fn a_branch_that_the_wrong_time_closed_rolls_over_without_raising_the_floor() {
 }
 
 #[test]
-fn only_an_operator_repairs_and_only_a_clock_that_is_ahead() {
+fn repair_needs_an_operator_and_a_clock_that_is_ahead() {
     let mut world = monday();
     let token = *world.tokens.last().unwrap();
     let near = repair_command(NINE.minus(10_000), NINE);

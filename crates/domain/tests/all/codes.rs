@@ -1,4 +1,4 @@
-//! Mailed codes, and what stops guessing for good, through `apply` (S10, S12, S37).
+//! Mailed codes, and permanent locks against guessing (S10, S12, S37).
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -20,7 +20,7 @@ const REJECTED: Came = Came::FailedAttempt(Answer::CredentialsRejected);
 const ENDED: Came = Came::Rejected(Rejection::ProcedureEnded);
 const MAILED: Proof = Proof::Code(CodeProof::Mailed { matched: true });
 
-/// In session 1, with AU2 initiated by e-mail and codes that live for a minute.
+/// A world in session 1 where codes expire after a minute, and `AU2` receives them by e-mail.
 fn with_short_codes() -> World {
     let mut world = World::in_session_1();
     world.set_policy(Policy {
@@ -50,7 +50,7 @@ fn opened(world: &mut World) -> domain::LoginId {
     login
 }
 
-/// Whether this step of a login has a code mailed.
+/// Whether this login step causes a code to be mailed.
 fn mails(outcome: &Outcome) -> bool {
     match &outcome.result {
         Came::Done(Answer::LoginOpened { send_code, .. })
@@ -60,11 +60,11 @@ fn mails(outcome: &Outcome) -> bool {
 }
 
 #[test]
-fn only_a_right_password_has_a_code_mailed() {
+fn code_is_mailed_only_after_a_correct_password() {
     let mut world = with_short_codes();
     let online = LandingOption::OtpOnline;
     let card = LandingOption::SmartcardOnlineAndReports;
-    // The card's password is the card's alone, and who logs in by card needs no code.
+    // The card's password is invalid for OTP logins, and a card login needs no code.
     for (option, password) in [(online, "guess"), (online, "friday"), (card, "friday")] {
         let (login, begun) = world.open_login("AU2", option, password, None);
         assert!(!mails(&begun), "{option:?} {password}");
@@ -81,7 +81,7 @@ fn only_a_right_password_has_a_code_mailed() {
 }
 
 #[test]
-fn an_account_is_mailed_so_many_codes_an_hour_and_no_more() {
+fn mailed_codes_are_limited_per_account_and_hour() {
     let mut world = with_short_codes();
     let begins = |world: &mut World, who: &str| {
         let (_, begun) = world.open_login(who, LandingOption::OtpOnline, "first", None);
@@ -98,7 +98,7 @@ fn an_account_is_mailed_so_many_codes_an_hour_and_no_more() {
         assert!(begins(&mut world, "AU2"), "{count} before");
     }
     assert!(!begins(&mut world, "AU2"));
-    // A code for a step-up is one more.
+    // Step-up codes count towards the same limit.
     let step_up = Command::Change(change::Command::BeginStepUp {
         procedure: ProcedureId(world.next_id()),
         token,
@@ -116,7 +116,7 @@ fn an_account_is_mailed_so_many_codes_an_hour_and_no_more() {
 }
 
 #[test]
-fn a_mailed_code_runs_out_before_its_login_and_another_takes_its_place_s10() {
+fn expired_code_can_be_resent_within_the_same_login_s10() {
     let mut world = with_short_codes();
     let login = opened(&mut world);
     let sent = world.now;
@@ -130,23 +130,23 @@ fn a_mailed_code_runs_out_before_its_login_and_another_takes_its_place_s10() {
         code: Some(sealed("another")),
     });
     world.done(&front(), resend);
-    // The edge's verdict was on the code before.
+    // The server checked the previous code, which is no longer valid.
     assert_eq!(world.end_login(login, MAILED, 1).result, REJECTED);
     assert!(issued(&world.end_login(login, MAILED, 2)));
 }
 
 #[test]
-fn a_mailed_code_counts_once_s10() {
+fn mailed_code_works_only_once_s10() {
     let mut world = with_short_codes();
     let [first, second] = [opened(&mut world), opened(&mut world)];
     assert!(issued(&world.end_login(first, MAILED, 1)));
     assert_eq!(world.end_login(first, MAILED, 1).result, ENDED);
-    // One login's end is not the other's.
+    // Completing one login does not end the other.
     assert!(issued(&world.end_login(second, MAILED, 1)));
 }
 
 #[test]
-fn a_code_that_was_mailed_for_a_step_up_or_a_new_channel_runs_out_s10() {
+fn mailed_codes_for_step_up_and_channel_replacement_expire_s10() {
     let mut world = World::in_session_1();
     world.set_policy(Policy {
         code_life_ms: MINUTE,
@@ -211,7 +211,7 @@ fn a_code_that_was_mailed_for_a_step_up_or_a_new_channel_runs_out_s10() {
 }
 
 #[test]
-fn no_policy_lets_a_mailed_code_live_for_more_than_ten_minutes_nor_a_step_up_for_five_s10() {
+fn policy_limits_codes_to_ten_minutes_and_step_ups_to_five_s10() {
     let most = 10 * MINUTE;
     let ten = Policy {
         code_life_ms: most,
@@ -248,7 +248,7 @@ fn no_policy_lets_a_mailed_code_live_for_more_than_ten_minutes_nor_a_step_up_for
 }
 
 #[test]
-fn a_disabled_channel_comes_back_by_binding_anew_and_by_nothing_else_s12() {
+fn disabled_channel_works_again_only_after_reset_and_new_set_up_s12() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     let wrong = || Proof::Code(CodeProof::Step(None));
@@ -262,7 +262,7 @@ fn a_disabled_channel_comes_back_by_binding_anew_and_by_nothing_else_s12() {
     }
     let enter = |world: &mut World| world.enter("AU1", LandingOption::OtpOnline, "first", None);
     assert_eq!(enter(&mut world).result, REJECTED, "the right code");
-    // Time does not bring it back, nor does whoever unlocks the password.
+    // Neither waiting nor a password unlock enables the channel again.
     world.at(world.now.plus(HOUR));
     assert_eq!(enter(&mut world).result, REJECTED);
     let unlock = Act::Unlock(Method::Otp);
@@ -296,8 +296,8 @@ fn a_disabled_channel_comes_back_by_binding_anew_and_by_nothing_else_s12() {
     assert!(issued(&enter(&mut world)));
 }
 
-/// The addresses from which somebody's password was right lately, each with a count of its own, and
-/// the strangers' one.
+/// The maximum number of known addresses, each with its own failure counter, and `None` for the
+/// counter that all other addresses share.
 fn addresses() -> Vec<Option<IpAddr>> {
     let known = (1..=KNOWN_MAX).map(|number| {
         let last = u8::try_from(number).unwrap();
@@ -312,7 +312,7 @@ fn fails(world: &mut World, who: &str, option: LandingOption, address: Option<Ip
 }
 
 #[test]
-fn every_way_in_is_locked_by_a_hundred_failures_and_unlocked_by_two_people_s12_s37() {
+fn every_login_option_locks_after_100_failures_until_two_people_unlock_s12_s37() {
     for option in LANDING_OPTIONS {
         let mut world = World::in_session_1();
         let (who, password) = match (option.portal().class(), option.method()) {

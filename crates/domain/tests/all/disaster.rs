@@ -1,5 +1,5 @@
-//! A real disaster in the middle of a drill: the base is promoted, the branch dropped, and what it
-//! did is sealed on the new main line (replication.md).
+//! A promotion during a drill. It drops the branch, and the new main line records the branch's
+//! evidence (replication.md).
 
 use std::collections::BTreeMap;
 
@@ -46,8 +46,8 @@ fn current(world: &World) -> Option<SessionId> {
     world.state.header().current.clone()
 }
 
-/// The primary is lost at 22:10, with session 2 open: somebody was suspended there, and somebody
-/// has another password.
+/// Promotes the secondary at 22:10, during session 2. On the branch, `AU2` was suspended and `AU1`
+/// changed a password.
 fn lost_in_session_2() -> (World, World) {
     let (mut main, mut branch) = drill();
     branch.suspend(&operator("ann"), None, "AU2");
@@ -60,12 +60,12 @@ fn lost_in_session_2() -> (World, World) {
 }
 
 #[test]
-fn what_a_dropped_branch_did_is_sealed_on_the_new_main_line_and_held_i2_i5() {
+fn new_main_line_records_dropped_branch_evidence_and_places_holds_i2_i5() {
     let (mut main, mut branch) = lost_in_session_2();
     assert_eq!(plan(&main).phase, Phase::Abandoned);
     assert!(plan(&main).awaits_evidence_of_dropped(&main.state));
     assert_eq!(main.state.holds().count(), 0, "nothing is known of it yet");
-    // Its nodes close it, a moment later.
+    // The branch's nodes close it a minute later.
     branch.close("S2", SATURDAY_2200.plus(11 * MINUTE));
     let evidence = branch.evidence();
     assert_eq!(evidence.must_repeat.len(), 1);
@@ -85,7 +85,7 @@ fn what_a_dropped_branch_did_is_sealed_on_the_new_main_line_and_held_i2_i5() {
     assert!(sealed.held.contains(&item));
     assert_eq!(plan(&main).phase, Phase::Abandoned);
     assert!(!plan(&main).awaits_evidence_of_dropped(&main.state));
-    // Both holders are told, at the address that the main line knows.
+    // Both account holders are notified, at the addresses stored on the main line.
     tells_all(&mut main, &branch.rows, TOLD_MAX);
     let told: Vec<String> = main
         .state
@@ -100,7 +100,7 @@ fn what_a_dropped_branch_did_is_sealed_on_the_new_main_line_and_held_i2_i5() {
 }
 
 #[test]
-fn the_session_goes_on_on_the_new_main_line_with_its_passwords_until_its_time_is_over_i6() {
+fn session_continues_after_promotion_with_main_line_passwords_i6() {
     let (mut main, mut branch) = lost_in_session_2();
     main.done(&node(), start());
     assert_eq!(current(&main), Some(session("S2")));
@@ -130,7 +130,7 @@ fn the_session_goes_on_on_the_new_main_line_with_its_passwords_until_its_time_is
 }
 
 #[test]
-fn a_session_that_had_closed_before_the_promotion_does_not_begin_again() {
+fn session_closed_before_a_promotion_does_not_restart() {
     let (mut main, mut branch) = drill();
     branch.suspend(&operator("ann"), None, "AU2");
     let early = SATURDAY_2200.plus(20 * MINUTE);
@@ -145,7 +145,7 @@ fn a_session_that_had_closed_before_the_promotion_does_not_begin_again() {
 }
 
 #[test]
-fn a_session_that_operators_gave_up_does_not_begin_again_at_a_primary_that_was_promoted_later() {
+fn session_abandoned_before_a_promotion_does_not_restart() {
     let (mut main, _branch) = drill();
     main.at(SATURDAY_2000.plus(5 * MINUTE));
     main.approve(Act::Abandon(session("S2")));
@@ -159,7 +159,7 @@ fn a_session_that_operators_gave_up_does_not_begin_again_at_a_primary_that_was_p
 }
 
 #[test]
-fn a_branch_that_was_lost_before_it_was_confirmed_is_confirmed_on_the_new_main_line() {
+fn unconfirmed_dropped_branch_must_be_confirmed_before_its_evidence_is_accepted() {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
     main.open_session_2(SATURDAY_2000);
@@ -177,7 +177,7 @@ fn a_branch_that_was_lost_before_it_was_confirmed_is_confirmed_on_the_new_main_l
     assert_eq!(main.state.holds().count(), 1);
 }
 
-/// Session 1 is over and session 2 approved; what is opened without the primary is ordered by 22:00.
+/// Opens session 2 without the primary at 22:00, and suspends `AU2` on its branch.
 fn ordered() -> (World, World, domain::schedule::session::unplanned::Order) {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
@@ -189,10 +189,10 @@ fn ordered() -> (World, World, domain::schedule::session::unplanned::Order) {
 }
 
 #[test]
-fn an_unplanned_branch_that_does_not_fence_the_main_line_is_dropped_too() {
+fn promotion_drops_an_unplanned_branch_that_did_not_pause_the_main_line() {
     let (mut main, mut branch, order) = ordered();
     branch.close("S2", SATURDAY_2300);
-    // Cut off, the primary held its own session 3.
+    // While cut off, the primary started session 3.
     main.start("S3", SATURDAY_2300);
     main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
     assert_eq!(main.state.unplanned().count(), 1);
@@ -205,13 +205,13 @@ fn an_unplanned_branch_that_does_not_fence_the_main_line_is_dropped_too() {
 }
 
 #[test]
-fn an_order_that_the_new_main_line_hears_of_late_is_dropped_and_its_evidence_sealed_r41() {
+fn unplanned_branch_adopted_after_promotion_is_dropped_and_its_evidence_recorded_r41() {
     for begun in [false, true] {
         let (mut main, mut branch, order) = ordered();
         main.now = SATURDAY_2200.plus(10 * MINUTE);
         promoted(&mut main);
         if begun {
-            // By the timetable, before anybody said that a branch ran.
+            // The timetable starts the session before the main line learns of the branch.
             main.done(&node(), start());
         }
         main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));

@@ -1,4 +1,4 @@
-//! Who may record a drill's result, and the checks behind a live drill's proofs.
+//! Permission to record a drill's result, and the checks that a live drill reports as proofs.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ fn record(kind: DrillKind, passed: bool, bundle: usize) -> Command {
 }
 
 #[test]
-fn a_script_records_only_its_granted_drill_and_no_pass_before_the_rollover() {
+fn script_records_only_its_granted_drill_and_a_pass_only_after_rollover() {
     let mut world = scripted();
     let failed = || record(DrillKind::Planned, false, 1);
     assert_eq!(
@@ -53,7 +53,7 @@ fn a_script_records_only_its_granted_drill_and_no_pass_before_the_rollover() {
 }
 
 #[test]
-fn a_late_record_keeps_the_rollover_s_time_and_survives_a_snapshot() {
+fn late_drill_record_keeps_the_rollover_time_and_survives_a_snapshot() {
     let (mut main, mut branch) = drill();
     close_both(&mut main, &mut branch);
     main.roll_over(branch.evidence(), BTreeMap::new());
@@ -70,7 +70,7 @@ fn a_late_record_keeps_the_rollover_s_time_and_survives_a_snapshot() {
 }
 
 #[test]
-fn records_and_drill_settings_wait_for_rules_version_3() {
+fn drill_records_and_settings_need_rules_version_3() {
     let mut world = World::founded().under_rules_1();
     let policy = Policy {
         drill_rpo_ms: Some(0),

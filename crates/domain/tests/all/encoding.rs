@@ -1,4 +1,4 @@
-//! What is stored keeps its form, and every stored field of an account moves the digest.
+//! The stored encoding is stable, and every stored field of an account affects the digest.
 
 use crate::world::*;
 use domain::auth::change::Reason;
@@ -10,7 +10,7 @@ use domain::primitives::table::Table;
 use domain::{Command, Envelope, Row, State};
 use serde_json::Value;
 
-/// A line in which everything has happened that leaves something stored.
+/// A world whose state has rows of many different kinds.
 fn busy() -> World {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
@@ -66,7 +66,7 @@ fn mutate(value: &Value) -> Option<Value> {
     }
 }
 
-/// Every value below this one that is no container, by its path.
+/// Collects the JSON pointer of every scalar in `value`.
 fn leaves(value: &Value, path: &str, found: &mut Vec<String>) {
     match value {
         Value::Array(items) => {
@@ -110,7 +110,7 @@ fn fields_of_a_firm_move_the_digest(firm: &Participant) {
 }
 
 #[test]
-fn every_stored_field_of_an_account_moves_the_digest_i4() {
+fn every_stored_field_of_an_account_affects_the_digest_i4() {
     let world = busy();
     let mut checked = 0;
     for account in world.state.accounts() {
@@ -123,7 +123,7 @@ fn every_stored_field_of_an_account_moves_the_digest_i4() {
             let mut changed = whole.clone();
             let leaf = changed.pointer_mut(&path).unwrap();
             *leaf = mutate(leaf).unwrap();
-            // A variant's name cannot be any text; the variants are told apart below.
+            // A mutated enum variant name does not parse. Variants are compared separately below.
             let Ok(changed) = serde_json::from_value::<Account>(changed) else {
                 assert!(
                     ["/class", "/status", "/otp/channel"].contains(&path.as_str()),
@@ -162,7 +162,7 @@ fn every_stored_field_of_an_account_moves_the_digest_i4() {
 }
 
 #[test]
-fn a_state_survives_its_rows() {
+fn state_survives_a_round_trip_through_encoded_rows() {
     let world = busy();
     let rows: Vec<Row> = world
         .state
@@ -176,13 +176,13 @@ fn a_state_survives_its_rows() {
     assert!(kinds.len() >= 8, "{kinds:?}");
     let restored = State::from_rows(rows).unwrap();
     assert_eq!(restored.digests(), world.state.digests());
-    // What only follows from the rows is there too: a token that ended with its firm's has ended.
+    // Derived state is restored too: the suspended firm's token is still invalid.
     let ended = world.tokens.last().unwrap();
     assert!(restored.tokens().get(ended, world.now).is_none());
 }
 
 #[test]
-fn a_state_of_newer_rules_is_refused() {
+fn state_with_a_newer_rules_version_is_rejected() {
     let rows: Vec<Row> = World::founded()
         .state
         .rows()
@@ -198,7 +198,7 @@ fn a_state_of_newer_rules_is_refused() {
     assert!(refused.to_string().contains("rules"), "{refused}");
 }
 
-/// The history whose encoding is kept: each command that a session sees, once.
+/// The history behind the golden file. It includes the commands of an ordinary session.
 fn golden_history() -> Vec<Envelope> {
     // The file was written under rules version 1, and holds digests of that version's states.
     let founding = domain::topology::cluster::Founding {
@@ -235,7 +235,7 @@ fn golden_history() -> Vec<Envelope> {
 }
 
 #[test]
-fn the_log_keeps_its_form() {
+fn log_encoding_matches_the_golden_file() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/envelopes.txt");
     let mut now = String::new();
     let mut seen = std::collections::BTreeSet::new();

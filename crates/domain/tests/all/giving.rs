@@ -1,5 +1,5 @@
-//! Who may give access: what a delegated administrator proves again first, what is the clearing
-//! house's alone, and whose accounts are whose (accounts.md, "Administration").
+//! Permission to grant access: step-ups by delegated administrators, operations reserved for
+//! operators, and who manages which accounts (accounts.md, "Administration").
 
 use crate::world::*;
 use domain::access::approval;
@@ -30,7 +30,7 @@ fn two_admins() -> (World, Digest, Digest) {
 }
 
 #[test]
-fn a_delegated_administrator_approves_after_a_step_up_for_that_very_request_once() {
+fn administrator_approval_needs_a_fresh_step_up_for_that_request() {
     let (mut world, maker, checker) = two_admins();
     let email = |address: &str| Act::SetEmail(address.to_owned());
     let (first, _) = world.make(&front(), Some(maker), "AU1", email("a@example.com"));
@@ -42,7 +42,7 @@ fn a_delegated_administrator_approves_after_a_step_up_for_that_very_request_once
     };
     let required = || Came::Rejected(Rejection::StepUpRequired);
     assert_eq!(approve(&mut world, checker, first), required());
-    // For another request, another act, by another token of the same person, or too long ago.
+    // A step-up is invalid for another request, operation or token, and after it expires.
     for act in [
         Proved::ApproveChange(second),
         Proved::IssueActivation(id("AU1")),
@@ -62,12 +62,12 @@ fn a_delegated_administrator_approves_after_a_step_up_for_that_very_request_once
     assert_eq!(approve(&mut late, checker, first), required());
     assert_eq!(world.state.digests().account, before);
     assert_eq!(approve(&mut world, checker, first), CARRIED);
-    // It is used up.
+    // The step-up has been used up.
     assert_eq!(approve(&mut world, checker, second), required());
 }
 
 #[test]
-fn a_refused_approval_leaves_the_step_up_as_it_was() {
+fn rejected_approval_does_not_use_up_the_step_up() {
     let (mut world, maker, checker) = two_admins();
     let (request, _) = world.make(&front(), Some(maker), "AU1", Act::ResetBoth);
     assert!(
@@ -89,7 +89,7 @@ fn a_refused_approval_leaves_the_step_up_as_it_was() {
 }
 
 #[test]
-fn a_delegated_administrator_issues_an_activation_code_after_a_step_up_s24() {
+fn administrator_needs_a_step_up_to_issue_an_activation_code_s24() {
     let (mut world, admin, _) = two_admins();
     let issue = |world: &mut World| world.issue(&front(), Some(admin), "AU3");
     assert_eq!(refused(&issue(&mut world)), Rejection::StepUpRequired);
@@ -106,7 +106,7 @@ fn a_delegated_administrator_issues_an_activation_code_after_a_step_up_s24() {
 }
 
 #[test]
-fn a_step_up_takes_the_factor_and_not_the_token_alone() {
+fn step_up_needs_a_fresh_second_factor_as_well_as_the_token() {
     let mut world = World::in_session_1();
     world.initiate("AD2", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -127,7 +127,7 @@ fn a_step_up_takes_the_factor_and_not_the_token_alone() {
         Rejection::StepUpRequired,
         "begun is not proved"
     );
-    // The code that logged in was used; the next one proves.
+    // The login's code is already used, so only the next code passes the step-up.
     for (wait, proves) in [(0, false), (MINUTE, true)] {
         world.at(world.now.plus(wait));
         let proof = domain::auth::change::StepUpProof::Code(world.code("AD2"));
@@ -144,7 +144,7 @@ fn a_step_up_takes_the_factor_and_not_the_token_alone() {
     }
 }
 
-/// The acts that bring a card, with the verifier of its password.
+/// The two changes that register a card and its password verifier.
 fn with_a_card(firm: &str, new: &str) -> [(String, Act); 2] {
     let number = |number: &str| domain::CardNumber::parse(number).unwrap();
     let create = Act::Create(Box::new(Imported {
@@ -163,7 +163,7 @@ fn with_a_card(firm: &str, new: &str) -> [(String, Act); 2] {
 }
 
 #[test]
-fn no_delegated_administrator_brings_a_card_or_its_verifier_s25() {
+fn delegated_administrator_cannot_register_a_card_s25() {
     let (mut world, maker, checker) = two_admins();
     for (who, act) in with_a_card("A", "AU9") {
         let (request, made) = world.make(&front(), Some(maker), &who, act);
@@ -176,7 +176,7 @@ fn no_delegated_administrator_brings_a_card_or_its_verifier_s25() {
                 .is_none()
         );
     }
-    // Nor does one check what an operator made; two operators bring a user's card.
+    // An administrator cannot approve an operator's card request either. It needs two operators.
     let [_, (who, register)] = with_a_card("A", "AU9");
     let (request, made) = world.make(&operator("ann"), None, &who, register);
     assert_eq!(made.result, CARRIED);
@@ -192,9 +192,9 @@ fn no_delegated_administrator_brings_a_card_or_its_verifier_s25() {
 }
 
 #[test]
-fn who_approves_a_card_signs_which_verifier_it_brings_s25_s34() {
+fn card_approval_signs_the_digest_of_the_password_verifier_s25_s34() {
     for (who, mut act) in with_a_card("A", "AD9") {
-        // Operators make accounts of delegated administrators alone, and cards of everybody.
+        // Operators create only administrators' accounts, but register cards for anyone.
         if let Act::Create(new) = &mut act {
             new.class = Class::DelegatedAdmin;
         }
@@ -242,7 +242,7 @@ fn who_approves_a_card_signs_which_verifier_it_brings_s25_s34() {
 }
 
 #[test]
-fn an_operator_gives_nothing_to_users_whom_an_administrator_looks_after_r9() {
+fn operator_cannot_grant_access_to_users_with_an_active_administrator_r9() {
     let (mut world, admin, _) = two_admins();
     let ann = operator("ann");
     let rename = account::Command::SetTitle {
@@ -262,7 +262,7 @@ fn an_operator_gives_nothing_to_users_whom_an_administrator_looks_after_r9() {
     assert_eq!(refused(&made), Rejection::LookedAfterByAdmins);
     assert_eq!(world.state.digests().account, before);
     assert!(world.state.activation(&id("AU3"), world.now).is_none());
-    // Its administrators are the operator's, and so are users whom no administrator is left for.
+    // Operators manage administrators, and the users of a firm that has no active administrator.
     world.done(&ann, Command::Account(rename_of("AD1")));
     world.suspend(&ann, None, "AD1");
     let issued = world.issue(&ann, None, "AU3");
@@ -272,14 +272,14 @@ fn an_operator_gives_nothing_to_users_whom_an_administrator_looks_after_r9() {
         "one is left"
     );
     world.suspend(&ann, None, "AD2");
-    // Ann brought the address in.
+    // Dan issues the code because Ann imported the e-mail address.
     assert!(matches!(
         world.issue(&operator("dan"), None, "AU3").result,
         Came::Done(_)
     ));
     world.done(&ann, Command::Account(rename));
     assert!(world.state.tokens().get(&admin, world.now).is_none());
-    // Taking away is anybody's who may, at once.
+    // An operator may remove any user's access at once.
     assert_eq!(world.suspend(&ann, None, "BU1").result, CARRIED);
 }
 

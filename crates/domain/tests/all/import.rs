@@ -1,4 +1,4 @@
-//! Imports through `apply`: what two operators approved comes in, and nothing else (S34).
+//! Imports: only rows that two operators approved are accepted (S34).
 
 use crate::world::*;
 use domain::access::registration::{self, Holder};
@@ -19,7 +19,7 @@ fn firm(name: &str) -> Participant {
     Participant::new(ParticipantId::parse(name).unwrap(), name.into())
 }
 
-/// A delegated administrator with the mailbox of whoever wrote the file, and no card.
+/// A delegated administrator without a card, whose mailbox belongs to the importing operator.
 fn own_administrator(name: &str, firm: &str) -> Imported {
     Imported {
         id: id(name),
@@ -34,7 +34,7 @@ fn own_administrator(name: &str, firm: &str) -> Imported {
 const APPROVED: fn(u32) -> Came = |have| Came::Done(Answer::Approved { have, need: 2 });
 
 #[test]
-fn one_operator_alone_ends_with_nobody_let_in_s34() {
+fn one_operator_alone_cannot_import_accounts_s34() {
     let mut world = World::in_session_1();
     let before = world.state.digests().account;
     let (firms, people) = ([firm("A")], [own_administrator("AD9", "A")]);
@@ -45,7 +45,7 @@ fn one_operator_alone_ends_with_nobody_let_in_s34() {
         world.rejected(&operator("ann"), import.clone()),
         not_approved(0)
     );
-    // The same person again is one person.
+    // A second approval by the same operator does not count.
     for _ in 0..2 {
         let approved = world.approve_import("ann", &wanted);
         assert_eq!(approved.result, APPROVED(1));
@@ -54,7 +54,7 @@ fn one_operator_alone_ends_with_nobody_let_in_s34() {
         world.rejected(&operator("ann"), import.clone()),
         not_approved(1)
     );
-    // Nor without naming what was approved, nor on the strength of what another approved.
+    // The import also fails if it names no approved terms, or terms that only Ben approved.
     let bare = Command::Account(account::Command::Import {
         participants: firms.to_vec(),
         accounts: people.to_vec(),
@@ -82,14 +82,14 @@ fn one_operator_alone_ends_with_nobody_let_in_s34() {
         Came::Rejected(Rejection::NoSuchAccount)
     ));
     assert_eq!(world.state.digests().account, before);
-    // With the second it comes in.
+    // The second operator's approval allows the import.
     assert_eq!(world.approve_import("ben", &wanted).result, APPROVED(2));
     world.done(&operator("ben"), import);
     assert!(world.state.account(&id("AD9")).is_some());
 }
 
 #[test]
-fn only_rows_that_were_approved_come_in_each_at_its_place_s34() {
+fn import_accepts_only_the_approved_rows_at_their_part_index_s34() {
     let mut world = World::founded();
     let first = [own_administrator("AD8", "A")];
     let second = [own_administrator("CD1", "C")];
@@ -122,7 +122,7 @@ fn only_rows_that_were_approved_come_in_each_at_its_place_s34() {
         changed(|row| {
             row.card = Some((domain::CardNumber::parse("X1").unwrap(), sealed("x")));
         }),
-        // A card's verifier is sealed in the entry; the edge says which one it was.
+        // Card verifiers are encrypted in the entry, so the server supplies their digest.
         named(|part| part.verifiers = domain::Digest::ZERO),
         named(|part| part.index = 1),
         named(|part| part.index = 2),
@@ -134,7 +134,7 @@ fn only_rows_that_were_approved_come_in_each_at_its_place_s34() {
         );
     }
     assert_eq!(world.state.digests().account, before);
-    // In any order, by any operator; and twice is told.
+    // Any operator may import the parts, in any order. A repeated part is a conflict.
     world.done(&operator("ben"), entry(&wanted, 1, &new, &second));
     world.done(&operator("ann"), entry(&wanted, 0, &[], &first));
     let again = world.rejected(&operator("ann"), entry(&wanted, 0, &[], &first));
@@ -142,7 +142,7 @@ fn only_rows_that_were_approved_come_in_each_at_its_place_s34() {
 }
 
 #[test]
-fn approvals_that_count_no_longer_bring_nobody_in_s34() {
+fn import_ignores_expired_approvals_and_those_of_retired_operators_s34() {
     let (people, ann) = ([own_administrator("AD9", "A")], operator("ann"));
     let wanted = terms(&[(&[], &people)]);
     let import = entry(&wanted, 0, &[], &people);
@@ -181,7 +181,7 @@ fn approvals_that_count_no_longer_bring_nobody_in_s34() {
 }
 
 #[test]
-fn what_waits_of_imports_has_a_limit() {
+fn number_of_pending_import_parts_is_limited() {
     let mut world = World::founded();
     let of = |parts: usize| Terms {
         participants: 0,
@@ -192,9 +192,9 @@ fn what_waits_of_imports_has_a_limit() {
         let approved = world.approve_import("ann", &of(parts));
         assert!(matches!(refused(&approved), Rejection::BadValues(_)));
     }
-    // What the world began with waits no longer.
+    // Let the approvals of the fixture's own import expire.
     world.at(world.now.plus(31 * MINUTE));
-    // Many small ones do not stand in each other's way: a file for each firm, say.
+    // Many small imports can be pending at once, such as one file per firm.
     let small = 100;
     for parts in 1..=small {
         let approved = world.approve_import("ann", &of(parts));
@@ -212,7 +212,7 @@ fn what_waits_of_imports_has_a_limit() {
 }
 
 #[test]
-fn a_stored_import_from_before_approvals_is_read_and_brings_nobody_in() {
+fn old_import_entry_without_approvals_decodes_but_is_rejected() {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/tests/golden/import-unapproved.txt"

@@ -1,4 +1,4 @@
-//! Initiation and the changes that people make, through `apply`.
+//! Initiation (the first 2FA set-up), and changes that users make to their own credentials.
 
 use crate::world::*;
 use domain::apply::outcome::Result as Came;
@@ -16,7 +16,8 @@ const CARRIED: Came = Came::Done(Answer::Changed {
 });
 const REJECTED: Came = Came::FailedAttempt(Answer::CredentialsRejected);
 
-/// Whether a code is mailed: the edge's to know, the caller is told the same whatever it is.
+/// Requests an activation code, and returns whether it is mailed. Only the server learns that; the
+/// caller always gets the same response.
 fn request(world: &mut World, who: &str) -> bool {
     let ends = world.now.plus(world.state.policy().activation_life_ms);
     match world.ask_activation(who).result {
@@ -51,7 +52,7 @@ fn begin(world: &mut World, who: &str, code_matched: bool, second: SecondProof) 
 }
 
 #[test]
-fn initiation_sets_password_and_channel_at_once_r30_r31() {
+fn initiation_sets_password_and_channel_together_r30_r31() {
     for (who, by_mail) in [("AU1", false), ("AU2", true), ("AU3", true), ("AD1", false)] {
         let mut world = World::in_session_1();
         assert_eq!(world.initiate(who, "first", by_mail).result, CARRIED);
@@ -60,7 +61,7 @@ fn initiation_sets_password_and_channel_at_once_r30_r31() {
 }
 
 #[test]
-fn initiation_leaves_the_cards_password_alone_r3() {
+fn initiation_does_not_change_the_card_password_r3() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     let card = world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
@@ -72,7 +73,7 @@ fn initiation_leaves_the_cards_password_alone_r3() {
 }
 
 #[test]
-fn an_account_without_e_mail_gets_the_answer_that_everyone_gets_r8() {
+fn account_without_email_gets_the_usual_response_but_no_code_r8() {
     let mut world = World::in_session_1();
     assert!(request(&mut world, "AU1"));
     assert!(!request(&mut world, "AU4"));
@@ -85,21 +86,21 @@ fn an_account_without_e_mail_gets_the_answer_that_everyone_gets_r8() {
 }
 
 #[test]
-fn the_mailed_code_alone_never_initiates_s24() {
+fn initiation_needs_both_the_mailed_code_and_a_second_proof_s24() {
     let mut world = World::in_session_1();
     request(&mut world, "AU1");
     let wrong_card = SecondProof::CardPassword(Verdict::Wrong);
     assert_eq!(begin(&mut world, "AU1", true, wrong_card), REJECTED);
-    // Who has a card cannot do with the half by voice.
+    // A card holder cannot use an administrator-issued half instead of the card.
     let half = SecondProof::IssuedHalf { matched: true };
     assert_eq!(begin(&mut world, "AU1", true, half), REJECTED);
     request(&mut world, "AU3");
     let no_half = SecondProof::IssuedHalf { matched: false };
     assert_eq!(begin(&mut world, "AU3", true, no_half), REJECTED);
-    // A half that nobody issued is none.
+    // A half that was never issued is rejected.
     let unissued = SecondProof::IssuedHalf { matched: true };
     assert_eq!(begin(&mut world, "AU3", true, unissued), REJECTED);
-    // Nor does the card's password without the code.
+    // The card's password without the mailed code is rejected too.
     let right = SecondProof::CardPassword(world.verdict(
         "AU1",
         domain::auth::factor::Method::Smartcard,
@@ -117,7 +118,7 @@ fn a_password_is_not_reset_by_e_mail_alone_s26() {
         world.given(who, Asked::ResetPassword);
         let before = world.state.account(&id(who)).unwrap().otp.clone();
         let old = world.verdict(who, domain::auth::factor::Method::Otp, "first");
-        // Whoever has the mailbox, and what was reset.
+        // An attacker has the mailbox and the old password.
         let strangers = [
             SecondProof::CardPassword(Verdict::Wrong),
             SecondProof::CardSignature(None),
@@ -136,7 +137,7 @@ fn a_password_is_not_reset_by_e_mail_alone_s26() {
             let account = tried.state.account(&id(who)).unwrap();
             assert_eq!(account.otp, before, "{who}");
         }
-        // With the person's own proof the mailed code of the channel sets it.
+        // With the user's own second proof, the reset completes.
         request(&mut world, who);
         let second = if account_has_card(&world, who) {
             let right = world.verdict(who, domain::auth::factor::Method::Smartcard, "friday");
@@ -155,7 +156,7 @@ fn account_has_card(world: &World, who: &str) -> bool {
     world.state.account(&id(who)).unwrap().card.is_some()
 }
 
-/// Begins the set-up of the password alone, with a code of the channel that is there.
+/// Begins to set up only the password, with a code sent through the existing channel.
 fn begin_reset(world: &mut World, who: &str, second: SecondProof) -> (ProcedureId, Came) {
     let procedure = ProcedureId(world.next_id());
     let command = Command::Initiation(Initiate::Begin {
@@ -172,7 +173,7 @@ fn begin_reset(world: &mut World, who: &str, second: SecondProof) -> (ProcedureI
     (procedure, world.ask(&front(), command).result)
 }
 
-/// The code of the channel is right.
+/// Confirms the set-up with a correct mailed code.
 fn confirm(world: &mut World, procedure: ProcedureId) -> Came {
     let command = Command::Initiation(Initiate::Confirm {
         procedure,
@@ -183,7 +184,7 @@ fn confirm(world: &mut World, procedure: ProcedureId) -> Came {
 }
 
 #[test]
-fn an_hour_has_three_activation_codes() {
+fn activation_codes_are_limited_to_three_per_hour() {
     let mut world = World::in_session_1();
     let sent = (0..5).filter(|_| request(&mut world, "AU1")).count();
     assert_eq!(sent, 3);
@@ -192,10 +193,10 @@ fn an_hour_has_three_activation_codes() {
 }
 
 #[test]
-fn a_card_s_signature_goes_with_the_mailed_code_and_no_other_card_s_s24() {
+fn initiation_by_signature_needs_the_mailed_code_and_the_accounts_card_s24() {
     let mut world = World::in_session_1();
     request(&mut world, "AU1");
-    // What the card signs stands with the code, and ends with it.
+    // The card's challenge is stored with the mailed code, and expires with it.
     let kept = world.state.activation(&id("AU1"), world.now).unwrap();
     let challenge = kept.challenge(world.now).unwrap();
     assert_eq!(
@@ -210,17 +211,17 @@ fn a_card_s_signature_goes_with_the_mailed_code_and_no_other_card_s_s24() {
     assert_eq!(begin(&mut world, "AU1", true, signed("CARD-AU2")), REJECTED);
     let unsigned = SecondProof::CardSignature(None);
     assert_eq!(begin(&mut world, "AU1", true, unsigned), REJECTED);
-    // Who has no card signs with none.
+    // An account without a card accepts no card's signature.
     request(&mut world, "AU3");
     assert_eq!(begin(&mut world, "AU3", true, signed("CARD-AU1")), REJECTED);
     let begun = begin(&mut world, "AU1", true, signed("CARD-AU1"));
     assert!(matches!(begun, Came::Done(_)), "{begun:?}");
-    // Once: code and challenge are used up.
+    // The code and the challenge work only once.
     assert_eq!(begin(&mut world, "AU1", true, signed("CARD-AU1")), REJECTED);
 }
 
 #[test]
-fn a_card_that_was_revoked_since_the_edge_looked_goes_with_no_code_s36() {
+fn initiation_rejects_a_card_revoked_after_the_servers_check_s36() {
     let mut world = World::in_session_1();
     request(&mut world, "AU1");
     let list = revoking(1, 1, world.now, &[7]);
@@ -230,7 +231,7 @@ fn a_card_that_was_revoked_since_the_edge_looked_goes_with_no_code_s36() {
 }
 
 #[test]
-fn a_card_whose_authority_has_no_list_in_time_goes_with_no_code_s36() {
+fn initiation_rejects_a_card_whose_issuer_lacks_a_required_revocation_list_s36() {
     let mut world = World::in_session_1();
     let mut policy = world.state.policy().clone();
     policy.revocation_list_required = true;
@@ -246,10 +247,10 @@ fn a_card_whose_authority_has_no_list_in_time_goes_with_no_code_s36() {
 }
 
 #[test]
-fn who_changed_an_address_issues_no_half_until_the_hold_is_over_s24() {
+fn admins_who_changed_an_email_cannot_issue_codes_during_the_hold_s24() {
     let mut world = World::in_session_1();
     let admin = |world: &mut World, name: &str| Some(world.card_token(name));
-    // Somebody has set the account up, so that the former address is told of the change.
+    // Set the account up first, so that the old address is notified of the change.
     assert_eq!(world.initiate("AU3", "first", true).result, CARRIED);
     world.given("AU3", Asked::ResetBoth);
     let mut policy = world.state.policy().clone();
@@ -272,8 +273,8 @@ fn half_issued(outcome: &Outcome) -> bool {
     matches!(outcome.result, Came::Done(Answer::HalfIssued { .. }))
 }
 
-/// Nobody who had a part in the account's first address issues the half that goes with it, however
-/// long ago that was: the mailbox may be their own.
+/// Asserts that the people who chose the account's first e-mail address can never issue its second
+/// half, because the mailbox may be their own.
 fn choosers_issue_no_half(world: &mut World, who: &str, choosers: [(Actor, Option<TokenId>); 2]) {
     let refused = Came::Rejected(Rejection::IssuerChoseEmail);
     let mut later = world.clone();
@@ -290,11 +291,11 @@ fn choosers_issue_no_half(world: &mut World, who: &str, choosers: [(Actor, Optio
 }
 
 #[test]
-fn who_chose_the_first_address_never_issues_the_half_of_its_code_s24_s34() {
+fn admins_who_chose_the_first_email_cannot_issue_its_activation_code_s24_s34() {
     let mut world = World::in_session_1();
     let [one, two] = ["AD1", "AD2"].map(|name| world.card_token(name));
     let admins = [one, two].map(|token| (front(), Some(token)));
-    // With the account, after it, and changed before anybody set the account up.
+    // The address is set at creation, set later, or changed before the first set-up.
     let account = Imported {
         id: id("AU5"),
         participant: domain::ParticipantId::parse("A").unwrap(),
@@ -316,33 +317,34 @@ fn who_chose_the_first_address_never_issues_the_half_of_its_code_s24_s34() {
         assert_eq!(approved.result, CARRIED);
         choosers_issue_no_half(&mut world, who, admins.clone());
     }
-    // The firm has no other administrator: an operator issues it, though not one of its other users'.
+    // The firm has no third administrator, so an operator may issue the half, but only for this
+    // user.
     let ann = operator("ann");
     assert!(half_issued(&world.issue(&ann, None, "AU5")));
     let others = Came::Rejected(Rejection::LookedAfterByAdmins);
     assert_eq!(world.issue(&ann, None, "AU3").result, others);
-    // Codes are mailed to a first address at once.
+    // A first address receives codes immediately.
     assert_eq!(world.initiate("AU5", "first", true).result, CARRIED);
-    // From now on the mailbox is known to be the holder's.
+    // The set-up has proved that the mailbox belongs to the account holder.
     world.given("AU5", Asked::ResetBoth);
     world.step_up(one, Act::IssueActivation(id("AU5")));
     assert!(half_issued(&world.issue(&front(), Some(one), "AU5")));
 }
 
 #[test]
-fn who_imported_an_administrator_never_issues_the_half_of_its_code_s24_s34() {
+fn operators_who_imported_an_account_cannot_issue_its_activation_code_s24_s34() {
     let mut world = World::in_session_1();
     let operators = ["ann", "ben"].map(|name| (operator(name), None));
     choosers_issue_no_half(&mut world, "AD1", operators);
     assert!(half_issued(&world.issue(&operator("dan"), None, "AD1")));
-    // Those who look after the firm's users did not choose their addresses.
+    // The firm's administrators did not choose the imported users' addresses.
     let token = world.card_token("AD1");
     world.step_up(token, Act::IssueActivation(id("AU3")));
     assert!(half_issued(&world.issue(&front(), Some(token), "AU3")));
 }
 
 #[test]
-fn a_second_initiation_is_none() {
+fn second_initiation_is_rejected_and_changes_nothing() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     let before = world.state.account(&id("AU1")).cloned();
@@ -351,7 +353,7 @@ fn a_second_initiation_is_none() {
 }
 
 #[test]
-fn a_password_change_is_of_the_tokens_method() {
+fn password_change_applies_only_to_the_tokens_login_method() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
@@ -374,7 +376,7 @@ fn a_password_change_is_of_the_tokens_method() {
 }
 
 #[test]
-fn a_channel_is_replaced_after_a_step_up_alone_s19() {
+fn channel_replacement_needs_a_verified_step_up_s19() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -396,7 +398,7 @@ fn a_channel_is_replaced_after_a_step_up_alone_s19() {
     let right = world.verdict("AU1", domain::auth::factor::Method::Otp, "first");
     let without = begin(right, ProcedureId([0; 16]), procedure);
     assert_eq!(world.rejected(&front(), without), Rejection::StepUpRequired);
-    // A step-up that was not verified is none.
+    // An unverified step-up does not count.
     let step_up = ProcedureId(world.next_id());
     world.done(
         &front(),
@@ -413,7 +415,7 @@ fn a_channel_is_replaced_after_a_step_up_alone_s19() {
         world.rejected(&front(), unverified),
         Rejection::StepUpRequired
     );
-    // The login's own code does not verify it.
+    // The code that was used to log in cannot verify the step-up.
     let used = world.ask(
         &front(),
         Command::Change(change::Command::VerifyStepUp {
@@ -433,7 +435,7 @@ fn a_channel_is_replaced_after_a_step_up_alone_s19() {
 }
 
 #[test]
-fn a_change_ends_the_other_tokens_of_the_account() {
+fn password_change_ends_the_accounts_other_tokens() {
     let mut world = World::in_session_1();
     for _ in 0..2 {
         world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
@@ -445,7 +447,7 @@ fn a_change_ends_the_other_tokens_of_the_account() {
 }
 
 #[test]
-fn a_wait_that_strangers_caused_is_not_the_persons_failure_s13() {
+fn rate_limited_password_change_does_not_count_as_a_failure_s13() {
     let mut world = World::in_session_1();
     let card = LandingOption::SmartcardOnlineAndReports;
     world.login("AU1", card, "friday");
@@ -463,7 +465,7 @@ fn a_wait_that_strangers_caused_is_not_the_persons_failure_s13() {
 }
 
 #[test]
-fn a_wait_is_told_only_after_the_mailed_code_s23() {
+fn rate_limit_is_revealed_only_after_a_correct_mailed_code_s23() {
     let mut world = World::in_session_1();
     let card = LandingOption::SmartcardOnlineAndReports;
     for _ in 0..domain::auth::attempts::FREE_FAILURES {
@@ -472,7 +474,7 @@ fn a_wait_is_told_only_after_the_mailed_code_s23() {
     request(&mut world, "AU1");
     let before = world.state.account(&id("AU1")).cloned();
     let guess = || SecondProof::CardPassword(Verdict::Wrong);
-    // As for an account that does not exist, and without a trace in the account.
+    // The response is the same as for an unknown account, and the account is unchanged.
     assert_eq!(begin(&mut world, "AU1", false, guess()), REJECTED);
     assert_eq!(world.state.account(&id("AU1")).cloned(), before);
     assert!(matches!(
@@ -483,7 +485,7 @@ fn a_wait_is_told_only_after_the_mailed_code_s23() {
 }
 
 #[test]
-fn a_wrong_mailed_code_counts_no_failure_of_the_card_s13() {
+fn wrong_mailed_code_does_not_count_as_a_card_password_failure_s13() {
     let mut world = World::in_session_1();
     request(&mut world, "AU1");
     let before = world.state.account(&id("AU1")).cloned();
@@ -492,7 +494,7 @@ fn a_wrong_mailed_code_counts_no_failure_of_the_card_s13() {
         assert_eq!(begin(&mut world, "AU1", false, guess()), REJECTED);
     }
     assert_eq!(world.state.account(&id("AU1")).cloned(), before);
-    // The code has had its tries, and is good for nothing.
+    // The code has no attempts left, so even correct proofs fail.
     let right = SecondProof::CardPassword(world.verdict(
         "AU1",
         domain::auth::factor::Method::Smartcard,
@@ -502,7 +504,7 @@ fn a_wrong_mailed_code_counts_no_failure_of_the_card_s13() {
 }
 
 #[test]
-fn an_initiation_begun_before_a_revocation_does_not_come_to_an_end() {
+fn initiation_begun_before_an_otp_revocation_cannot_be_confirmed() {
     let mut world = World::in_session_1();
     request(&mut world, "AU1");
     let second = SecondProof::CardPassword(world.verdict(

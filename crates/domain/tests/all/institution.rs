@@ -1,4 +1,4 @@
-//! Applications as data: validation, and what a change does to logins and tokens.
+//! Configurable applications: validation, and the effect of a change on logins and tokens.
 
 use crate::world::*;
 use domain::access::policy::Policy;
@@ -14,7 +14,7 @@ use domain::{Command, Rejection, State};
 
 const LONDON: &str = include_str!("../../../../deploy/london/institution.toml");
 
-/// The London example with cards, which need no set-up, and with one text replaced.
+/// The London example with `old` replaced by `new`. It uses cards, which need no set-up.
 fn london(old: &str, new: &str) -> Institution {
     assert!(LONDON.contains(old), "{old}");
     let text = LONDON.replacen(old, new, 1);
@@ -77,7 +77,7 @@ fn preset_has_the_released_options_and_scopes_r22_r23_r24() {
 }
 
 #[test]
-fn invalid_settings_are_named_and_refused() {
+fn invalid_institution_settings_are_reported_and_rejected() {
     let long = "x".repeat(65);
     for (old, new, problem) in [
         ("Thames Clearing", "Thames: Clearing", "name must be"),
@@ -125,7 +125,7 @@ fn token_has_its_options_scopes_and_survives_a_snapshot() {
 }
 
 #[test]
-fn changed_option_ends_only_its_own_tokens_for_good() {
+fn changing_an_option_permanently_ends_only_its_own_tokens() {
     let view = "[\"margin-calls\"]";
     for (old, new) in [
         (view, "[\"margin-calls\", \"collateral-transfers\"]"),
@@ -151,7 +151,7 @@ fn changed_option_ends_only_its_own_tokens_for_good() {
 }
 
 #[test]
-fn new_name_ends_no_token_of_the_preset() {
+fn renaming_the_preset_institution_keeps_its_tokens() {
     let mut world = World::in_session_1();
     log_in(&mut world, "AD1", "dms-smartcard-security");
     world.set_policy(policy(Institution {
@@ -186,7 +186,7 @@ fn policy_that_omits_the_institution_is_refused() {
 }
 
 #[test]
-fn institution_waits_for_rules_version_3() {
+fn institution_needs_rules_version_3() {
     let founding = cluster::Founding {
         rules_version: Some(rules::V2),
         ..founding()

@@ -1,5 +1,5 @@
-//! Keys: announced, proved, used, retired; and values sealed anew behind a change (accounts.md,
-//! "Keys"; S22, S39).
+//! Key rotation: announcing, proving, using and retiring keys, and re-encrypting stored values
+//! (accounts.md, "Keys"; S22, S39).
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ fn code(key: u32, node: u64) -> Digest {
     Digest::of("node", &[&key.to_le_bytes(), &node.to_le_bytes()])
 }
 
-/// The small world, founded with a record of its first two keys.
+/// The usual fixture, bootstrapped with one encryption key and one digest key.
 fn founded() -> World {
     let mut founding = founding();
     founding.keys = vec![proof(1, Purpose::Seal), proof(2, Purpose::Digest)];
@@ -74,7 +74,7 @@ fn put_to_use(world: &mut World, key: u32, purpose: Purpose) {
     assert_eq!(use_key(world, key), Came::Done(Answer::Nothing));
 }
 
-/// The same value under another key, as a leader would seal it.
+/// The same value, re-encrypted with another key as the leader would do it.
 fn anew(place: Place, sealed: &Sealed, key: u32) -> Resealed {
     Resealed {
         place,
@@ -104,7 +104,7 @@ fn stage(world: &World, key: u32) -> Stage {
 }
 
 #[test]
-fn founding_keys_are_in_use_from_the_first_entry() {
+fn bootstrap_keys_are_in_use_from_the_first_entry() {
     let world = founded();
     assert_eq!(world.state.keys().count(), 2);
     let of = |purpose| world.state.key_in_use(purpose).map(|key| key.id);
@@ -139,12 +139,12 @@ fn a_key_is_used_only_after_every_node_of_both_centres_proved_it() {
         (Stage::Old, Stage::InUse)
     );
     assert_eq!(use_key(&mut world, 3), Came::Rejected(Rejection::AlreadySo));
-    // No account changed by it.
+    // Changing the key changes no account.
     assert_eq!(world.state.digests().account, before);
 }
 
 #[test]
-fn a_node_proves_for_itself_and_what_was_said_since_is_looked_at_again() {
+fn key_proofs_from_unknown_nodes_or_changed_after_the_check_are_rejected() {
     let mut world = founded();
     announce(&mut world, 3, Purpose::Seal);
     let stranger = prove(&mut world, 3, 7);
@@ -153,7 +153,7 @@ fn a_node_proves_for_itself_and_what_was_said_since_is_looked_at_again() {
         prove(&mut world, 3, by);
     }
     let checked: BTreeMap<_, _> = world.state.key(3).unwrap().proofs.clone();
-    // Node 6 says something else after somebody looked.
+    // Node 6 submits a different proof after the operator's check.
     let code = Digest::of("a guess", &[]);
     let lie = Command::Keys(keys::Command::Prove { key: 3, code });
     world.done(&Actor::Node(NodeId(6)), lie);
@@ -164,7 +164,7 @@ fn a_node_proves_for_itself_and_what_was_said_since_is_looked_at_again() {
 }
 
 #[test]
-fn operators_alone_act_on_keys_and_on_the_main_line_alone() {
+fn key_management_needs_an_operator_and_the_main_line() {
     let mut world = founded();
     announce(&mut world, 3, Purpose::Seal);
     for actor in [front(), back(), node()] {
@@ -188,7 +188,7 @@ fn operators_alone_act_on_keys_and_on_the_main_line_alone() {
 }
 
 #[test]
-fn an_id_is_never_given_twice() {
+fn key_id_is_never_reused() {
     let mut world = founded();
     announce(&mut world, 3, Purpose::Seal);
     let again = announce(&mut world, 3, Purpose::Seal);
@@ -207,7 +207,7 @@ fn in_session_1() -> World {
     world
 }
 
-/// A state with every place that a sealed value can stand in.
+/// A world with an encrypted value in every kind of location.
 fn full() -> World {
     let mut world = in_session_1();
     world.initiate("AU1", "first", false);
@@ -234,9 +234,9 @@ fn full() -> World {
 }
 
 #[test]
-fn every_sealed_value_in_the_rows_is_found_by_its_place() {
+fn re_encryption_finds_every_encrypted_value_in_the_state() {
     let world = full();
-    // Each one is encoded as a map with its three fields: counted in the rows as they are kept.
+    // Count encrypted values in the encoded rows by their `nonce` field.
     let mut encoded = 0;
     for row in world.state.rows() {
         let bytes = domain::primitives::encoding::encode(&row);
@@ -270,7 +270,7 @@ fn every_sealed_value_in_the_rows_is_found_by_its_place() {
 }
 
 #[test]
-fn s39_every_value_is_sealed_anew_and_nothing_else_changes() {
+fn s39_re_encryption_covers_every_value_and_changes_nothing_else() {
     let mut world = full();
     put_to_use(&mut world, 3, Purpose::Seal);
     let notices = world.state.outbox().len();
@@ -287,7 +287,7 @@ fn s39_every_value_is_sealed_anew_and_nothing_else_changes() {
     assert_eq!(world.state.values_sealed_by(1), 0);
     assert_eq!(world.state.to_reseal(3).count(), 0);
     assert_eq!(plain(&world.state), before);
-    // Nobody is told that a factor changed: none did.
+    // No factor has changed, so no notice is sent.
     assert_eq!(world.state.outbox().len(), notices);
     let account = world.state.account(&id("AU1")).unwrap();
     let version = account.password(Method::Otp).unwrap().version;
@@ -299,14 +299,14 @@ fn s39_every_value_is_sealed_anew_and_nothing_else_changes() {
         "first",
     );
     assert!(matches!(logged_in.result, Came::Done(_)), "{logged_in:?}");
-    // The rows alone say the same.
+    // A state that is restored from its rows agrees.
     let again = State::from_rows(world.state.rows()).unwrap();
     assert_eq!(again.digests(), world.state.digests());
     assert_eq!(again.to_reseal(3).count(), 0);
 }
 
 #[test]
-fn what_changed_since_it_was_read_stays() {
+fn re_encryption_skips_values_that_changed_after_they_were_read() {
     let mut world = full();
     put_to_use(&mut world, 3, Purpose::Seal);
     let place = Place::Verifier {
@@ -315,7 +315,7 @@ fn what_changed_since_it_was_read_stays() {
     };
     let values = waiting(&world.state, 3);
     let value = values.iter().find(|value| value.place == place).unwrap();
-    // The password changes between the reading and the entry.
+    // The password changes after the leader read it, and before the entry is applied.
     world.at(SATURDAY_1800.plus(2 * MINUTE));
     let logged_in = world.login(
         "AU1",
@@ -335,7 +335,7 @@ fn what_changed_since_it_was_read_stays() {
     let came = reseal(&mut world, 3, vec![value.clone()]);
     assert_eq!(came, Came::Done(Answer::Resealed { count: 0 }));
     assert_eq!(world.state.digests().account, before);
-    // Nor is a value put where another account is gone, or sealed for a key that is not in use.
+    // A value is also rejected if it is encrypted with a key other than the current one.
     let mut other = value.clone();
     other.sealed.key = 1;
     let refused = reseal(&mut world, 3, vec![other.clone()]);
@@ -355,7 +355,7 @@ fn what_changed_since_it_was_read_stays() {
 }
 
 #[test]
-fn a_key_is_retired_when_nothing_uses_it_and_nothing_comes_back_under_it() {
+fn key_is_retired_only_when_unused_and_then_accepts_no_values() {
     let mut world = full();
     put_to_use(&mut world, 3, Purpose::Seal);
     let values = world.state.values_sealed_by(1);
@@ -368,7 +368,7 @@ fn a_key_is_retired_when_nothing_uses_it_and_nothing_comes_back_under_it() {
     };
     assert_eq!(retire(&mut world, 1), in_use(1, values));
     assert_eq!(retire(&mut world, 3), in_use(3, 0));
-    // All but one, of whichever kind it is.
+    // The key cannot be retired while any value still uses it.
     let mut all = waiting(&world.state, 3);
     while let Some(last) = all.pop() {
         let mut world = world.clone();
@@ -385,7 +385,7 @@ fn a_key_is_retired_when_nothing_uses_it_and_nothing_comes_back_under_it() {
     }
     let all = waiting(&world.state, 3);
     reseal(&mut world, 3, all);
-    // An edge that has not heard of it yet seals with the former key still: that is taken.
+    // A node that has not seen the rotation yet encrypts with the old key. That is accepted.
     let late = domain::directory::account::Command::IssueActivationCode {
         account: id("BD1"),
         token: None,
@@ -397,7 +397,7 @@ fn a_key_is_retired_when_nothing_uses_it_and_nothing_comes_back_under_it() {
     reseal(&mut world, 3, all);
     assert_eq!(retire(&mut world, 1), Came::Done(Answer::Nothing));
     assert_eq!(stage(&world, 1), Stage::Retired);
-    // And after it nothing that nobody could open any more.
+    // After retirement, values under the old key are rejected: no node could decrypt them.
     let before = world.state.digests().account;
     let refused = world.rejected(&operator("dan"), Command::Account(late));
     assert_eq!(refused, Rejection::KeyRetired { key: 1 });
@@ -417,7 +417,7 @@ fn a_key_is_retired_when_nothing_uses_it_and_nothing_comes_back_under_it() {
 }
 
 #[test]
-fn a_deleted_account_leaves_nothing_sealed() {
+fn deleted_account_keeps_no_encrypted_credentials() {
     let mut world = full();
     let (request, made) = world.make(&operator("ann"), None, "AD1", Act::Delete);
     assert!(matches!(made.result, Came::Done(_)), "{made:?}");
@@ -428,7 +428,7 @@ fn a_deleted_account_leaves_nothing_sealed() {
 }
 
 #[test]
-fn a_former_key_is_used_again_without_new_proofs() {
+fn old_key_can_be_used_again_without_new_proofs() {
     let mut world = full();
     put_to_use(&mut world, 3, Purpose::Seal);
     assert_eq!(use_key(&mut world, 1), Came::Done(Answer::Nothing));
@@ -440,7 +440,7 @@ fn a_former_key_is_used_again_without_new_proofs() {
 }
 
 #[test]
-fn a_digest_key_is_used_a_minute_later_and_kept_until_its_digests_are_forgotten() {
+fn digest_key_rotation_is_delayed_and_keeps_the_old_key_for_a_day() {
     let mut world = in_session_1();
     put_to_use(&mut world, 3, Purpose::Digest);
     let from = world.state.header().clock.plus(keys::DIGEST_LEAD_MS);
@@ -457,22 +457,22 @@ fn a_digest_key_is_used_a_minute_later_and_kept_until_its_digests_are_forgotten(
     assert_eq!(retire(&mut world, 2), Came::Rejected(refused));
     world.at(until);
     assert_eq!(retire(&mut world, 2), Came::Done(Answer::Nothing));
-    // What it signed is checked by its public half for ever.
+    // The public key is kept, so that old signatures can always be verified.
     let retired = world.state.key(2).unwrap();
     assert_eq!(retired.public, Some(CheckpointKey([2; 32])));
-    // Sealing has nothing to do with it.
+    // The encryption key is unaffected.
     assert_eq!(world.state.key_in_use(Purpose::Seal).unwrap().id, 1);
 }
 
 #[test]
-fn i10_a_branch_keeps_its_boundarys_keys_and_leaves_nothing_of_them() {
+fn i10_key_rotation_during_a_drill_affects_only_the_main_line() {
     let mut world = full();
     world.close("S1", SATURDAY_2000);
     world.open_session_2(SATURDAY_2000.plus(MINUTE));
     let mut without = world.clone();
     let mut branch = world.branch();
     let genesis = branch.state.to_reseal(99).count();
-    // The key is used while the branch stands: on the main line alone.
+    // A key rotation while the branch is open affects only the main line.
     put_to_use(&mut world, 3, Purpose::Seal);
     put_to_use(&mut without, 3, Purpose::Seal);
     assert!(branch.state.key(3).is_none());
@@ -485,7 +485,7 @@ fn i10_a_branch_keeps_its_boundarys_keys_and_leaves_nothing_of_them() {
         );
     }
     assert_eq!(branch.state.to_reseal(99).count(), genesis);
-    // A value of the branch may carry the new key: every node holds it.
+    // The old key cannot be retired while the branch is open: its values still use that key.
     let session = Came::Rejected(Rejection::BranchOpen {
         session: session("S2"),
     });

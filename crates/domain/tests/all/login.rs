@@ -1,4 +1,4 @@
-//! Logins through `apply`.
+//! Logins, their rate limits, and the tokens that they issue.
 
 use crate::world::*;
 use domain::apply::outcome::{Functions, Result as Came};
@@ -29,7 +29,7 @@ fn a_login_before_the_session_opens_is_refused_r15() {
 }
 
 #[test]
-fn past_its_closing_time_a_session_serves_nobody_whatever_the_log_says_r15() {
+fn login_after_closing_time_is_rejected_even_without_a_close_entry_r15() {
     let mut world = World::in_session_1();
     world.at(domain::UnixMs(SATURDAY_2000.0 - 1));
     let in_time = world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
@@ -43,7 +43,7 @@ fn past_its_closing_time_a_session_serves_nobody_whatever_the_log_says_r15() {
 }
 
 #[test]
-fn a_smartcard_login_opens_both_services_and_completes_the_test_r22_r27_r51() {
+fn card_login_grants_both_scopes_and_completes_the_connectivity_test_r22_r27_r51() {
     let mut world = World::in_session_1();
     let outcome = world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     let told = issued_of(&outcome);
@@ -61,9 +61,9 @@ fn a_smartcard_login_opens_both_services_and_completes_the_test_r22_r27_r51() {
     assert_eq!(last.session, Some(session("S1")));
 }
 
-/// A machine that was copied while it ran may draw the same number twice.
+/// A virtual machine that was cloned while running may generate the same token twice.
 #[test]
-fn a_token_that_somebody_has_lets_nobody_else_in_s30() {
+fn login_with_a_token_id_already_in_use_is_rejected_s30() {
     let mut world = World::in_session_1();
     let card = LandingOption::SmartcardOnlineAndReports;
     world.login("AU1", card, "friday");
@@ -83,7 +83,7 @@ fn a_token_that_somebody_has_lets_nobody_else_in_s30() {
 }
 
 #[test]
-fn a_da_completes_without_the_text_r28() {
+fn administrator_login_completes_the_test_without_the_unavailable_message_r28() {
     let mut world = World::in_session_1();
     let outcome = world.login("AD1", LandingOption::SmartcardSecurity, "friday");
     assert_eq!(issued_of(&outcome).functions, Functions::Completed);
@@ -91,14 +91,14 @@ fn a_da_completes_without_the_text_r28() {
 }
 
 #[test]
-fn classes_are_never_interchangeable_r50() {
+fn users_and_administrators_cannot_use_each_others_portal_r50() {
     let mut world = World::in_session_1();
     let user = world.login("AU1", LandingOption::SmartcardSecurity, "friday");
     let wrong_portal = Came::FailedAttempt(Answer::Refused(Box::new(Rejection::WrongPortal)));
     assert_eq!(user.result, wrong_portal);
     let da = world.login("AD1", LandingOption::SmartcardOnlineAndReports, "friday");
     assert_eq!(da.result, wrong_portal);
-    // With a wrong password nothing of the account is told.
+    // A wrong password reveals nothing about the account.
     let guess = world.login("AD1", LandingOption::SmartcardOnlineAndReports, "guess");
     assert_eq!(
         guess.result,
@@ -140,7 +140,7 @@ fn a_used_code_is_rejected_s5() {
 }
 
 #[test]
-fn the_code_that_confirmed_is_no_login_code_s9() {
+fn code_that_confirmed_initiation_cannot_be_used_to_log_in_s9() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     assert!(!issued(&world.login(
@@ -157,7 +157,7 @@ fn the_code_that_confirmed_is_no_login_code_s9() {
 }
 
 #[test]
-fn of_a_hundred_submissions_of_one_code_one_wins_s6() {
+fn code_submitted_a_hundred_times_is_accepted_once_s6() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -184,7 +184,7 @@ fn a_code_failure_counts_only_after_the_right_password_s12() {
     world.begin_login("AU1", LandingOption::OtpOnline, "first");
     world.verify_login(Proof::Code(CodeProof::Step(None)));
     assert_eq!(failures(&world), 1);
-    // A hundred disable the channel, and no time brings it back (S13).
+    // A hundred failures disable the channel, and waiting does not enable it again (S13).
     for _ in 0..99 {
         world.begin_login("AU1", LandingOption::OtpOnline, "first");
         world.verify_login(Proof::Code(CodeProof::Step(None)));
@@ -198,7 +198,7 @@ fn a_code_failure_counts_only_after_the_right_password_s12() {
 }
 
 #[test]
-fn after_ten_failures_an_unknown_user_waits_like_a_known_one_s13_s23() {
+fn unknown_and_known_ids_are_rate_limited_alike_after_ten_failures_s13_s23() {
     let mut world = World::in_session_1();
     let option = LandingOption::SmartcardOnlineAndReports;
     for _ in 0..FREE_FAILURES {
@@ -230,7 +230,7 @@ fn after_ten_failures_an_unknown_user_waits_like_a_known_one_s13_s23() {
     assert!(issued(&world.login("AU1", option, "friday")));
 }
 
-/// Tries a password for somebody who does not exist.
+/// Tries a password for an account that does not exist.
 fn guess(world: &mut World, number: usize) -> Came {
     let login = domain::LoginId(world.next_id());
     let id = domain::Digest::of("unknown", &[&number.to_le_bytes()]);
@@ -247,7 +247,7 @@ fn guess(world: &mut World, number: usize) -> Came {
 }
 
 #[test]
-fn naming_many_unknown_ids_frees_none_from_waiting_s23() {
+fn flood_of_unknown_ids_does_not_lift_their_rate_limit_s23() {
     let mut world = World::in_session_1();
     let waits = |came: &Came| matches!(came, Came::Rejected(Rejection::RateLimited { .. }));
     let (before, after) = (UNKNOWN_MAX + 1, UNKNOWN_MAX + 2);
@@ -258,7 +258,7 @@ fn naming_many_unknown_ids_frees_none_from_waiting_s23() {
         guess(&mut world, number);
     }
     assert!(waits(&guess(&mut world, before)));
-    // One that is named only now has no place of its own, and waits like a real one too.
+    // A new id gets no counter of its own in the full table, but is still rate limited.
     for _ in 0..FREE_FAILURES {
         assert!(!waits(&guess(&mut world, after)));
     }
@@ -292,7 +292,7 @@ fn a_login_with_another_option_leaves_the_first_token_alive_r23() {
 }
 
 #[test]
-fn a_token_is_its_front_ends_alone() {
+fn token_is_valid_only_at_the_front_end_that_obtained_it() {
     let mut world = World::in_session_1();
     world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     let token = world.tokens[0];
@@ -307,7 +307,7 @@ fn a_token_is_its_front_ends_alone() {
 }
 
 #[test]
-fn a_suspended_account_loses_its_tokens_and_its_logins_fail_alike_s23_s32() {
+fn suspension_ends_tokens_and_logins_fail_like_a_wrong_password_s23_s32() {
     let mut world = World::in_session_1();
     world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     world.login("AD1", LandingOption::SmartcardSecurity, "friday");
@@ -323,7 +323,7 @@ fn a_suspended_account_loses_its_tokens_and_its_logins_fail_alike_s23_s32() {
 }
 
 #[test]
-fn a_da_acts_on_its_own_participants_users_alone_r9() {
+fn administrator_can_suspend_only_users_of_the_same_firm_r9() {
     let mut world = World::in_session_1();
     world.login("AD1", LandingOption::SmartcardSecurity, "friday");
     let da = world.tokens[0];
@@ -347,7 +347,7 @@ fn login_of(envelope: &domain::Envelope) -> domain::LoginId {
 }
 
 #[test]
-fn a_resent_code_tells_nothing_of_the_password_s23() {
+fn resending_a_code_does_not_reveal_whether_the_password_was_correct_s23() {
     let resends = |password: &str| {
         let mut world = World::in_session_1();
         world.initiate("AU2", "first", true);
@@ -368,7 +368,7 @@ fn a_resent_code_tells_nothing_of_the_password_s23() {
 }
 
 #[test]
-fn a_method_that_is_not_set_waits_like_one_that_is_s23() {
+fn method_that_is_not_set_up_is_rate_limited_too_s23() {
     let mut world = World::in_session_1();
     for _ in 0..FREE_FAILURES {
         world.begin_login("AU4", LandingOption::OtpOnline, "guess");
@@ -379,13 +379,13 @@ fn a_method_that_is_not_set_waits_like_one_that_is_s23() {
         outcome.result,
         Came::Rejected(Rejection::RateLimited { until })
     );
-    // The other method is another authenticator.
+    // Each method has its own failure counter.
     let card = world.begin_login("AU4", LandingOption::SmartcardOnlineAndReports, "guess");
     assert!(matches!(card.result, Came::FailedAttempt(_)));
 }
 
 #[test]
-fn an_open_login_does_not_outlive_its_password() {
+fn pending_login_fails_after_a_password_change() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -433,7 +433,7 @@ fn a_code_proved_at_the_wrong_portal_is_used_up_s5() {
 }
 
 #[test]
-fn no_step_of_the_future_is_accepted_s8() {
+fn totp_code_of_a_future_step_is_rejected_s8() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -446,7 +446,7 @@ fn no_step_of_the_future_is_accepted_s8() {
 }
 
 #[test]
-fn a_suspended_persons_right_code_counts_as_no_failure() {
+fn correct_code_of_a_suspended_account_is_not_counted_as_a_failure() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -475,8 +475,7 @@ fn a_rehash_replaces_the_verifier_and_nothing_else_s21() {
     let mut expected = before;
     expected.card.as_mut().unwrap().password.verifier = sealed("anew");
     assert_eq!(world.state.account(&id("AU1")), Some(&expected));
-    // Not a change of the password: tokens live on, logins under way come to their end, and
-    // nothing is counted as changed.
+    // A rehash is not a password change: tokens stay valid, and the audit records no change.
     assert!(world.state.tokens().get(&token, world.now).is_some());
     let changes = world.rows.iter().filter(|row| row.is_change());
     assert_eq!(changes.count(), 1, "the import alone");
@@ -486,7 +485,7 @@ fn a_rehash_replaces_the_verifier_and_nothing_else_s21() {
 }
 
 #[test]
-fn a_rehash_after_a_change_or_a_wrong_password_or_at_a_closed_line_is_refused_s21() {
+fn rehash_is_rejected_for_a_stale_or_wrong_password_or_closed_session_s21() {
     let mut world = World::in_session_1();
     let card = LandingOption::SmartcardOnlineAndReports;
     world.login("AU1", card, "friday");

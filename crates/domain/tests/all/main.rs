@@ -1,4 +1,4 @@
-//! What `apply` does: one binary, a module a topic.
+//! Tests of `apply`, in one binary with one module per topic.
 #![allow(
     clippy::wildcard_enum_match_arm,
     clippy::unwrap_used,

@@ -1,5 +1,5 @@
-//! Migration through `apply`: go-live as data (R1, R2, R3), methods of a firm and of a person, and
-//! enrolment with its deadline (R5, R6).
+//! Migration from cards to OTP: the go-live date (R1, R2, R3), login methods per firm and account,
+//! and enrolment with its deadline (R5, R6).
 
 use std::collections::BTreeSet;
 
@@ -37,7 +37,7 @@ fn say(world: &mut World, who: &str, change: &Change) -> Outcome {
     world.ask(&operator(who), command)
 }
 
-/// Both operators say it: it is carried out.
+/// Approves the change as both operators, which applies it.
 fn both(world: &mut World, change: Change) {
     let first = say(world, "ann", &change);
     assert_eq!(
@@ -55,7 +55,7 @@ fn switch(of: Subject, method: Method, switch: Switch) -> Change {
     Change::Switch { of, method, switch }
 }
 
-/// An operator switches a method of one account off.
+/// Disables one account's login method, as an operator.
 fn disable(world: &mut World, who: &str, method: Method, from: Option<UnixMs>) {
     let command = domain::directory::account::Command::DisableMethod {
         account: id(who),
@@ -104,13 +104,13 @@ fn told(outcome: &Outcome) -> Rejection {
     }
 }
 
-/// Monday 12 June, a minute after its session opened.
+/// Starts the session of Monday 12 June.
 fn monday(world: &mut World) {
     world.start("day-2023-06-12", MONDAY_0800);
 }
 
 #[test]
-fn after_an_approved_go_live_cards_are_refused_to_everybody_before_anything_is_asked_r2() {
+fn card_logins_after_go_live_are_rejected_whatever_the_password_r2() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     both(&mut world, schedule("2023-06-12"));
@@ -130,7 +130,7 @@ fn after_an_approved_go_live_cards_are_refused_to_everybody_before_anything_is_a
     }
     let admin = world.begin_login("AD1", LandingOption::SmartcardSecurity, "friday");
     assert_eq!(refused(&admin), gone);
-    // Nothing was counted, and the other method and the card's proof at initiation work.
+    // No failure was counted. OTP logins still work, and so does the card as proof at initiation.
     assert_eq!(world.state.digests().account, accounts);
     assert!(issued(&world.login("AU1", OTP, "first")));
     world.initiate("AU2", "first", false);
@@ -139,7 +139,7 @@ fn after_an_approved_go_live_cards_are_refused_to_everybody_before_anything_is_a
 }
 
 #[test]
-fn go_live_without_approval_switches_nothing_r1() {
+fn unapproved_go_live_does_not_disable_cards_r1() {
     let mut world = World::in_session_1();
     both(&mut world, schedule("2023-06-12"));
     world.close("S1", SATURDAY_2000);
@@ -150,7 +150,7 @@ fn go_live_without_approval_switches_nothing_r1() {
         .migration()
         .unapproved(world.now, &Default::default());
     assert_eq!(date, Some(day("2023-06-12")));
-    // An approval that comes late does not switch in the middle of a day.
+    // A late approval is rejected, so that go-live never starts in the middle of a day.
     let late = say(&mut world, "ann", &approve("2023-06-12"));
     assert!(matches!(refused(&late), Rejection::BadValues(_)));
     both(&mut world, postpone("2023-06-13"));
@@ -159,7 +159,7 @@ fn go_live_without_approval_switches_nothing_r1() {
 }
 
 #[test]
-fn go_live_begins_at_midnight_in_hong_kong_and_ends_a_login_under_way_r2_r14() {
+fn go_live_starts_at_local_midnight_and_disabled_methods_fail_pending_logins_r2_r14() {
     let timetable = r#"
 [[day]]
 heading = "11 June 2023 (Sunday)"
@@ -195,7 +195,7 @@ purpose = "drill"
             .off(Method::Otp, start, &Default::default()),
         None
     );
-    // A firm's or a person's method can go off while a login is under way.
+    // A method can be disabled while a login is in progress.
     both(&mut world, Change::Withdraw);
     let calendar = Calendar::new(Timetable::parse(timetable).unwrap(), BTreeSet::new());
     world.done(&operator("ann"), Command::SetCalendar(Box::new(calendar)));
@@ -214,7 +214,7 @@ purpose = "drill"
 }
 
 #[test]
-fn a_postponed_or_withdrawn_go_live_leaves_cards_as_they_were_r1_r3() {
+fn cards_keep_working_if_go_live_is_postponed_or_withdrawn_r1_r3() {
     let mut world = World::in_session_1();
     both(&mut world, schedule("2023-06-12"));
     both(&mut world, approve("2023-06-12"));
@@ -222,7 +222,7 @@ fn a_postponed_or_withdrawn_go_live_leaves_cards_as_they_were_r1_r3() {
     let date = day("2023-06-12");
     assert_eq!(refused(&again), Rejection::GoLiveScheduled { date });
     both(&mut world, postpone("2023-06-19"));
-    // The approval was of the other date.
+    // Postponing clears the approval, which was for the old date.
     let go_live = world.state.migration().go_live.clone().unwrap();
     assert_eq!((go_live.date, go_live.approval), (day("2023-06-19"), None));
     let wrong = say(&mut world, "ann", &approve("2023-06-12"));
@@ -238,7 +238,7 @@ fn a_postponed_or_withdrawn_go_live_leaves_cards_as_they_were_r1_r3() {
 }
 
 #[test]
-fn a_go_live_in_force_is_taken_back_by_two_and_cards_work_again_r3() {
+fn postponing_an_active_go_live_enables_cards_again_r3() {
     let mut world = World::in_session_1();
     both(&mut world, schedule("2023-06-12"));
     both(&mut world, approve("2023-06-12"));
@@ -250,14 +250,14 @@ fn a_go_live_in_force_is_taken_back_by_two_and_cards_work_again_r3() {
 }
 
 #[test]
-fn one_operator_alone_switches_nothing_and_another_statement_begins_anew_s34() {
+fn migration_change_needs_two_matching_unexpired_approvals_s34() {
     let mut world = World::in_session_1();
     let one = Came::Done(Answer::Approved { have: 1, need: 2 });
     assert_eq!(say(&mut world, "ann", &schedule("2023-06-12")).result, one);
     assert_eq!(say(&mut world, "ann", &schedule("2023-06-12")).result, one);
     assert_eq!(say(&mut world, "ben", &schedule("2023-06-13")).result, one);
     assert_eq!(world.state.migration().go_live, None);
-    // What was said half an hour ago does not count any more.
+    // Approvals expire within half an hour.
     world.at(world.now.plus(30 * MINUTE));
     assert_eq!(world.state.proposals(world.now).count(), 0);
     assert_eq!(say(&mut world, "ann", &schedule("2023-06-13")).result, one);
@@ -277,7 +277,7 @@ fn one_operator_alone_switches_nothing_and_another_statement_begins_anew_s34() {
 }
 
 #[test]
-fn the_migration_is_the_main_lines_and_operators_alone() {
+fn migration_change_needs_an_operator_and_the_unpaused_main_line() {
     let mut world = World::in_session_1();
     let command = Command::Migration(Ask::Say {
         change: schedule("2023-06-12"),
@@ -301,7 +301,7 @@ fn the_migration_is_the_main_lines_and_operators_alone() {
 }
 
 #[test]
-fn what_is_off_for_a_firm_or_a_person_is_told_only_after_a_factor_was_proved() {
+fn firms_disabled_method_is_revealed_only_after_authentication() {
     let mut world = World::in_session_1();
     world.initiate("AU2", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -323,7 +323,7 @@ fn what_is_off_for_a_firm_or_a_person_is_told_only_after_a_factor_was_proved() {
     ));
     let right = world.login("AU1", CARD, "friday");
     assert_eq!(told(&right), gone);
-    // Another firm's cards and the firm's other method are as they were.
+    // Another firm's cards and this firm's OTP logins still work.
     assert!(issued(&world.login("BU1", CARD, "friday")));
     assert!(issued(&world.login("AU2", OTP, "first")));
     both(&mut world, switch(firm_a, Method::Smartcard, Switch::On));
@@ -348,7 +348,7 @@ fn what_is_off_for_a_firm_or_a_person_is_told_only_after_a_factor_was_proved() {
 }
 
 #[test]
-fn one_time_passwords_can_be_off_for_everybody_and_the_smartcard_only_by_go_live_r55() {
+fn otp_can_be_disabled_globally_but_cards_only_through_go_live_r55() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -373,9 +373,9 @@ fn one_time_passwords_can_be_off_for_everybody_and_the_smartcard_only_by_go_live
     assert_eq!(refused(&outcome), Rejection::OtherParticipant);
 }
 
-/// One person would say half of what takes two, or a checker would be left out.
+/// A per-account migration change would bypass the maker and checker rules for accounts.
 #[test]
-fn no_change_of_the_migration_names_an_account_s34() {
+fn migration_change_cannot_target_a_single_account_s34() {
     let of = |name: &str, whose: &str| {
         serde_json::from_value::<Subject>(serde_json::json!({ name: whose }))
     };
@@ -387,7 +387,7 @@ fn no_change_of_the_migration_names_an_account_s34() {
     assert!(refused.contains("unknown variant `Account`"), "{refused}");
 }
 
-/// The annex's test for those that wish to join, and nothing else.
+/// A timetable with only the annex's connectivity test, restricted to enrolled firms.
 const ENROLLED: &str = r#"
 [[day]]
 heading = "10 June 2023 (Saturday)"
@@ -420,7 +420,7 @@ fn enrol(who: &str, wanted: Enrolment) -> Command {
 }
 
 #[test]
-fn enrolment_counts_until_the_last_minute_of_its_last_day_r6() {
+fn enrolment_is_accepted_until_the_end_of_the_deadline_day_r6() {
     let mut world = enrolling("2023-06-02 20:00");
     let ann = operator("ann");
     world.at(local("2023-06-02 23:59"));
@@ -434,7 +434,7 @@ fn enrolment_counts_until_the_last_minute_of_its_last_day_r6() {
         last: day("2023-06-02"),
     };
     assert_eq!(late, closed);
-    // What was enrolled can be taken back at any time, and not be put in again.
+    // After the deadline, a firm can still withdraw but cannot enrol again.
     world.done(&ann, enrol("A", Enrolment::Withdrawn));
     assert_eq!(
         world.rejected(&ann, enrol("A", Enrolment::Enrolled)),
@@ -445,7 +445,7 @@ fn enrolment_counts_until_the_last_minute_of_its_last_day_r6() {
 }
 
 #[test]
-fn a_session_for_the_enrolled_tells_the_others_so_once_a_factor_is_proved_r5() {
+fn unenrolled_firm_gets_the_not_enrolled_message_only_after_authentication_r5() {
     let mut world = enrolling("2023-06-02 20:00");
     world.done(&operator("ann"), enrol("A", Enrolment::Enrolled));
     world.start("S1", SATURDAY_1800);
@@ -470,7 +470,7 @@ fn a_session_for_the_enrolled_tells_the_others_so_once_a_factor_is_proved_r5() {
 }
 
 #[test]
-fn a_migration_survives_its_rows_and_a_deleted_account_keeps_no_switch() {
+fn migration_survives_a_snapshot_and_deletion_clears_an_accounts_methods() {
     let mut world = World::in_session_1();
     let list = Box::new(revoking(1, 7, world.now, &[1]));
     world.done(&operator("ann"), Command::SetRevocationList(list));
@@ -500,7 +500,7 @@ fn a_migration_survives_its_rows_and_a_deleted_account_keeps_no_switch() {
 }
 
 #[test]
-fn a_timetable_says_who_may_join_until_when_and_what_the_others_are_told_r5_r6() {
+fn timetable_parses_and_validates_enrolment_deadline_and_message_r5_r6() {
     let timetable = Timetable::parse(ENROLLED).unwrap();
     let read = &timetable.sessions[0];
     assert_eq!(read.last_day_to_enrol(), day("2023-06-02"));

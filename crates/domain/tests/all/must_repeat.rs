@@ -1,5 +1,5 @@
-//! What a rollover must not forget unasked: access that was taken away in session 2, and what was
-//! replaced there because it may be in other hands (accounts.md, "Administration").
+//! The must-repeat list: access that was removed on the branch, and credentials that were replaced
+//! there as compromised (accounts.md, "Administration").
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use domain::{Command, ParticipantId, Rejection};
 
 const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;
 
-/// What two administrators did in a session 2 that has closed, and the main line.
+/// Applies `act` to `AU1` on a branch and closes it. Returns the main line and the evidence.
 fn closed_after(act: &Act, why: Reason) -> (World, Evidence) {
     let (mut main, mut branch) = drill();
     branch.given_for("AU1", act.clone(), why);
@@ -55,7 +55,7 @@ fn email() -> Act {
 }
 
 #[test]
-fn what_two_administrators_took_away_in_session_2_wants_an_answer_and_a_true_one() {
+fn rollover_accepts_a_repeated_reply_only_if_the_change_was_repeated() {
     for (act, kind) in [
         (Act::Delete, Repeat::Deletion),
         (Act::ResetBoth, Repeat::OtpRevocation),
@@ -74,7 +74,7 @@ fn what_two_administrators_took_away_in_session_2_wants_an_answer_and_a_true_one
             Came::Rejected(Rejection::NotRepeated { item }),
             "{act:?}"
         );
-        // What one operator may do at once.
+        // One operator repeats the removal of access on the main line.
         match kind {
             Repeat::Deletion | Repeat::EmailCompromised => {
                 main.suspend(&operator("ann"), None, "AU1")
@@ -87,7 +87,7 @@ fn what_two_administrators_took_away_in_session_2_wants_an_answer_and_a_true_one
 }
 
 #[test]
-fn a_routine_change_is_forgotten_unasked_and_holds_nobody_and_what_took_all_away_never() {
+fn routine_changes_need_no_repeat_except_full_reset_and_deletion() {
     for (act, items) in [
         (Act::ResetPassword, 0),
         (Act::ResetChannel, 0),
@@ -101,14 +101,14 @@ fn a_routine_change_is_forgotten_unasked_and_holds_nobody_and_what_took_all_away
         rolls_over_by_itself(&mut main, evidence);
         assert_eq!(main.state.holds().count(), items, "{act:?}");
     }
-    // On the main line nothing is forgotten.
+    // A main-line change is never marked as must-repeat.
     let mut main = World::in_session_1();
     main.given("AU1", Act::Delete);
     assert!(main.rows.iter().all(|row| row.repeat.is_none()));
 }
 
 #[test]
-fn a_factor_stolen_in_session_2_works_for_nobody_until_an_operator_answers() {
+fn password_reported_stolen_on_the_branch_stays_unusable_after_rollover() {
     let (mut main, evidence) = closed_after(&Act::ResetPassword, Reason::LostOrCompromised);
     let item = evidence.must_repeat[0].clone();
     let since = main.state.plan(&session("S2")).unwrap().opened_at;
@@ -116,7 +116,7 @@ fn a_factor_stolen_in_session_2_works_for_nobody_until_an_operator_answers() {
     main.start("day-2023-06-12", MONDAY_0800);
     let otp = LandingOption::OtpOnline;
     assert!(!issued(&main.login("AU1", otp, "first")));
-    // The administrators did it again meanwhile: there is nothing to repeat.
+    // The item counts as repeated once the administrators repeat the reset on the main line.
     assert!(!stands(&main.state, (&evidence, since), &item));
     main.given("AU1", Act::ResetPassword);
     assert!(stands(&main.state, (&evidence, since), &item));
@@ -125,7 +125,7 @@ fn a_factor_stolen_in_session_2_works_for_nobody_until_an_operator_answers() {
     assert_eq!(main.state.holds().count(), 0);
 }
 
-/// A drill whose session took something of so many people of A, and of three of B.
+/// A closed drill with must-repeat items for `of_a` accounts of firm A and three of firm B.
 fn closed_after_many(of_a: u64) -> (World, Evidence) {
     let (mut main, mut branch) = drill();
     branch.given_for("AU1", Act::ResetPassword, Reason::LostOrCompromised);
@@ -147,7 +147,7 @@ fn closed_after_many(of_a: u64) -> (World, Evidence) {
 }
 
 #[test]
-fn items_too_many_to_list_are_one_of_their_firm_and_hold_all_its_people() {
+fn excess_items_collapse_into_one_that_holds_the_whole_firm() {
     let max = MUST_REPEAT_MAX as u64;
     let (_, evidence) = closed_after_many(max - 3);
     assert_eq!(evidence.must_repeat.len(), MUST_REPEAT_MAX);
@@ -177,9 +177,9 @@ fn items_too_many_to_list_are_one_of_their_firm_and_hold_all_its_people() {
     assert!(issued(&main.login("AU2", CARD, "friday")));
 }
 
-/// An entry has 2 MiB, and takes a revocation list of up to 900 KiB beside them.
+/// A log entry is limited to 2 MiB, and must also fit a revocation list of up to 900 KiB.
 #[test]
-fn as_many_items_as_are_listed_fit_into_an_entry_with_their_answers() {
+fn full_must_repeat_list_with_replies_fits_in_one_log_entry() {
     let (_, mut evidence) = closed_after_many(MUST_REPEAT_MAX as u64 - 3);
     for item in &mut evidence.must_repeat {
         item.by = "b".repeat(100);
@@ -200,7 +200,7 @@ fn as_many_items_as_are_listed_fit_into_an_entry_with_their_answers() {
     assert!(bytes < 1024 * 1024, "{bytes}");
 }
 
-/// A login of AU1 by a card whose certificate has this serial number, of authority 1.
+/// Whether `AU1` can log in with a card certificate of this serial number, from authority 1.
 fn enters(world: &mut World, serial: u8) -> bool {
     world.begin_login("AU1", CARD, "friday");
     let card = shown("CARD-AU1", &[(1, serial)]);
@@ -208,7 +208,7 @@ fn enters(world: &mut World, serial: u8) -> bool {
 }
 
 #[test]
-fn a_card_that_the_branchs_list_alone_revoked_opens_nothing_until_an_operator_answers_s36() {
+fn card_revoked_only_on_the_branch_is_blocked_until_an_operator_answers_s36() {
     let (mut main, mut branch) = drill();
     let newer = revoking(1, 2, branch.now, &[3]);
     let set = |list: &List| Command::SetRevocationList(Box::new(list.clone()));
@@ -244,7 +244,7 @@ fn a_card_that_the_branchs_list_alone_revoked_opens_nothing_until_an_operator_an
 }
 
 #[test]
-fn a_list_that_the_main_line_was_given_too_stands_there_already() {
+fn revocation_list_set_on_both_lines_counts_as_repeated() {
     let (mut main, mut branch) = drill();
     let newer = revoking(1, 2, main.now, &[3]);
     for line in [&mut main, &mut branch] {
@@ -259,7 +259,7 @@ fn a_list_that_the_main_line_was_given_too_stands_there_already() {
 }
 
 #[test]
-fn a_card_password_changed_as_compromised_is_no_otp_password() {
+fn revoking_otp_does_not_repeat_a_compromised_card_password_change() {
     let (mut main, mut branch) = drill();
     branch.login("AU1", CARD, "friday");
     let token = *branch.tokens.last().unwrap();

@@ -50,7 +50,7 @@ fn two_operators_who_sign_the_same_address_change_only_that_address() {
 }
 
 #[test]
-fn an_impossible_move_changes_nothing() {
+fn invalid_move_is_rejected_and_changes_nothing() {
     let mut world = World::in_session_1();
     for who in ["ann", "ben"] {
         world.done(&operator(who), command(moving(4, NEW)));
@@ -77,7 +77,7 @@ fn an_impossible_move_changes_nothing() {
 }
 
 #[test]
-fn a_move_waits_for_rules_3_and_other_changes_are_stored_as_before() {
+fn move_needs_rules_version_3_and_other_changes_keep_their_encoding() {
     let founding = cluster::Founding {
         rules_version: Some(rules::V2),
         ..founding()

@@ -1,4 +1,4 @@
-//! Notices through `apply`: who is told what, at which address, and what stands until it is mailed.
+//! Notices: which changes create one, where it is sent, and how long it stays in the outbox.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use domain::primitives::encoding;
 use domain::schedule::session::Reply;
 use domain::{Command, Rejection, Row, State};
 
-/// What waits, as account, address and kind.
+/// The outbox's notices, as account, address and kind.
 fn waiting(world: &World) -> Vec<(String, String, Kind)> {
     let told = |notice: &Notice| {
         let account = notice.account.to_string();
@@ -32,7 +32,7 @@ fn sent(sent: Vec<NoticeId>, given_up: Vec<NoticeId>) -> Command {
     Command::Notice(notice::Command::Sent { sent, given_up })
 }
 
-/// Mails what waits; what it was.
+/// Marks every pending notice as sent, and returns them.
 fn mailed(world: &mut World) -> Vec<(String, String, Kind)> {
     let were = waiting(world);
     let all = ids(world);
@@ -47,9 +47,8 @@ fn told(account: &str, kind: Kind) -> (String, String, Kind) {
     (account.to_owned(), format!("{account}@example.com"), kind)
 }
 
-/// Two people of the operators' side make and approve an act about a DA.
 #[test]
-fn each_change_of_a_credential_is_told_by_its_own_entry_s28() {
+fn each_credential_change_queues_a_notice_in_the_same_entry_s28() {
     let mut world = World::in_session_1();
     assert!(waiting(&world).is_empty(), "an import tells nobody");
     world.initiate("AD1", "first", false);
@@ -100,7 +99,7 @@ fn each_change_of_a_credential_is_told_by_its_own_entry_s28() {
     assert_eq!(mailed(&mut world), [told("AD1", Kind::CardRegistered)]);
     world.given("AD1", Act::Delete);
     assert_eq!(mailed(&mut world), [told("AD1", Kind::Deleted)]);
-    // Each was noted in the audit with its account.
+    // Each sent notice has an audit record that names its account.
     let noted = world
         .rows
         .iter()
@@ -108,7 +107,7 @@ fn each_change_of_a_credential_is_told_by_its_own_entry_s28() {
     assert_eq!(noted.count(), 13);
 }
 
-/// Switches a method of the account off.
+/// Disables one of the account's login methods.
 fn disable(world: &mut World, who: &str, method: Method) {
     let act = domain::directory::account::Command::DisableMethod {
         account: id(who),
@@ -121,22 +120,22 @@ fn disable(world: &mut World, who: &str, method: Method) {
 }
 
 #[test]
-fn a_changed_address_is_told_to_the_old_one_first_s29() {
+fn email_change_notifies_the_old_address_then_the_new_one_s29() {
     let mut world = World::in_session_1();
     world.given("AD1", Act::SetEmail("new@example.com".into()));
     let to = |address: &str| ("AD1".to_owned(), address.to_owned(), Kind::EmailChanged);
     let expected = [to("AD1@example.com"), to("new@example.com")];
     assert_eq!(waiting(&world), expected);
-    // What comes after goes to the address that is registered.
+    // Later notices go only to the new address.
     world.suspend(&operator("ann"), None, "AD1");
     assert_eq!(waiting(&world)[2].1, "new@example.com");
-    // Who has no address is told nothing.
+    // An account without an address gets no notice.
     world.suspend(&operator("ann"), None, "AU4");
     assert_eq!(waiting(&world).len(), 3);
 }
 
 #[test]
-fn failed_attempts_are_told_once_and_a_lock_is_told_by_itself_s28() {
+fn failed_attempts_and_the_lock_each_cause_one_notice_s28() {
     let mut world = World::in_session_1();
     let option = LandingOption::SmartcardOnlineAndReports;
     for failure in 1..=100 {
@@ -157,14 +156,14 @@ fn failed_attempts_are_told_once_and_a_lock_is_told_by_itself_s28() {
             None,
             world.now,
         ) {
-            // A hundred failures of strangers take longer than the session lasts.
+            // The delays for a hundred failures outlast the session, so extend it.
             world.state = reopened(&world);
             world.at(wait);
         }
     }
 }
 
-/// The state with a session that does not end.
+/// Returns the state with its sessions extended indefinitely.
 fn reopened(world: &World) -> State {
     let rows = world.state.rows().map(|row| match row {
         Row::Plan(mut plan) => {
@@ -177,7 +176,7 @@ fn reopened(world: &World) -> State {
 }
 
 #[test]
-fn guessing_does_not_fill_a_mailbox() {
+fn notices_about_failed_attempts_are_rate_limited() {
     let mut world = World::in_session_1();
     let option = LandingOption::SmartcardOnlineAndReports;
     for _ in 0..3 {
@@ -194,7 +193,7 @@ fn guessing_does_not_fill_a_mailbox() {
     }
     assert_eq!(waiting(&world), [told("AU1", Kind::SuspiciousAttempts)]);
     assert_eq!(world.state.outbox().counts().withheld, 2);
-    // An hour later it is told again.
+    // An hour later, another notice is allowed.
     world.at(world.now.plus(notice::HOUR_MS));
     for _ in 0..10 {
         world.begin_login("AU1", option, "guess");
@@ -203,7 +202,7 @@ fn guessing_does_not_fill_a_mailbox() {
 }
 
 #[test]
-fn a_notice_stands_until_a_node_says_that_it_was_mailed() {
+fn notice_stays_in_the_outbox_until_a_node_reports_its_delivery() {
     let mut world = World::in_session_1();
     world.suspend(&operator("ann"), None, "AU1");
     world.suspend(&operator("ann"), None, "AU2");
@@ -216,12 +215,12 @@ fn a_notice_stands_until_a_node_says_that_it_was_mailed() {
     assert_eq!(ids(&world), all);
     world.done(&node(), sent(vec![all[0]], Vec::new()));
     assert_eq!(ids(&world), all[1..]);
-    // Another node, which led before, says it too.
+    // A former leader reports the same notice as sent.
     let again = world.rejected(&node(), sent(vec![all[0]], Vec::new()));
     assert_eq!(again, Rejection::AlreadySo);
     world.done(&node(), sent(all.clone(), Vec::new()));
     assert!(world.state.outbox().is_empty());
-    // The outbox lies outside the account digest, and inside the full one.
+    // The outbox is not part of the account digest.
     assert_eq!(world.state.digests().account, before.account);
     let many = vec![all[0]; notice::SETTLED_MAX + 1];
     assert_eq!(
@@ -238,7 +237,7 @@ fn a_notice_stands_until_a_node_says_that_it_was_mailed() {
 }
 
 #[test]
-fn what_waits_survives_its_rows_and_moves_the_full_digest() {
+fn outbox_survives_a_snapshot_and_affects_only_the_full_digest() {
     let mut world = World::in_session_1();
     let empty = world.state.digests();
     world.suspend(&operator("ann"), None, "AU1");
@@ -258,24 +257,24 @@ fn what_waits_survives_its_rows_and_moves_the_full_digest() {
 }
 
 #[test]
-fn a_branch_starts_with_an_empty_outbox_and_its_genesis_has_the_main_line_s() {
+fn branch_starts_with_an_empty_outbox_and_main_line_keeps_its_notices() {
     let (main, branch) = drill();
     assert_eq!(waiting(&main), [told("AU1", Kind::Initiated)]);
     assert!(branch.state.outbox().is_empty());
-    // What the main line has to tell, its own leader mails meanwhile.
+    // The main line's own leader still mails its notices during the drill.
     let mut main = main;
     assert_eq!(mailed(&mut main).len(), 1);
 }
 
 #[test]
-fn each_holder_of_a_touched_account_is_told_that_it_was_not_carried_forward() {
+fn account_holders_are_notified_of_their_discarded_changes() {
     let (mut main, mut branch) = drill();
     mailed(&mut main);
     branch.login("AU1", LandingOption::OtpOnline, "first");
     let token = *branch.tokens.last().unwrap();
     branch.at(SATURDAY_2200.plus(14 * MINUTE));
     branch.change_password(token, "first", "second", Reason::Routine);
-    // One without an address, and one whose address was changed in the session alone.
+    // `AU4` has no address, and `BU1`'s address changes only on the branch.
     branch.suspend(&operator("ann"), None, "AU4");
     let email = Act::SetEmail("elsewhere@example.com".into());
     let (request, made) = {
@@ -286,7 +285,7 @@ fn each_holder_of_a_touched_account_is_told_that_it_was_not_carried_forward() {
     let checker = branch.card_token("BD2");
     let approved = branch.approve_change(&front(), Some(checker), request);
     assert!(matches!(approved.result, Came::Done(_)), "{approved:?}");
-    // Only looked at: nobody is told of a login.
+    // A login alone causes no notice.
     branch.card_token("BU2");
     let drill_mail = waiting(&branch);
     assert_eq!(drill_mail.len(), 3, "{drill_mail:?}");
@@ -311,13 +310,13 @@ fn each_holder_of_a_touched_account_is_told_that_it_was_not_carried_forward() {
             told("BU1", not_carried(audit::Kind::EmailSet, at)),
         ]
     );
-    // Twice is once (I8).
+    // A repeated rollover sends no more notices (I8).
     main.roll_over(evidence, replies);
     assert_eq!(main.state.plan(&session("S2")).unwrap().telling(), None);
     assert_eq!(waiting(&main).len(), 2);
 }
 
-/// What a node that leads says next of what the branch's records name.
+/// The next batch of discarded changes that the leader would propose, from the branch's records.
 fn next_part(main: &World, rows: &[audit::Row], accounts_max: usize) -> Option<Part> {
     let telling = main.state.plan(&session("S2")).unwrap().telling()?;
     let mut gathering = Gathering::new(telling, accounts_max);
@@ -334,7 +333,7 @@ fn tell(part: &Part) -> Command {
     Command::Notice(notice::Command::TellForgotten(part.clone()))
 }
 
-/// Tells everybody, so many people an entry; gives the number of entries.
+/// Submits all batches, with up to `accounts_max` accounts each. Returns the number of batches.
 pub(crate) fn tells_all(main: &mut World, rows: &[audit::Row], accounts_max: usize) -> usize {
     let mut entries = 0;
     while let Some(part) = next_part(main, rows, accounts_max) {
@@ -345,7 +344,7 @@ pub(crate) fn tells_all(main: &mut World, rows: &[audit::Row], accounts_max: usi
 }
 
 #[test]
-fn what_was_forgotten_is_told_once_to_a_whole_market() {
+fn discard_notices_reach_25000_accounts_exactly_once() {
     const PEOPLE: usize = 25_000;
     let (mut main, mut branch) = drill();
     mailed(&mut main);
@@ -354,7 +353,7 @@ fn what_was_forgotten_is_told_once_to_a_whole_market() {
     let evidence = branch.evidence();
     let replies = waive(&evidence);
     main.roll_over(evidence, replies);
-    // As if the branch had suspended everybody.
+    // Simulate a branch that suspended 25,000 accounts.
     let names: Vec<_> = (0..PEOPLE).map(|one| id(&format!("M{one:05}"))).collect();
     let one = main.state.account(&id("AU1")).unwrap().clone();
     let people = names.iter().map(|name| {
@@ -377,12 +376,12 @@ fn what_was_forgotten_is_told_once_to_a_whole_market() {
     assert_eq!(tells_all(&mut main, &rows, TOLD_MAX), PEOPLE / TOLD_MAX);
     let told: Vec<_> = main.state.outbox().iter().map(|one| &one.account).collect();
     assert!(told.into_iter().eq(&names));
-    // A leader that comes late tells nobody twice.
+    // A batch that a slow leader repeats is rejected.
     assert_eq!(main.rejected(&node(), tell(&first)), Rejection::AlreadySo);
 }
 
 #[test]
-fn a_node_alone_tells_what_was_forgotten_a_bounded_number_at_once_and_in_order() {
+fn only_nodes_submit_discard_notices_in_limited_ordered_batches() {
     let (mut main, mut branch) = drill();
     for who in ["AU1", "AU2", "BU1"] {
         branch.suspend(&operator("ann"), None, who);
@@ -415,7 +414,7 @@ fn a_node_alone_tells_what_was_forgotten_a_bounded_number_at_once_and_in_order()
 }
 
 #[test]
-fn the_oldest_makes_room_and_is_counted() {
+fn full_outbox_drops_and_counts_its_oldest_notice() {
     let mut world = World::in_session_1();
     world.suspend(&operator("ann"), None, "AU1");
     let first = world.state.outbox().iter().next().unwrap().clone();

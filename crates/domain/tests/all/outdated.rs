@@ -1,4 +1,4 @@
-//! Requests whose subject has changed since somebody looked at it (S34).
+//! Change requests for an account that has changed in the meantime (S34).
 
 use crate::change_request::{CARRIED, account, refused, two_admins};
 use crate::world::*;
@@ -11,7 +11,7 @@ use domain::directory::change_request::{Act, Command as Change};
 use domain::{ChangeRequestId, Command, Rejection};
 
 #[test]
-fn a_request_of_what_was_not_seen_is_refused() {
+fn request_with_a_stale_etag_is_rejected() {
     let (mut world, maker, _) = two_admins();
     let seen = account(&world, "AU1").etag();
     world.suspend(&operator("ann"), None, "AU1");
@@ -42,7 +42,7 @@ fn a_request_of_what_was_not_seen_is_refused() {
 }
 
 #[test]
-fn an_old_request_does_not_resume_who_was_suspended_again_since_s34() {
+fn old_resume_request_does_not_lift_a_later_suspension_s34() {
     let (mut world, maker, checker) = two_admins();
     world.suspend(&operator("ann"), None, "AU1");
     let (forgotten, _) = world.make(&front(), Some(maker), "AU1", Act::Resume);
@@ -53,15 +53,15 @@ fn an_old_request_does_not_resume_who_was_suspended_again_since_s34() {
     let approved = world.approve_change(&front(), Some(checker), forgotten);
     assert_eq!(refused(&approved), Rejection::ChangeRequestOutdated);
     assert_eq!(account(&world, "AU1"), &before);
-    // Who knows of the second time may ask.
+    // A new request, made after the second suspension, succeeds.
     world.given("AU1", Act::Resume);
     assert!(account(&world, "AU1").active());
 }
 
-/// Something that befalls an account.
+/// An event that changes an account.
 type Befalls = fn(&mut World);
 
-/// Switches the smartcard of AU1 off.
+/// Disables card logins for `AU1`.
 fn card_off(world: &mut World) {
     let command = account::Command::DisableMethod {
         account: id("AU1"),
@@ -88,7 +88,7 @@ fn card(number: &str) -> Act {
     }
 }
 
-/// What is asked for, what makes it possible, and what then makes it void.
+/// A test case: the requested change, its precondition, and an event that makes it outdated.
 type Void = (fn() -> Act, Befalls, Befalls);
 
 const VOID: [Void; 7] = [
@@ -102,7 +102,7 @@ const VOID: [Void; 7] = [
         |_| (),
         |world| world.given("AU1", card("CARD-2")),
     ),
-    // It was registered by another request, and taken away: it is not to come back.
+    // Another request registered the card, and it was then revoked. It must not be restored.
     (
         || card("CARD-1"),
         |_| (),
@@ -161,7 +161,7 @@ const VOID: [Void; 7] = [
 ];
 
 #[test]
-fn a_request_is_void_once_what_it_changes_has_changed_s34() {
+fn request_is_outdated_once_its_target_field_changes_s34() {
     for (at, (act, possible, befalls)) in VOID.into_iter().enumerate() {
         let (mut world, _, _) = two_admins();
         world.initiate("AU1", "first", false);
@@ -181,7 +181,7 @@ fn a_request_is_void_once_what_it_changes_has_changed_s34() {
         let approved = changed.approve_change(&checker.0, checker.1, request);
         assert_eq!(refused(&approved), Rejection::ChangeRequestOutdated, "{at}");
         assert_eq!(changed.state.digests().account, before, "{at}");
-        // What the person does every day, and other requests, do not hinder it.
+        // An ordinary login does not make the request outdated.
         world.at(world.now.plus(MINUTE));
         world.login("AU1", LandingOption::OtpOnline, "first");
         let approved = world.approve_change(&checker.0, checker.1, request);

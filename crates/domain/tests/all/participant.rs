@@ -1,5 +1,5 @@
-//! A firm as a whole: suspended by one person at once, resumed and deleted by two, and what that
-//! means for its people, its administrators, a branch and its rollover.
+//! Suspending a firm (one operator) and resuming or deleting it (two), and the effect on its
+//! accounts, on a branch and at rollover.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ fn suspend(world: &mut World, by: &Actor, name: &str, reason: &str) -> Outcome {
     world.ask(by, Command::Participant(command))
 }
 
-/// Both operators say it.
+/// Approves the change as both operators, which applies it.
 fn both(world: &mut World, name: &str, wanted: ParticipantChange) {
     for (who, have) in [("ann", 1), ("ben", 2)] {
         let said = world.say_of_firm(who, name, wanted);
@@ -59,7 +59,7 @@ fn both(world: &mut World, name: &str, wanted: ParticipantChange) {
 }
 
 #[test]
-fn one_operator_suspends_a_firm_and_its_people_hear_of_it_after_a_factor_was_proved_s23() {
+fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.initiate("AU2", "first", true);
@@ -77,7 +77,7 @@ fn one_operator_suspends_a_firm_and_its_people_hear_of_it_after_a_factor_was_pro
     assert_eq!((row.repeat, row.account.as_ref()), (None, None));
     let now: Vec<_> = world.state.accounts().cloned().collect();
     assert_eq!(now, accounts, "nothing of the accounts is touched");
-    // A wrong password or code is told as ever; that the firm is suspended, to the person alone.
+    // Only correct credentials reveal the suspension. Wrong ones get the usual response.
     for (who, option, password) in [("AU1", CARD, "friday"), ("AU1", OTP, "first")] {
         let right = world.login(who, option, password);
         assert_eq!(told(&right), Rejection::ParticipantSuspended, "{who}");
@@ -85,7 +85,7 @@ fn one_operator_suspends_a_firm_and_its_people_hear_of_it_after_a_factor_was_pro
         let answer = Answer::CredentialsRejected;
         assert_eq!(wrong.result, Came::FailedAttempt(answer), "{who}");
     }
-    // The mailed code goes out, or nobody could prove the factor by it.
+    // The login still begins, because a user with an e-mail channel needs the code to authenticate.
     let begun = world.begin_login("AU2", OTP, "first");
     assert!(matches!(
         begun.result,
@@ -102,7 +102,7 @@ fn one_operator_suspends_a_firm_and_its_people_hear_of_it_after_a_factor_was_pro
 }
 
 #[test]
-fn a_suspension_is_an_operators_and_has_a_reason() {
+fn firm_suspension_needs_an_operator_and_a_reason() {
     let mut world = World::in_session_1();
     let admin = world.card_token("AD1");
     for by in [front(), back(), node()] {
@@ -119,7 +119,7 @@ fn a_suspension_is_an_operators_and_has_a_reason() {
 }
 
 #[test]
-fn all_tokens_of_a_firm_end_by_one_record_however_many_there_are_s32() {
+fn firm_suspension_ends_all_its_tokens_with_one_record_s32() {
     let mut world = World::in_session_1();
     let mut own = Vec::new();
     for who in ["AU1", "AU2", "AU3"] {
@@ -143,7 +143,7 @@ fn all_tokens_of_a_firm_end_by_one_record_however_many_there_are_s32() {
     let live = |state: &State, token| state.tokens().get(token, now).is_some();
     assert!(own.iter().all(|token| !live(&world.state, token)));
     assert!(live(&world.state, &other));
-    // Its administrator acts no more, and its tokens do not come back with it.
+    // The administrator's token no longer works, and resuming the firm restores no token.
     let acted = world.suspend(&front(), Some(admin), "AU1");
     assert_eq!(refused(&acted), Rejection::TokenEnded);
     both(&mut world, "A", ParticipantChange::Resume);
@@ -151,7 +151,7 @@ fn all_tokens_of_a_firm_end_by_one_record_however_many_there_are_s32() {
     assert!(issued(&world.login("AU1", CARD, "friday")));
     let fresh = *world.tokens.last().unwrap();
     assert!(live(&world.state, &fresh));
-    // A snapshot holds all of it.
+    // A snapshot preserves which tokens are valid.
     let restored = State::from_rows(world.state.rows().collect::<Vec<_>>()).unwrap();
     assert_eq!(restored.digests(), world.state.digests());
     assert!(own.iter().all(|token| !live(&restored, token)));
@@ -159,7 +159,7 @@ fn all_tokens_of_a_firm_end_by_one_record_however_many_there_are_s32() {
 }
 
 #[test]
-fn a_login_and_an_initiation_under_way_do_not_outlive_the_suspension() {
+fn firm_suspension_blocks_pending_logins_and_initiations() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -184,7 +184,7 @@ fn resuming_a_firm_takes_two_operators_s34() {
     let again = world.say_of_firm("ann", "A", ParticipantChange::Resume);
     assert_eq!(again.result, one, "one person twice is one");
     assert!(!found(&world, "A").active());
-    // Who says something else of the firm begins anew.
+    // An approval of a different change starts a new count.
     let other = world.say_of_firm("ben", "A", ParticipantChange::Delete);
     assert_eq!(other.result, one);
     let resumed = world.say_of_firm("ben", "A", ParticipantChange::Resume);
@@ -205,7 +205,7 @@ fn resuming_a_firm_takes_two_operators_s34() {
 }
 
 #[test]
-fn what_two_operators_say_is_of_the_firm_that_they_saw() {
+fn firm_change_with_a_stale_etag_is_rejected() {
     let mut world = World::in_session_1();
     let seen = found(&world, "A").etag();
     world.suspend_firm("ann", "A");
@@ -238,7 +238,7 @@ fn a_renamed_firm_stays_suspended() {
 }
 
 #[test]
-fn a_deleted_firm_takes_its_accounts_with_it_and_its_id_is_never_used_again() {
+fn deleting_a_firm_deletes_its_accounts_and_reserves_its_id() {
     let mut world = World::in_session_1();
     world.login("AU1", CARD, "friday");
     let token = *world.tokens.last().unwrap();
@@ -294,7 +294,7 @@ fn a_deleted_firm_takes_its_accounts_with_it_and_its_id_is_never_used_again() {
 }
 
 #[test]
-fn a_large_firm_is_gone_at_once_and_erased_a_bounded_number_an_entry() {
+fn large_firm_is_deleted_immediately_and_its_accounts_erased_in_batches() {
     let mut world = World::in_session_1();
     let people = ERASED_AN_ENTRY * 3 + 5;
     let accounts: Vec<Imported> = (0..people)
@@ -326,7 +326,7 @@ fn a_large_firm_is_gone_at_once_and_erased_a_bounded_number_an_entry() {
     assert!(matches!(made.result, Came::Rejected(_)));
     expected -= ERASED_AN_ENTRY;
     assert_eq!(left(&world.state), expected, "any entry erases some");
-    // A node that starts from a snapshot in the middle goes on as the others do.
+    // A node that is restored from a snapshot halfway continues in step with the others.
     let mut restored = world.clone();
     restored.state = State::from_rows(world.state.rows().collect::<Vec<_>>()).unwrap();
     while expected > 0 {
@@ -341,7 +341,7 @@ fn a_large_firm_is_gone_at_once_and_erased_a_bounded_number_an_entry() {
     assert!(matches!(status, Status::Deleted { .. }));
 }
 
-/// In session 2, its branch open since 22:00.
+/// The main line and the branch of session 2, at 22:00.
 fn in_session_2() -> (World, World) {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
@@ -357,7 +357,7 @@ fn close_both(main: &mut World, branch: &mut World) {
 }
 
 #[test]
-fn on_a_branch_it_acts_at_once_wants_to_be_repeated_and_is_discarded_r44() {
+fn firm_suspension_on_a_branch_is_discarded_and_must_be_repeated_r44() {
     let (mut main, mut branch) = in_session_2();
     branch.login("AU1", CARD, "friday");
     let token = *branch.tokens.last().unwrap();
@@ -401,7 +401,7 @@ fn on_a_branch_it_acts_at_once_wants_to_be_repeated_and_is_discarded_r44() {
 }
 
 #[test]
-fn an_emergency_on_the_fenced_main_line_stays() {
+fn firm_suspension_on_the_paused_main_line_survives_rollover() {
     let (mut main, mut branch) = in_session_2();
     let done = main.suspend_firm("ann", "A");
     let carry = Carry::CarriedForward;
@@ -416,7 +416,7 @@ fn an_emergency_on_the_fenced_main_line_stays() {
 }
 
 #[test]
-fn a_rollover_that_runs_by_itself_holds_the_firm_until_an_operator_answers() {
+fn automatic_rollover_holds_the_firm_until_an_operator_answers() {
     let (mut main, mut branch) = in_session_2();
     branch.suspend_firm("ann", "A");
     close_both(&mut main, &mut branch);

@@ -1,4 +1,4 @@
-//! Plans of sessions through `apply`.
+//! The life cycle of a session: approval, opening, branch, closing and abandonment.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ fn a_session_is_not_opened_before_the_earlier_one_closed_r17() {
         rejection,
         Rejection::EarlierSessionOpen { session: earlier }
     );
-    // Nor before the earlier one has even begun.
+    // The opening is also rejected if the earlier session has not started yet.
     let mut early = World::founded();
     early.approve(Act::Open(session("S2")));
     let rejection = early.rejected(&operator("ann"), open());
@@ -50,7 +50,7 @@ fn a_session_at_the_secondary_takes_two_operators_s34() {
         act: Act::Open(session("S2")),
         plan,
     });
-    // The same operator twice is one.
+    // A second approval by the same operator does not count.
     world.done(&operator("ann"), approve.clone());
     world.done(&operator("ann"), approve);
     let one = Rejection::NotApproved { have: 1, need: 2 };
@@ -66,7 +66,7 @@ fn a_session_at_the_secondary_takes_two_operators_s34() {
 }
 
 #[test]
-fn the_boundary_ends_every_token_and_fences_the_primary_r18() {
+fn boundary_ends_every_token_and_pauses_the_main_line_r18() {
     let mut world = World::in_session_1();
     world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     world.close("S1", SATURDAY_2000);
@@ -84,7 +84,7 @@ fn the_boundary_ends_every_token_and_fences_the_primary_r18() {
 }
 
 #[test]
-fn operators_changes_wait_while_a_branch_is_open() {
+fn policy_change_is_rejected_on_both_lines_while_a_branch_is_open() {
     let (mut main, mut branch) = drill();
     let policy = Command::SetPolicy {
         policy: domain::access::policy::Policy::default(),
@@ -101,7 +101,7 @@ fn operators_changes_wait_while_a_branch_is_open() {
 }
 
 #[test]
-fn what_was_set_in_session_1_works_in_session_2_and_on_monday_r33_r34_r39() {
+fn set_up_from_session_1_works_in_session_2_and_on_monday_r33_r34_r39() {
     let (mut main, mut branch) = drill();
     assert!(issued(&branch.login(
         "AU1",
@@ -119,7 +119,7 @@ fn what_was_set_in_session_1_works_in_session_2_and_on_monday_r33_r34_r39() {
 }
 
 #[test]
-fn what_was_changed_in_session_2_is_gone_on_monday_r44_r45_r53() {
+fn changes_from_session_2_are_gone_on_monday_r44_r45_r53() {
     let (mut main, mut branch) = drill();
     for (who, option, current) in [
         ("AU1", LandingOption::OtpOnline, "first"),
@@ -156,7 +156,7 @@ fn what_was_changed_in_session_2_is_gone_on_monday_r44_r45_r53() {
 }
 
 #[test]
-fn a_code_of_the_branch_is_no_code_of_the_main_line_i6() {
+fn code_used_on_the_branch_is_rejected_on_the_main_line_i6() {
     let (mut main, mut branch) = drill();
     branch.at(SATURDAY_2300.minus(1));
     assert!(issued(&branch.login(
@@ -166,7 +166,7 @@ fn a_code_of_the_branch_is_no_code_of_the_main_line_i6() {
     )));
     close_both(&mut main, &mut branch);
     main.roll_over(branch.evidence(), BTreeMap::new());
-    // At once the next session opens: the code is still within its thirty seconds of grace.
+    // The next session opens at once, while the code is still in its 30-second grace period.
     main.start("S3", SATURDAY_2300);
     main.begin_login("AU1", LandingOption::OtpOnline, "first");
     let step = totp::step(SATURDAY_2300.minus(1));
@@ -183,14 +183,14 @@ fn a_code_of_the_branch_is_no_code_of_the_main_line_i6() {
 
 #[test]
 #[ignore = "its process is of no use after it: scripts/check runs it"]
-fn a_floor_that_is_not_raised_is_seen() {
+fn missing_totp_floor_is_detected() {
     domain::apply::planted::plant(Some(domain::apply::planted::Fault::NoTotpFloor));
-    let seen = std::panic::catch_unwind(a_code_of_the_branch_is_no_code_of_the_main_line_i6);
+    let seen = std::panic::catch_unwind(code_used_on_the_branch_is_rejected_on_the_main_line_i6);
     assert!(seen.is_err());
 }
 
 #[test]
-fn the_branchs_close_is_its_last_entry() {
+fn closed_branch_rejects_further_commands() {
     let (_, mut branch) = drill();
     branch.close("S2", SATURDAY_2300);
     let before = (branch.state.digests(), branch.rows.len());
@@ -200,7 +200,7 @@ fn the_branchs_close_is_its_last_entry() {
 }
 
 #[test]
-fn an_emergency_is_two_commands_and_nothing_flows_between_lines() {
+fn emergency_suspension_must_be_sent_to_each_line_separately() {
     let (mut main, mut branch) = drill();
     branch.login("AU1", LandingOption::OtpOnline, "first");
     let token = branch.tokens[0];
@@ -216,17 +216,18 @@ fn an_emergency_is_two_commands_and_nothing_flows_between_lines() {
 }
 
 #[test]
-fn a_lost_branch_is_given_up_by_two_operators_and_monday_opens() {
+fn two_operators_abandon_a_lost_branch_and_monday_opens() {
     let (mut main, _) = drill();
     main.at(SATURDAY_2200);
     main.approve(Act::Abandon(session("S2")));
-    // Before the timetable's end only if a majority of its nodes refused to start it.
+    // Abandoning before the scheduled end needs a majority of nodes that refused to start the
+    // branch.
     let early = main.rejected(&operator("ann"), abandon(vec![NodeId(4)]));
     assert!(matches!(early, Rejection::OutsideSession { .. }));
     let mut refused = main.clone();
     refused.done(&operator("ann"), abandon(vec![NodeId(4), NodeId(6)]));
     main.at(SATURDAY_2300.plus(MINUTE));
-    // Approvals do not count for ever.
+    // The approvals have expired.
     assert_eq!(
         main.rejected(&operator("ann"), abandon(vec![])),
         Rejection::NotApproved { have: 0, need: 2 }
@@ -246,7 +247,7 @@ fn a_lost_branch_is_given_up_by_two_operators_and_monday_opens() {
 }
 
 #[test]
-fn a_confirmed_opening_names_a_majority() {
+fn confirming_an_opening_needs_a_majority_of_the_secondarys_nodes() {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
     main.open_session_2(SATURDAY_2000);
@@ -271,7 +272,7 @@ fn a_confirmed_opening_names_a_majority() {
 }
 
 #[test]
-fn business_days_follow_each_other_r49() {
+fn rollover_starts_the_next_business_day_r49() {
     let (mut main, mut branch) = drill();
     close_both(&mut main, &mut branch);
     main.roll_over(branch.evidence(), BTreeMap::new());
@@ -289,7 +290,7 @@ fn a_branch_may_begin_long_after_its_boundary_i9() {
 }
 
 #[test]
-fn a_branch_starts_from_what_its_name_says_i1() {
+fn branch_cannot_start_from_a_state_other_than_its_genesis_i1() {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
     main.open_session_2(SATURDAY_2000);
@@ -324,7 +325,7 @@ fn one_operator_cannot_lower_the_number_of_approvals_to_one_s34() {
 }
 
 #[test]
-fn of_two_policies_over_the_same_one_the_second_is_refused_and_a_repeat_is_not() {
+fn policy_change_with_a_stale_digest_is_rejected_but_a_retry_succeeds() {
     let mut world = World::founded();
     let before = world.state.policy().clone();
     let policy = |contact: &str| domain::access::policy::Policy {
@@ -352,7 +353,7 @@ fn of_two_policies_over_the_same_one_the_second_is_refused_and_a_repeat_is_not()
     world.done(&operator("ben"), set("first"));
     let second = world.rejected(&operator("ben"), set("second"));
     assert_eq!(second, Rejection::ChangedSince);
-    // The caller that did not hear of its success hears of it now.
+    // A retry with the same request id returns the original success.
     assert_eq!(ask(&mut world), first);
     assert_eq!(*world.state.policy(), policy("first"));
 }

@@ -1,4 +1,4 @@
-//! The policy's values.
+//! Validation of policy values.
 
 use domain::access::policy::{Policy, Support};
 
@@ -11,7 +11,7 @@ fn asked_of(english: &str, chinese: &str) -> Policy {
 }
 
 #[test]
-fn whom_to_ask_is_said_in_both_languages_and_a_number_is_never_left_out_r11_r12() {
+fn chinese_support_contact_falls_back_to_the_english_one_r11_r12() {
     assert_eq!(Policy::default().support(), Support::unsaid());
     let both = asked_of("hotline 2211 6688", "熱線 2211 6688").support();
     assert_eq!(both.english, "hotline 2211 6688");
@@ -21,7 +21,7 @@ fn whom_to_ask_is_said_in_both_languages_and_a_number_is_never_left_out_r11_r12(
 }
 
 #[test]
-fn whom_to_ask_is_one_line_that_fits() {
+fn support_contact_must_be_one_line_of_limited_length() {
     assert!(Policy::default().problems().is_empty());
     assert!(
         asked_of("2211 6688", "熱線 2211 6688")
@@ -41,7 +41,7 @@ fn whom_to_ask_is_one_line_that_fits() {
 }
 
 #[test]
-fn a_policy_without_words_in_chinese_is_read() {
+fn policy_without_a_chinese_support_contact_deserialises() {
     let text = serde_json::to_value(asked_of("2211 6688", "熱線")).unwrap();
     let mut older = text.as_object().unwrap().clone();
     older.remove("support_contact_zh_hant").unwrap();
@@ -50,7 +50,7 @@ fn a_policy_without_words_in_chinese_is_read() {
 }
 
 #[test]
-fn no_policy_mails_more_than_three_activation_codes_an_hour_nor_none() {
+fn policy_must_allow_one_to_three_activation_codes_per_hour() {
     let policy = |activations_an_hour| Policy {
         activations_an_hour,
         ..Policy::default()

@@ -1,4 +1,4 @@
-//! What a front end does not do for the people of a portal that it is not registered for (R50).
+//! A front end cannot serve the accounts of a portal for which it is not registered (R50).
 
 use crate::approval::registered;
 use crate::world::*;
@@ -10,14 +10,14 @@ use domain::auth::login;
 use domain::auth::portal::{LandingOption, Portal};
 use domain::{Actor, Answer, Command, FrontEndId, LoginId, ProcedureId, Rejection};
 
-/// Two operators register a front end for users alone.
+/// Registers a front end for the users' portal only.
 fn terminal(world: &mut World) -> Actor {
     let id = FrontEndId::parse("terminal").unwrap();
     registered(world, Holder::FrontEnd(id.clone()), 9, &[Portal::Ccms]);
     Actor::FrontEnd(id)
 }
 
-/// A login with the card's right password.
+/// The command that begins a login with the correct card password.
 fn login(world: &mut World, who: &str, option: LandingOption) -> Command {
     Command::Login(login::Command::Begin {
         login: LoginId(world.next_id()),
@@ -31,7 +31,7 @@ fn login(world: &mut World, who: &str, option: LandingOption) -> Command {
 }
 
 #[test]
-fn it_logs_nobody_in_there_r50() {
+fn users_front_end_cannot_log_in_an_administrator_r50() {
     let mut world = World::in_session_1();
     let terminal = terminal(&mut world);
     let user = login(&mut world, "AU1", LandingOption::SmartcardOnlineAndReports);
@@ -43,7 +43,7 @@ fn it_logs_nobody_in_there_r50() {
 }
 
 #[test]
-fn it_has_no_activation_code_mailed_there_and_is_told_the_same_r8_r50() {
+fn users_front_end_silently_sends_no_activation_code_to_an_administrator_r8_r50() {
     let mut world = World::in_session_1();
     let terminal = terminal(&mut world);
     let ends_at = world.now.plus(world.state.policy().activation_life_ms);
@@ -56,7 +56,7 @@ fn it_has_no_activation_code_mailed_there_and_is_told_the_same_r8_r50() {
 }
 
 #[test]
-fn it_sets_nobody_up_there_with_a_code_that_another_had_mailed_r50() {
+fn users_front_end_cannot_initiate_an_administrator_even_with_a_valid_code_r50() {
     let mut world = World::in_session_1();
     let terminal = terminal(&mut world);
     world.ask_activation("AD1");

@@ -1,4 +1,4 @@
-//! Reminders through `apply`: who gets one, how often, and how much of them there may be.
+//! Reminders to set up 2FA: their recipients, frequency and limits.
 
 use crate::world::*;
 use domain::apply::outcome::Result as Came;
@@ -18,7 +18,7 @@ fn remind(accounts: &[&str]) -> Command {
     })
 }
 
-/// Who is reminded of these, and how many the answer says.
+/// Sends reminders. Returns the accounts that got one, and the count in the response.
 fn reminded(world: &mut World, accounts: &[&str]) -> (Vec<String>, u32) {
     let before: Vec<NoticeId> = world.state.outbox().iter().map(|one| one.id).collect();
     let answer = world.done(&operator("ann"), remind(accounts));
@@ -42,7 +42,7 @@ fn reminded(world: &mut World, accounts: &[&str]) -> (Vec<String>, u32) {
 }
 
 #[test]
-fn only_those_who_can_initiate_and_have_not_are_reminded_r1_r8() {
+fn only_accounts_that_can_still_initiate_are_reminded_r1_r8() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.suspend(&operator("ann"), None, "AU2");
@@ -52,7 +52,7 @@ fn only_those_who_can_initiate_and_have_not_are_reminded_r1_r8() {
     let done = world.approve_change(&operator("ben"), None, request);
     assert!(matches!(done.result, Came::Done(_)), "{done:?}");
     let digest = world.state.digests().account;
-    // AU1 has initiated, AU2 is suspended, AD2 gone, AU4 and BU4 have no address.
+    // AU1 has initiated, AU2 is suspended, AD2 is deleted, and AU4 and BU4 have no address.
     let (told, count) = reminded(&mut world, &ALL);
     assert_eq!(told, ["AD1", "AU3", "BD1", "BD2", "BU1", "BU2", "BU3"]);
     assert_eq!(count, 7);
@@ -63,19 +63,19 @@ fn only_those_who_can_initiate_and_have_not_are_reminded_r1_r8() {
         row.detail.as_deref(),
         Some("7 reminded from AD1 to BU4: go-live is near")
     );
-    // Nobody of that name, and nobody at all.
+    // An unknown account, and an empty list.
     assert_eq!(reminded(&mut world, &["NOBODY"]), (vec![], 0));
     assert_eq!(reminded(&mut world, &[]), (vec![], 0));
 }
 
 #[test]
-fn nobody_is_reminded_twice_on_one_day_in_hong_kong() {
+fn account_is_reminded_at_most_once_per_local_day() {
     let mut world = World::in_session_1();
     assert_eq!(reminded(&mut world, &["AU1", "AU1"]).1, 1);
     assert_eq!(reminded(&mut world, &["AU1", "AU2"]).0, ["AU2"]);
     let now = world.now;
     assert!(world.state.outbox().was_reminded(&id("AU1"), now));
-    // It stays so when the mail has left, and after a restart.
+    // The daily limit still applies after the mail is sent, and after a restart.
     let ids: Vec<NoticeId> = world.state.outbox().iter().map(|one| one.id).collect();
     let sent = notice::Command::Sent {
         sent: ids,
@@ -93,7 +93,7 @@ fn nobody_is_reminded_twice_on_one_day_in_hong_kong() {
 }
 
 #[test]
-fn reminders_are_for_operators_of_the_main_line_with_no_branch_open() {
+fn reminders_need_an_operator_a_reason_and_the_unpaused_main_line() {
     let mut world = World::in_session_1();
     for other in [front(), back(), node()] {
         let refused = world.rejected(&other, remind(&["AU1"]));
@@ -122,7 +122,7 @@ fn reminders_are_for_operators_of_the_main_line_with_no_branch_open() {
 }
 
 #[test]
-fn an_entry_is_bounded_and_reminders_never_fill_the_outbox() {
+fn reminders_are_limited_per_entry_and_never_fill_the_outbox() {
     let mut world = World::in_session_1();
     let many: Vec<AccountId> = (0..=REMINDED_MAX).map(|n| id(&format!("X{n}"))).collect();
     let all = |accounts: &[AccountId]| {
@@ -148,7 +148,7 @@ fn an_entry_is_bounded_and_reminders_never_fill_the_outbox() {
     let refused = world.rejected(&operator("ann"), remind(&["AU3"]));
     assert_eq!(refused, Rejection::TooMany);
     assert!(!world.state.outbox().was_reminded(&id("AU3"), world.now));
-    // What becomes of accounts is told all the same.
+    // Notices about account changes are still queued.
     world.suspend(&operator("ann"), None, "AU2");
     assert_eq!(world.state.outbox().len(), REMINDERS_ROOM + 1);
     let sent = notice::Command::Sent {

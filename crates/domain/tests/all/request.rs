@@ -1,4 +1,4 @@
-//! Requests, the clock, and the classes of outcome, through `apply`.
+//! Request deduplication, the line's clock, and the checks that apply to every command.
 
 use crate::world::*;
 use domain::apply::outcome::Result as Came;
@@ -28,7 +28,7 @@ fn send(world: &mut World, key: Key, command: Command) -> Outcome {
 }
 
 #[test]
-fn a_request_sent_again_is_answered_again_and_executed_once() {
+fn retried_request_returns_the_same_result_and_runs_once() {
     let mut world = World::in_session_1();
     let key = world.key("suspend AU1");
     let first = send(&mut world, key, suspend("AU1"));
@@ -55,13 +55,13 @@ fn a_request_id_with_another_body_is_refused() {
         Came::Rejected(Rejection::RequestBodyDiffers)
     );
     assert!(world.state.account(&id("AU2")).unwrap().active());
-    // The first one's record stands.
+    // The record of the first request is kept.
     let again = send(&mut world, key, suspend("AU1"));
     assert!(matches!(again.result, Came::Done(_)));
 }
 
 #[test]
-fn a_retry_does_not_carry_saturdays_change_to_another_line() {
+fn request_from_before_the_boundary_cannot_be_retried_after_it() {
     let mut main = World::in_session_1();
     let key = main.key("suspend AU1");
     main.close("S1", SATURDAY_2000);
@@ -79,7 +79,7 @@ fn a_retry_does_not_carry_saturdays_change_to_another_line() {
             "{outcome:?}"
         );
     }
-    // An id minted before the boundary, first seen after it, may have gone to the other line.
+    // An id created before the boundary and first seen after it may have run on the other line.
     let mut minted_before = main.key("x");
     minted_before.id.0[..6].copy_from_slice(&SATURDAY_2000.minus(1).0.to_be_bytes()[2..]);
     let outcome = send(&mut main, minted_before, suspend("AU1"));
@@ -89,9 +89,10 @@ fn a_retry_does_not_carry_saturdays_change_to_another_line() {
 
 #[test]
 #[ignore = "its process is of no use after it: scripts/check runs it"]
-fn a_request_that_any_line_takes_is_seen() {
+fn request_accepted_by_the_wrong_line_is_detected() {
     domain::apply::planted::plant(Some(domain::apply::planted::Fault::AnyLine));
-    let seen = std::panic::catch_unwind(a_retry_does_not_carry_saturdays_change_to_another_line);
+    let seen =
+        std::panic::catch_unwind(request_from_before_the_boundary_cannot_be_retried_after_it);
     assert!(seen.is_err());
 }
 
@@ -121,7 +122,7 @@ fn old_and_future_request_ids_are_refused() {
 }
 
 #[test]
-fn a_repeated_login_ends_the_token_that_nobody_saw() {
+fn retried_login_ends_the_token_from_the_lost_response() {
     let mut world = World::in_session_1();
     world.begin_login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     let Some((_, begun)) = world.log.last().cloned() else {
@@ -153,7 +154,7 @@ fn a_repeated_login_ends_the_token_that_nobody_saw() {
 }
 
 #[test]
-fn records_go_after_their_time() {
+fn request_records_are_deleted_when_they_expire() {
     let mut world = World::in_session_1();
     let key = world.key("a");
     send(&mut world, key, suspend("AU1"));
@@ -165,7 +166,7 @@ fn records_go_after_their_time() {
 }
 
 #[test]
-fn one_bad_clock_does_not_poison_a_line() {
+fn entry_dated_far_in_the_future_is_rejected_and_leaves_the_clock_unchanged() {
     let mut world = World::in_session_1();
     let year = 365 * 24 * HOUR;
     let before = world.state.header().clock;
@@ -188,7 +189,7 @@ fn one_bad_clock_does_not_poison_a_line() {
 }
 
 #[test]
-fn a_clock_that_is_not_simulated_is_nobodys_to_set() {
+fn operator_cannot_advance_a_clock_that_is_not_simulated() {
     let mut world = World::in_session_1();
     let advance = Command::Cluster(domain::topology::cluster::Command::AdvanceClock {
         to: world.now.plus(HOUR),
@@ -251,7 +252,7 @@ fn an_envelope_for_another_line_is_not_applied() {
 }
 
 #[test]
-fn before_the_founding_nothing_is_applied() {
+fn commands_before_bootstrap_are_rejected() {
     let mut state = State::unfounded();
     let before = state.digests();
     let envelope = Envelope {
@@ -271,7 +272,7 @@ fn before_the_founding_nothing_is_applied() {
 }
 
 #[test]
-fn the_audit_is_one_chain_and_each_entry_is_in_it() {
+fn audit_is_one_hash_chain_with_a_record_for_every_entry() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", true);
     world.suspend(&operator("ann"), None, "NOBODY");
@@ -291,7 +292,7 @@ fn the_audit_is_one_chain_and_each_entry_is_in_it() {
 }
 
 #[test]
-fn an_import_of_too_many_rows_is_refused_for_that_alone() {
+fn oversized_import_reports_only_the_row_limit() {
     let mut world = World::founded();
     let before = world.state.digests();
     let row = |number: usize| {

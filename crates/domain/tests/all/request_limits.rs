@@ -1,4 +1,4 @@
-//! Request deduplication at the limits on its records.
+//! Request deduplication when a caller reaches the limit on stored request records.
 
 use crate::world::*;
 use domain::access::policy::Policy;
@@ -58,7 +58,7 @@ fn caller_beyond_its_limit_is_served_and_no_request_runs_twice() {
     assert_eq!(flood(&mut world, "ann", LIMITS.per_caller + 1_000), 0);
     assert_eq!(records(&world.state), before - 1 + LIMITS.per_caller);
 
-    // A snapshot keeps the floor.
+    // A snapshot keeps the caller's floor, below which request ids are rejected as too old.
     let restored = State::from_rows(world.state.rows()).unwrap();
     assert_eq!(restored.digests(), world.state.digests());
     world.state = restored;
@@ -91,7 +91,7 @@ fn limit_refuses_new_requests_until_the_rules_are_raised() {
 }
 
 #[test]
-fn longer_request_life_does_not_revive_an_expired_id() {
+fn longer_request_ttl_does_not_revive_an_expired_id() {
     for (version, expected) in [(rules::V3, RAN_AGAIN), (rules::V4, TOO_OLD)] {
         let founding = cluster::Founding {
             rules_version: Some(version),

@@ -1,4 +1,4 @@
-//! A new timetable applies to sessions that have opened, or is refused.
+//! A timetable change either applies to sessions that have already opened, or is rejected.
 
 use std::collections::BTreeSet;
 
@@ -61,7 +61,7 @@ fn a_day_entry_takes_over_from_the_weekly_session_and_nobody_is_logged_out() {
                 .get(&world.tokens[0], world.now)
                 .is_some()
         );
-        // And back again.
+        // Restore the weekly timetable.
         world.done(&operator("ann"), set(&weekly("08:00", "20:00")));
         assert!(is_open(&world, 19) && !is_open(&world, 20));
         world.close(MONDAY, monday_at(20));

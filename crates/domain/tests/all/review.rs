@@ -1,5 +1,5 @@
-//! What one person took away at once is on a list until another person has looked at it (accounts.md,
-//! "Administration"; R50, S34).
+//! The review list. When one person removes access, the operation is listed until a second person
+//! reviews it (accounts.md, "Administration"; R50, S34).
 
 use crate::approval::retire;
 use crate::world::*;
@@ -90,7 +90,7 @@ fn suspend_firm(firm: &str) -> Command {
     })
 }
 
-/// Carries an act out and gives what it put on the list, which is under the audit's number.
+/// Runs the command and returns its new review item, whose id is the audit sequence number.
 fn noted(world: &mut World, actor: &Actor, act: Command) -> Review {
     let before = listed(world).len();
     world.done(actor, act.clone());
@@ -106,7 +106,7 @@ fn noted(world: &mut World, actor: &Actor, act: Command) -> Review {
 }
 
 #[test]
-fn each_act_of_one_person_that_takes_access_away_waits_for_another_person() {
+fn every_removal_of_access_by_one_person_is_listed_for_review() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     let admin = world.card_token("AD1");
@@ -149,7 +149,7 @@ fn each_act_of_one_person_that_takes_access_away_waits_for_another_person() {
         let noted = noted(&mut world, &operator("ann"), act);
         assert_eq!((noted.kind, noted.by), (kind, ann()));
     }
-    // What took nothing away puts nothing there.
+    // A command that removes no access adds no item.
     let before = listed(&world);
     for act in [
         suspend("BD1", None),
@@ -167,7 +167,7 @@ fn each_act_of_one_person_that_takes_access_away_waits_for_another_person() {
 }
 
 #[test]
-fn what_two_people_wanted_waits_for_nobody_s34() {
+fn change_approved_by_two_people_needs_no_review_s34() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     let (maker, checker) = (world.card_token("AD1"), world.card_token("AD2"));
@@ -192,14 +192,14 @@ fn what_two_people_wanted_waits_for_nobody_s34() {
     }
     let firm = ParticipantId::parse("B").unwrap();
     assert!(world.state.participant(&firm).unwrap().deleted());
-    // Nor does what a person ends of its own.
+    // A user's own logout adds no item either.
     let own = world.card_token("AU2");
     world.end(own);
     assert!(listed(&world).is_empty());
 }
 
 #[test]
-fn who_took_access_away_cannot_review_it_and_another_person_can_once_r50() {
+fn item_is_reviewed_once_and_never_by_its_author_r50() {
     let mut world = World::in_session_1();
     let [one, two] = [world.card_token("AD1"), world.card_token("AD2")];
     let (user, stranger) = (world.card_token("AU1"), world.card_token("BD1"));
@@ -212,7 +212,7 @@ fn who_took_access_away_cannot_review_it_and_another_person_can_once_r50() {
     assert_eq!(told, Rejection::NoSuchReview, "another firm's is not there");
     let told = world.rejected(&front(), review(ReviewId(999_999), Some(two)));
     assert_eq!(told, Rejection::NoSuchReview);
-    // A user reviews nothing (R50); nor does anybody in another's name, or who is no person.
+    // Users (R50), callers with a missing or borrowed token, nodes and back ends cannot review.
     for (actor, token) in [
         (front(), Some(user)),
         (front(), None),
@@ -238,11 +238,11 @@ fn who_took_access_away_cannot_review_it_and_another_person_can_once_r50() {
         let told = world.rejected(&again.0, review(act, again.1));
         assert_eq!(told, Rejection::AlreadySo);
     }
-    // It undid nothing, and is no part of any account.
+    // A review does not undo the suspension or change any account.
     assert_eq!(world.state.digests().account, account);
     assert!(!world.state.account(&id("AU2")).unwrap().active());
 
-    // It is there to be read for a month.
+    // A reviewed item stays readable for `KEPT_MS`.
     world.at(world.now.plus(KEPT_MS - 1));
     assert_eq!(listed(&world).len(), 1);
     world.at(world.now.plus(1));
@@ -250,7 +250,7 @@ fn who_took_access_away_cannot_review_it_and_another_person_can_once_r50() {
 }
 
 #[test]
-fn an_operator_reviews_whatever_another_person_did_and_an_administrator_its_users_alone_r9() {
+fn operators_review_any_item_and_administrators_only_their_users_items_r9() {
     let mut world = World::in_session_1();
     let [one, two] = [world.card_token("AD1"), world.card_token("AD2")];
     let of_admin = noted(&mut world, &front(), suspend("AU1", Some(one))).id;
@@ -272,8 +272,7 @@ fn an_operator_reviews_whatever_another_person_did_and_an_administrator_its_user
     assert!(waiting(&world).is_empty());
 }
 
-/// The world with as many acts on the list as there is room for, from before all that happened;
-/// every second one was reviewed if asked for.
+/// Fills the review list with firm B's items. With `half_reviewed`, every second one is reviewed.
 fn filled(mut world: World, half_reviewed: bool) -> World {
     let waits = |number: u64| Review {
         id: ReviewId(number),
@@ -286,7 +285,7 @@ fn filled(mut world: World, half_reviewed: bool) -> World {
         at: world.now,
         reviewed: (half_reviewed && number % 2 == 1).then(|| (ann(), world.now)),
     };
-    // Numbers that the audit has yet to give: none of them is an act's of this world.
+    // Use ids ahead of the audit sequence, so that they collide with no real item.
     let first = world.state.header().audit.sequence + 1_000;
     let last = first + u64::try_from(REVIEWS_MAX).unwrap();
     let rows = (first..last).map(|number| Row::Review(Box::new(waits(number))));
@@ -296,7 +295,7 @@ fn filled(mut world: World, half_reviewed: bool) -> World {
 }
 
 #[test]
-fn a_full_list_refuses_no_act_and_the_oldest_goes_with_a_record_of_it() {
+fn full_review_list_evicts_its_oldest_item_with_an_audit_record() {
     let mut world = filled(World::in_session_1(), false);
     let oldest = waiting(&world)[0].clone();
     let admin = world.card_token("AD1");
@@ -320,11 +319,11 @@ fn a_full_list_refuses_no_act_and_the_oldest_goes_with_a_record_of_it() {
 }
 
 #[test]
-fn a_firm_that_fills_the_list_pushes_nothing_of_another_firm_off() {
+fn firm_that_fills_the_review_list_evicts_only_its_own_items() {
     let mut world = World::in_session_1();
     let other = noted(&mut world, &operator("ann"), suspend("AU1", None)).id;
     let mut world = filled(world, false);
-    // Firm A's act is the oldest of all, and B has more than its share.
+    // Firm A's item is the oldest, but firm B is over its share of the list.
     let act = |world: &mut World, who| world.done(&operator("ann"), suspend(who, None));
     for who in ["BU1", "BU2", "BU3"] {
         act(&mut world, who);
@@ -340,13 +339,13 @@ fn a_firm_that_fills_the_list_pushes_nothing_of_another_firm_off() {
         assert_eq!(left.len(), REVIEWS_MAX);
         assert!(left.iter().any(|review| review.id == other));
     }
-    // Whoever has less than its share takes the oldest of all.
+    // A firm that is under its share evicts the oldest item overall.
     act(&mut world, "AU2");
     assert!(waiting(&world).iter().all(|review| review.id != other));
 }
 
 #[test]
-fn what_was_reviewed_makes_room_before_what_was_not() {
+fn reviewed_items_are_evicted_before_unreviewed_ones() {
     let mut world = filled(World::in_session_1(), true);
     let waits = waiting(&world).len();
     let before = world.rows.len();
@@ -357,7 +356,7 @@ fn what_was_reviewed_makes_room_before_what_was_not() {
 }
 
 #[test]
-fn a_branch_has_a_list_of_its_own_and_every_act_to_be_repeated_is_on_it_r44() {
+fn branch_has_its_own_review_list_that_rollover_discards_r44() {
     let mut world = World::in_session_1();
     let main = noted(&mut world, &operator("ann"), suspend("AU1", None)).id;
     world.close("S1", SATURDAY_2000);
@@ -408,7 +407,7 @@ fn a_branch_has_a_list_of_its_own_and_every_act_to_be_repeated_is_on_it_r44() {
     for sequence in repeated {
         assert!(there.iter().any(|review| review.id.0 == sequence));
     }
-    // An emergency on the fenced main line is on that one's.
+    // An emergency suspension on the paused main line goes on the main line's list.
     let emergency = noted(&mut world, &operator("ann"), suspend("BD1", None)).id;
     branch.close("S2", SATURDAY_2300);
     world.close("S2", SATURDAY_2300);
@@ -422,7 +421,7 @@ fn a_branch_has_a_list_of_its_own_and_every_act_to_be_repeated_is_on_it_r44() {
 }
 
 #[test]
-fn a_list_survives_its_rows_and_a_state_from_before_there_was_one_reads() {
+fn review_list_survives_a_snapshot_and_older_snapshots_still_load() {
     let mut world = World::in_session_1();
     let act = noted(&mut world, &operator("ann"), suspend("AU1", None)).id;
     noted(&mut world, &operator("ann"), suspend_firm("B"));
@@ -450,7 +449,7 @@ fn a_list_survives_its_rows_and_a_state_from_before_there_was_one_reads() {
 }
 
 #[test]
-fn the_entry_of_a_review_keeps_its_form_and_older_endings_of_tokens_read() {
+fn review_encoding_is_stable_and_older_end_tokens_entries_decode() {
     let command = review(ReviewId(812), None);
     let text = serde_json::to_string(&command).unwrap();
     assert_eq!(text, r#"{"Account":{"Review":{"act":812,"token":null}}}"#);
@@ -461,7 +460,7 @@ fn the_entry_of_a_review_keeps_its_form_and_older_endings_of_tokens_read() {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, golden);
 
-    // From before a reason was said with it.
+    // An older entry, without a reason.
     let former = r#"{"Account":{"EndTokens":{"account":"AU1","one":null,"token":null}}}"#;
     let former: Command = serde_json::from_str(former).unwrap();
     let bare = Command::Account(account::Command::EndTokens {

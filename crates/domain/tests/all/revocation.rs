@@ -1,5 +1,5 @@
-//! Revocation lists (S36): there is one for each authority of cards, and what it says or fails to
-//! say changes nothing for the cards of another.
+//! Revocation lists (S36). Each card authority has its own list, which never affects the cards of
+//! another authority.
 
 use std::collections::BTreeMap;
 
@@ -18,13 +18,13 @@ fn set(list: &List) -> Command {
     Command::SetRevocationList(Box::new(list.clone()))
 }
 
-/// A login of AU1 with its card, which showed these certificates.
+/// Logs `AU1` in with a card that has this certificate chain.
 fn login(world: &mut World, chain: &[(u8, u8)]) -> Outcome {
     world.begin_login("AU1", CARD, "friday");
     world.verify_login(Proof::Card(Some(shown("CARD-AU1", chain))))
 }
 
-/// What somebody is told whose card was right.
+/// The rejection that is revealed only after a correct card.
 fn told(outcome: &Outcome) -> Rejection {
     match &outcome.result {
         Came::FailedAttempt(Answer::Refused(rejection)) => Rejection::clone(rejection),
@@ -33,7 +33,7 @@ fn told(outcome: &Outcome) -> Rejection {
 }
 
 #[test]
-fn a_list_is_taken_in_order_from_operators_and_newer_each_time_s36() {
+fn list_must_be_sorted_newer_and_from_an_authorised_caller_s36() {
     let mut world = World::in_session_1();
     let ann = operator("ann");
     let seventh = List {
@@ -62,10 +62,10 @@ fn a_list_is_taken_in_order_from_operators_and_newer_each_time_s36() {
 }
 
 #[test]
-fn a_list_replaces_and_revokes_what_is_of_its_own_authority_alone_s36() {
+fn list_affects_only_its_own_authority_s36() {
     let mut world = World::in_session_1();
     let ann = operator("ann");
-    // Authority 2 follows on authority 1, and begins its numbers anew.
+    // Authority 2 succeeds authority 1, and numbers its lists from 1 again.
     let lists = [
         revoking(1, 7, world.now, &[3]),
         revoking(2, 1, world.now, &[5]),
@@ -85,7 +85,7 @@ fn a_list_replaces_and_revokes_what_is_of_its_own_authority_alone_s36() {
 }
 
 #[test]
-fn an_overdue_list_stops_the_cards_of_its_own_authority_alone_s36() {
+fn overdue_list_blocks_only_its_own_authoritys_cards_s36() {
     let mut world = World::in_session_1();
     let mut policy = world.state.policy().clone();
     policy.revocation_grace_ms = 0;
@@ -104,11 +104,11 @@ fn an_overdue_list_stops_the_cards_of_its_own_authority_alone_s36() {
     let since = Some(next_update);
     let overdue = Rejection::RevocationsOverdue { since };
     assert_eq!(told(&login(&mut world, &[(1, 3)])), overdue);
-    // Nor is an authority relied on whose own certificate is of the first one.
+    // A card is also rejected if authority 1 issued its intermediate certificate.
     assert_eq!(told(&login(&mut world, &[(2, 3), (1, 4)])), overdue);
     assert!(issued(&login(&mut world, &[(2, 3)])));
     assert!(issued(&login(&mut world, &[(3, 3)])), "it has no list");
-    // Whoever proves no card is told nothing of it.
+    // A caller without the right card does not learn that the list is overdue.
     world.begin_login("AU1", CARD, "friday");
     let others = shown("CARD-AU2", &[(1, 3)]);
     let wrong = world.verify_login(Proof::Card(Some(others)));
@@ -120,7 +120,7 @@ fn an_overdue_list_stops_the_cards_of_its_own_authority_alone_s36() {
 }
 
 #[test]
-fn where_lists_are_required_an_authority_without_one_is_not_relied_on() {
+fn card_is_rejected_if_its_authority_lacks_a_required_list() {
     let mut world = World::in_session_1();
     let mut policy = world.state.policy().clone();
     policy.revocation_list_required = true;
@@ -133,7 +133,7 @@ fn where_lists_are_required_an_authority_without_one_is_not_relied_on() {
 }
 
 #[test]
-fn lists_of_so_many_authorities_are_held_and_each_is_replaced_still() {
+fn list_count_is_limited_but_existing_lists_can_still_be_replaced() {
     let ann = operator("ann");
     for (mut world, limit) in [
         (World::in_session_1().under_rules_1(), LISTS_MAX_V1),
@@ -156,7 +156,7 @@ fn lists_of_so_many_authorities_are_held_and_each_is_replaced_still() {
 }
 
 #[test]
-fn the_lists_of_a_branch_are_no_more_together_than_its_evidence_takes() {
+fn total_size_of_a_branchs_lists_must_fit_in_its_evidence() {
     let (mut main, mut branch) = drill();
     let ann = operator("ann");
     let more_than_half = 0..u32::try_from(BRANCH_BYTES_MAX / 2 / 32).unwrap();
@@ -170,7 +170,7 @@ fn the_lists_of_a_branch_are_no_more_together_than_its_evidence_takes() {
     for line in [&mut main, &mut branch] {
         let list = large(1, 1, line.now);
         line.done(&ann, set(&list));
-        // In the place of the first one.
+        // A replacement does not add to the total size.
         let list = large(1, 2, line.now);
         line.done(&ann, set(&list));
     }
@@ -182,7 +182,7 @@ fn the_lists_of_a_branch_are_no_more_together_than_its_evidence_takes() {
 }
 
 #[test]
-fn each_list_that_was_set_on_a_branch_is_repeated_after_it() {
+fn every_list_set_on_a_branch_must_be_repeated_on_the_main_line() {
     let mut main = World::in_session_1();
     let ann = operator("ann");
     let before = revoking(3, 1, main.now, &[3]);

@@ -1,4 +1,4 @@
-//! Rollovers through `apply`: evidence, answers, holds.
+//! Rollover: the branch's evidence, replies to must-repeat items, and holds.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use domain::schedule::session::{Act, Command as Plan, Phase, Reply};
 use domain::{Command, Rejection};
 
 #[test]
-fn a_rollover_waits_for_the_close() {
+fn rollover_is_rejected_until_the_session_closes() {
     let (mut main, branch) = drill();
     let outcome = main.roll_over(branch.evidence(), BTreeMap::new());
     let phase = Phase::Open;
@@ -22,7 +22,7 @@ fn a_rollover_waits_for_the_close() {
 }
 
 #[test]
-fn a_rollover_wants_an_answer_to_each_item_and_a_true_one() {
+fn rollover_needs_a_truthful_reply_to_every_must_repeat_item() {
     let (mut main, mut branch) = drill();
     branch.suspend(&operator("ann"), None, "AU2");
     branch.login("AU1", LandingOption::OtpOnline, "first");
@@ -60,7 +60,7 @@ fn a_rollover_wants_an_answer_to_each_item_and_a_true_one() {
 }
 
 #[test]
-fn a_rehash_in_session_2_is_discarded_and_is_nothing_that_somebody_did_r44_s21() {
+fn rehash_on_a_branch_is_discarded_and_not_counted_as_a_change_r44_s21() {
     let (mut main, mut branch) = drill();
     let method = domain::auth::factor::Method::Smartcard;
     let kept = main.state.account(&id("AU1")).cloned();
@@ -80,7 +80,7 @@ fn a_rehash_in_session_2_is_discarded_and_is_nothing_that_somebody_did_r44_s21()
 }
 
 #[test]
-fn a_bad_answer_is_told_before_what_was_not_repeated_yet() {
+fn invalid_reply_is_reported_before_unanswered_or_unrepeated_items() {
     let (mut main, mut branch) = drill();
     branch.suspend(&operator("ann"), None, "AU1");
     branch.suspend(&operator("ann"), None, "AU2");
@@ -120,7 +120,7 @@ fn a_bad_answer_is_told_before_what_was_not_repeated_yet() {
 }
 
 #[test]
-fn a_rollover_that_runs_by_itself_holds_what_nobody_answered() {
+fn automatic_rollover_places_holds_for_unanswered_items() {
     let (mut main, mut branch) = drill();
     branch.suspend(&operator("ann"), None, "AU2");
     close_both(&mut main, &mut branch);
@@ -136,7 +136,7 @@ fn a_rollover_that_runs_by_itself_holds_what_nobody_answered() {
             gap_accepted: None,
         }),
     );
-    // A hold is evidence, not account state.
+    // A hold is stored with the evidence, so the account digest is unchanged.
     assert_eq!(main.state.digests().account, digest);
     main.start("day-2023-06-12", MONDAY_0800);
     let card = LandingOption::SmartcardOnlineAndReports;
@@ -167,7 +167,7 @@ fn evidence_of_another_boundary_is_refused() {
 }
 
 #[test]
-fn a_compromised_card_password_is_repeated_by_a_suspension_alone() {
+fn compromised_card_password_counts_as_repeated_after_a_suspension() {
     let (mut main, mut branch) = drill();
     let card = LandingOption::SmartcardOnlineAndReports;
     branch.login("AU2", card, "friday");
@@ -188,7 +188,7 @@ fn a_compromised_card_password_is_repeated_by_a_suspension_alone() {
 }
 
 #[test]
-fn the_same_change_ten_times_is_one_item() {
+fn same_change_made_ten_times_gives_one_must_repeat_item() {
     let (mut main, mut branch) = drill();
     let card = LandingOption::SmartcardOnlineAndReports;
     branch.login("AU2", card, "friday");
@@ -228,7 +228,7 @@ fn evidence_found_after_an_abandonment_is_attached_with_its_items() {
 }
 
 #[test]
-fn evidence_with_a_time_far_ahead_does_not_shut_the_codes_out() {
+fn evidence_with_a_closing_time_far_in_the_future_is_rejected() {
     let (mut main, mut branch) = drill();
     close_both(&mut main, &mut branch);
     let mut evidence = branch.evidence();

@@ -54,7 +54,7 @@ fn version_1_replays_a_timetable_change_without_moving_the_open_session() {
 }
 
 #[test]
-fn the_next_step_is_accepted_only_as_early_as_the_policy_allows_s8() {
+fn next_totp_step_is_accepted_only_as_early_as_the_policy_allows_s8() {
     for (early_ms, before_step_ms, accepted) in [
         (0, 4_000, false),
         (5_000, 4_000, true),
@@ -72,7 +72,7 @@ fn the_next_step_is_accepted_only_as_early_as_the_policy_allows_s8() {
         world.begin_login("AU1", OtpOnline, "first");
         let outcome = world.verify_login(Proof::Code(CodeProof::Step(Some(step))));
         assert_eq!(issued(&outcome), accepted, "{early_ms}, {before_step_ms}");
-        // The floor covers every step that can have been accepted, and no more.
+        // The TOTP floor covers exactly the steps that could have been accepted.
         world.close("S1", world.now);
         assert_eq!(world.state.header().totp_floor >= step, accepted);
     }

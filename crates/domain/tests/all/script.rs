@@ -1,5 +1,5 @@
-//! What a script may do besides opening, closing and rolling over: open without the primary, and
-//! move the primary's role. Each only as two operators granted it (accounts.md, "Administration").
+//! Unplanned openings and switchovers by a script, which need a grant from two operators
+//! (accounts.md, "Administration").
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ fn switched(world: &mut World, to: &str) {
     world.done(&node(), Command::Centre(Centre::SwitchDone { to }));
 }
 
-/// A grant of one act, to be done as often as is said.
+/// Grant terms that allow one operation `runs` times.
 fn of(world: &World, deed: Deed, runs: u32) -> Terms {
     Terms {
         deeds: BTreeSet::from([deed]),
@@ -40,7 +40,7 @@ fn withdraw(terms: &Terms) -> Command {
     })
 }
 
-/// The timetable opens session 2 at another time than when the grant was made.
+/// Moves session 2 to another opening time, so that its plan differs from the granted one.
 fn reschedule(world: &mut World) {
     let changed = TIMETABLE.replace("opens = \"22:00\"", "opens = \"22:15\"");
     let timetable = domain::schedule::calendar::Timetable::parse(&changed).unwrap();
@@ -56,7 +56,7 @@ fn outside(terms: &Terms) -> Rejection {
 }
 
 #[test]
-fn a_script_moves_the_primary_there_and_back_and_each_move_is_counted() {
+fn script_switches_over_and_back_using_one_run_each() {
     let mut world = scripted();
     let both = of(&world, Deed::SwitchOver, 2);
     granted(&mut world, &both);
@@ -68,7 +68,7 @@ fn a_script_moves_the_primary_there_and_back_and_each_move_is_counted() {
     assert_eq!(used(&world), 2);
     let more = world.rejected(&script_actor(), switch("west"));
     assert_eq!(more, Rejection::RunsUsed { runs: 2 });
-    // To begin is what is granted: the rest is the nodes' own.
+    // The grant covers only the start. The nodes perform the remaining steps.
     for step in [
         Centre::SwitchDone {
             to: CentreName::parse("west").unwrap(),
@@ -84,7 +84,7 @@ fn a_script_moves_the_primary_there_and_back_and_each_move_is_counted() {
 }
 
 #[test]
-fn a_script_moves_no_primary_without_the_grant_outside_its_window_or_with_another_plan() {
+fn script_switchover_needs_a_current_grant_for_the_same_plan() {
     let refused = |world: &mut World| {
         let refused = world.rejected(&script_actor(), switch("west"));
         assert!(world.state.centres().unwrap().switch.is_none());
@@ -92,7 +92,7 @@ fn a_script_moves_no_primary_without_the_grant_outside_its_window_or_with_anothe
     };
     let mut world = scripted();
     assert_eq!(refused(&mut world), Rejection::NotGranted);
-    // What is granted is granted by name.
+    // A grant for another operation does not apply.
     let opens = of(&world, Deed::Open, 3);
     granted(&mut world, &opens);
     assert_eq!(refused(&mut world), Rejection::NotGranted);
@@ -116,7 +116,7 @@ fn a_script_moves_no_primary_without_the_grant_outside_its_window_or_with_anothe
     world.done(&operator("ben"), withdraw(&two));
     assert_eq!(refused(&mut world), Rejection::NotGranted);
 
-    // A session is opened by nobody who may move the primary alone.
+    // A switchover grant does not allow opening a session.
     let mut world = scripted();
     granted(&mut world, &two);
     let opened = world.rejected(&script_actor(), open());
@@ -124,7 +124,7 @@ fn a_script_moves_no_primary_without_the_grant_outside_its_window_or_with_anothe
 }
 
 #[test]
-fn the_plan_of_a_session_that_names_no_centre_is_another_once_the_primary_moved() {
+fn switchover_invalidates_a_grant_for_a_session_without_a_fixed_centre() {
     let mut world = scripted();
     let monday = session("day-2023-06-12");
     let east = CentreName::parse("east").unwrap();
@@ -141,7 +141,7 @@ fn the_plan_of_a_session_that_names_no_centre_is_another_once_the_primary_moved(
 }
 
 #[test]
-fn r41_a_script_opens_without_the_primary_as_granted_and_the_main_line_counts_it() {
+fn r41_unplanned_open_by_a_script_uses_one_run_at_adoption() {
     let mut main = scripted();
     let once = of(&main, Deed::OpenUnplanned, 1);
     granted(&mut main, &once);
@@ -149,14 +149,14 @@ fn r41_a_script_opens_without_the_primary_as_granted_and_the_main_line_counts_it
     assert_eq!(order.approved_by.len(), 2, "those who granted it");
     serving(&main, &order);
     assert_eq!(used(&main), 0);
-    // The main line takes it over after the window, and counts it all the same.
+    // The run is counted at adoption, even after the grant's window has ended.
     main.at(once.until);
     main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
     assert_eq!(used(&main), 1);
 }
 
 #[test]
-fn a_script_opens_nothing_without_the_primary_beyond_its_grant() {
+fn unplanned_open_by_a_script_is_rejected_outside_its_grant() {
     let refused = |world: &World, at| order_by(script_actor(), &world.state, at).unwrap_err();
     let mut world = scripted();
     assert_eq!(refused(&world, SATURDAY_2200), Rejection::NotGranted);
@@ -171,7 +171,7 @@ fn a_script_opens_nothing_without_the_primary_beyond_its_grant() {
     assert_eq!(refused(&world, SATURDAY_2200), outside(&once));
     let in_time = SATURDAY_2200.minus(1);
     assert!(order_by(script_actor(), &world.state, in_time).is_ok());
-    // The planned opening is another act.
+    // A planned opening needs a different grant.
     let planned = world.rejected(&script_actor(), open());
     assert_eq!(planned, Rejection::NotGranted);
     reschedule(&mut world);
@@ -182,7 +182,7 @@ fn a_script_opens_nothing_without_the_primary_beyond_its_grant() {
     world.done(&operator("ben"), withdraw(&once));
     assert_eq!(refused(&world, in_time), Rejection::NotGranted);
 
-    // Runs that are used up open nothing more.
+    // The grant has no runs left.
     let mut world = scripted();
     let mut one = of(&world, Deed::OpenUnplanned, 1);
     one.deeds.insert(Deed::SwitchOver);
@@ -193,12 +193,12 @@ fn a_script_opens_nothing_without_the_primary_beyond_its_grant() {
         refused(&world, SATURDAY_2200),
         Rejection::RunsUsed { runs: 1 }
     );
-    // A node orders nothing for itself.
+    // A node cannot order an opening by itself.
     let node = order_by(node(), &world.state, SATURDAY_2200);
     assert_eq!(node.unwrap_err(), Rejection::NotAllowed);
 }
 
-/// An operator moves the primary back.
+/// Switches the primary back to east, as an operator.
 fn switched_back(world: &mut World) {
     world.done(&operator("ann"), switch("east"));
     let to = CentreName::parse("east").unwrap();

@@ -1,4 +1,4 @@
-//! Lines of the standards that only the whole of an account's life shows (docs/rules/STANDARDS.md).
+//! Requirements from docs/rules/STANDARDS.md that need several steps of an account's life cycle.
 
 use crate::world::*;
 use domain::access::policy::Policy;
@@ -22,7 +22,7 @@ fn resend(world: &mut World, login: LoginId) -> Came {
     world.ask(&front(), command).result
 }
 
-/// The login that was begun last.
+/// The id of the most recently begun login.
 fn latest(world: &World) -> LoginId {
     let begun = world.log.iter().rev().find_map(|(_, envelope)| {
         if let Command::Login(login::Command::Begin { login, .. }) = &envelope.command {
@@ -34,7 +34,7 @@ fn latest(world: &World) -> LoginId {
 }
 
 #[test]
-fn a_code_sent_again_leaves_the_failures_as_they_were_s11() {
+fn resending_a_code_does_not_reset_failure_counters_s11() {
     let mut world = World::in_session_1();
     world.initiate("AU2", "first", true);
     world.begin_login("AU2", LandingOption::OtpOnline, "first");
@@ -57,7 +57,7 @@ fn a_code_sent_again_leaves_the_failures_as_they_were_s11() {
 }
 
 #[test]
-fn counters_are_in_every_snapshot_s14() {
+fn failure_counters_survive_a_snapshot_s14() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     for _ in 0..FREE_FAILURES {
@@ -76,7 +76,7 @@ fn counters_are_in_every_snapshot_s14() {
 }
 
 #[test]
-fn a_password_may_be_a_former_one_and_never_runs_out_s17() {
+fn password_may_be_reused_and_never_expires_s17() {
     let mut world = World::in_session_1();
     let token = world.card_token("AU1");
     for (current, new) in [("friday", "second"), ("second", "friday")] {
@@ -84,14 +84,14 @@ fn a_password_may_be_a_former_one_and_never_runs_out_s17() {
         assert!(matches!(changed.result, Came::Done(_)), "{changed:?}");
     }
     world.card_token("AU1");
-    // Two years later it is the password still.
+    // The password still works two years later.
     world.close("S1", SATURDAY_2000);
     world.start("day-2025-06-12", MONDAY_0800.plus(731 * 24 * HOUR));
     world.card_token("AU1");
 }
 
 #[test]
-fn a_founded_cluster_has_no_account_s27() {
+fn new_cluster_has_no_default_accounts_s27() {
     let mut world = World::empty();
     let founding = Box::new(founding());
     world.done(
@@ -103,7 +103,7 @@ fn a_founded_cluster_has_no_account_s27() {
 }
 
 #[test]
-fn a_token_ends_when_idle_at_its_session_s_end_and_never_later_than_policy_s31() {
+fn token_lifetime_is_limited_by_idle_timeout_session_and_policy_s31() {
     let mut world = World::in_session_1();
     let policy = world.state.policy().clone();
     assert_eq!(policy.token_idle_ms, 15 * MINUTE);
@@ -124,7 +124,7 @@ fn a_token_ends_when_idle_at_its_session_s_end_and_never_later_than_policy_s31()
 }
 
 #[test]
-fn activity_is_noted_once_a_minute_at_most_s31() {
+fn token_activity_is_recorded_at_most_once_a_minute_s31() {
     let mut world = World::in_session_1();
     let held = world.card_token("AU1");
     let began = world.now;
@@ -141,7 +141,7 @@ fn activity_is_noted_once_a_minute_at_most_s31() {
 }
 
 #[test]
-fn an_administrator_ends_the_tokens_of_its_own_firm_s_users_s33() {
+fn administrator_can_end_tokens_only_within_the_same_firm_s33() {
     let mut world = World::in_session_1();
     let admin = world.card_token("AD1");
     let tokens = [world.card_token("AU1"), world.card_token("AU1")];
@@ -167,14 +167,14 @@ fn an_administrator_ends_the_tokens_of_its_own_firm_s_users_s33() {
 }
 
 #[test]
-fn two_passwords_are_never_two_factors_s38() {
+fn login_needs_the_second_factor_of_its_own_method_s38() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     for (option, password) in [
         (LandingOption::SmartcardOnlineAndReports, "friday"),
         (LandingOption::OtpOnline, "first"),
     ] {
-        // What the other method has is no second factor of this one.
+        // The other method's factor is not accepted as the second factor.
         let card = domain::CardNumber::parse("CARD-AU1").unwrap();
         let step = domain::auth::totp::step(world.now);
         let other = match option.method() {
@@ -208,7 +208,7 @@ fn each_token_records_the_channel_of_its_one_time_password_s40() {
 }
 
 #[test]
-fn every_way_in_slows_guessing_alike_s37() {
+fn every_login_option_has_the_same_rate_limit_s37() {
     let mut waits = Vec::new();
     for option in LANDING_OPTIONS {
         let mut world = World::in_session_1();
@@ -232,7 +232,7 @@ fn every_way_in_slows_guessing_alike_s37() {
 }
 
 #[test]
-fn a_way_in_without_a_password_alone_is_on_offer_at_each_portal_s35() {
+fn each_portal_offers_a_phishing_resistant_card_login_s35() {
     for portal in [Portal::Ccms, Portal::Dms] {
         let by_card = LANDING_OPTIONS
             .iter()

@@ -1,5 +1,5 @@
-//! What one person takes away at once: a method, a token, a card by the revocation list; and what
-//! nobody was heard for, counted.
+//! Removal of access by one person: disabling a method, ending a token and revoking a card. Also
+//! the audit of login attempts that were rejected without being checked.
 
 use std::net::IpAddr;
 
@@ -40,7 +40,7 @@ fn switch(world: &World, who: &str) -> Switch {
 }
 
 #[test]
-fn one_person_switches_a_method_off_and_two_switch_it_on() {
+fn disabling_a_method_takes_one_person_and_enabling_it_takes_two() {
     let mut world = World::in_session_1();
     let (maker, checker) = (world.card_token("AD1"), world.card_token("AD2"));
     world.done(&front(), off("AU1", Some(maker), None));
@@ -52,7 +52,7 @@ fn one_person_switches_a_method_off_and_two_switch_it_on() {
         panic!("{login:?}");
     };
     assert!(matches!(**told, Rejection::MethodOff { .. }));
-    // That it was tried, with the right factors, and what was told, is on record.
+    // The audit records the attempt and the reason for its rejection.
     let row = world.rows.last().unwrap();
     assert_eq!(
         (row.kind, &row.verdict),
@@ -79,7 +79,7 @@ fn one_person_switches_a_method_off_and_two_switch_it_on() {
 }
 
 #[test]
-fn a_method_is_taken_from_ones_own_people_alone_and_a_later_time_gives_nothing_back() {
+fn admin_disables_only_own_users_methods_and_cannot_postpone_it_afterwards() {
     let mut world = World::in_session_1();
     let admin = world.card_token("AD1");
     for who in ["BU1", "AD2", "NOBODY"] {
@@ -90,7 +90,7 @@ fn a_method_is_taken_from_ones_own_people_alone_and_a_later_time_gives_nothing_b
     let refusal = world.rejected(&front(), off("AU2", Some(user), None));
     assert_eq!(refusal, Rejection::NotAllowed);
     world.done(&operator("ann"), off("AD2", None, None));
-    // In the future: on until then, and then off.
+    // With a future start time, the method works until then.
     let later = world.now.plus(60_000);
     world.done(&front(), off("AU1", Some(admin), Some(later)));
     assert!(issued(&world.login("AU1", CARD, "friday")));
@@ -116,7 +116,7 @@ fn a_method_switched_off_on_a_branch_must_be_repeated() {
 }
 
 #[test]
-fn one_of_an_accounts_tokens_is_ended_and_no_other_account_s_s33() {
+fn ending_one_token_leaves_all_other_tokens_valid_s33() {
     let mut world = World::in_session_1();
     let admin = world.card_token("AD1");
     let [one, two] = [world.card_token("AU1"), world.card_token("AU1")];
@@ -142,14 +142,14 @@ fn list(world: &World, number: u64, serials: &[u8]) -> Command {
     Command::SetRevocationList(Box::new(revoking(1, number, world.now, serials)))
 }
 
-/// The right card of AU1, as the edge found it before the list changed.
+/// `AU1`'s correct card, as verified by the server before the list changed.
 fn card(chain: &[(u8, u8)]) -> Proof {
     Proof::Card(Some(shown("CARD-AU1", chain)))
 }
 
 #[test]
 fn a_login_that_races_the_revocation_of_its_card_or_issuer_is_rejected_s36() {
-    // Its certificate has number 3 of authority 2, whose own has number 7 of authority 1.
+    // The card has serial 3 from authority 2, whose certificate has serial 7 from authority 1.
     for (issuer, revoked) in [(2, 3), (1, 7)] {
         let mut world = World::in_session_1();
         world.begin_login("AU1", CARD, "friday");
@@ -161,14 +161,14 @@ fn a_login_that_races_the_revocation_of_its_card_or_issuer_is_rejected_s36() {
             late.result,
             Came::FailedAttempt(Answer::CredentialsRejected)
         );
-        // Another card's certificate is good still.
+        // A certificate with other serial numbers is still accepted.
         world.begin_login("AU1", CARD, "friday");
         assert!(issued(&world.verify_login(card(&[(2, 4), (1, 8)]))));
     }
 }
 
 #[test]
-fn a_branch_takes_a_list_of_its_own_and_the_main_line_keeps_its() {
+fn branch_and_main_line_have_separate_revocation_lists() {
     let mut world = World::in_session_1();
     let set = list(&world, 1, &[1]);
     world.done(&operator("ann"), set);
@@ -195,7 +195,7 @@ fn a_branch_takes_a_list_of_its_own_and_the_main_line_keeps_its() {
 }
 
 #[test]
-fn attempts_that_nobody_was_heard_for_are_counted_by_address() {
+fn unchecked_login_attempts_are_audited_as_counts_per_address() {
     let mut world = World::in_session_1();
     let at: IpAddr = "203.0.113.9".parse().unwrap();
     let counts = vec![(Some(at), 17), (None, 4)];

@@ -93,7 +93,7 @@ fn stored_offsets_match_the_tz_database_in_every_zone() {
 }
 
 #[test]
-fn a_weekly_time_that_the_clocks_skip_is_the_moment_of_the_change() {
+fn weekly_time_skipped_by_daylight_saving_maps_to_the_clock_change() {
     // On 29 March 2026, London's clocks go from 01:00 to 02:00.
     let rules = [
         rule("a", "Sun", "00:00", "01:15"),
@@ -110,7 +110,7 @@ fn a_weekly_time_that_the_clocks_skip_is_the_moment_of_the_change() {
 }
 
 #[test]
-fn a_listed_time_that_the_clocks_skip_is_refused() {
+fn dated_session_time_skipped_by_daylight_saving_is_rejected() {
     let file = LONDON.to_owned() + &drill_on("2026-03-28", "d", "23:00", "01:30");
     assert_eq!(
         refusal(&file),
@@ -120,14 +120,14 @@ fn a_listed_time_that_the_clocks_skip_is_refused() {
 }
 
 #[test]
-fn a_repeated_time_is_its_first_occurrence() {
+fn ambiguous_local_time_resolves_to_its_first_occurrence() {
     // On 25 October 2026, London's clocks go from 02:00 back to 01:00.
     let weekly = rule("a", "Sun", "01:30", "02:00");
     for file in [weekly, drill_on("2026-10-25", "d", "01:30", "02:00")] {
         let calendar = parsed(&(LONDON.to_owned() + &file));
         let window = (utc("2026-10-25T00:30"), utc("2026-10-25T02:00"));
         assert_eq!(windows(&calendar, "2026-10-25"), [window]);
-        // The second 01:15 is inside it.
+        // The second occurrence of 01:15 is inside the session.
         let held = calendar.session_at(utc("2026-10-25T01:15"), &east());
         assert_eq!(held.unwrap().opens, window.0);
     }
@@ -203,7 +203,7 @@ fn naming_the_defaults_does_not_change_the_stored_calendar() {
 }
 
 #[test]
-fn new_timetable_keys_wait_for_rules_version_3() {
+fn new_timetable_keys_need_rules_version_3() {
     let mut world = World::empty();
     let founding = Box::new(cluster::Founding {
         rules_version: Some(rules::V2),
@@ -227,7 +227,7 @@ fn new_timetable_keys_wait_for_rules_version_3() {
 }
 
 #[test]
-fn outdated_rules_stay_in_force_and_are_reported_until_the_timetable_is_set_again() {
+fn outdated_zone_rules_apply_with_a_warning_until_the_timetable_is_replaced() {
     let current = parsed(&(LONDON.to_owned() + &rule("day", "Mon", "08:00", "20:00")));
     let mut stored = current.clone();
     let Zone::Rules(rules) = &mut stored.zone else {

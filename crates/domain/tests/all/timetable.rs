@@ -1,4 +1,4 @@
-//! Where the sessions to come are held once the primary's role has moved, and what is said of it
+//! The centre of future sessions after a switchover or promotion, and the related lint findings
 //! (R18, R49).
 
 use crate::centre::{begin, certified, terms};
@@ -8,7 +8,7 @@ use domain::schedule::session::{Act, Command as Plan};
 use domain::topology::centre;
 use domain::{CentreName, Command, Rejection};
 
-/// The Monday after, which the timetable names with its centre.
+/// A business session on Monday, explicitly at east.
 const MONDAY: &str = r#"
 [[day]]
 heading = "12 June 2023 (Monday)"
@@ -57,7 +57,7 @@ fn held_at(world: &World, id: &str) -> String {
     found.unwrap().centre.to_string()
 }
 
-/// What is said of centres, with its codes.
+/// The lint findings about centres, as severity, code and message.
 fn told(world: &World) -> Vec<(Severity, String, String)> {
     let found = domain::schedule::calendar::lint_for_cluster(
         &world.state,
@@ -73,7 +73,7 @@ fn told(world: &World) -> Vec<(Severity, String, String)> {
 }
 
 #[test]
-fn monday_opens_at_the_new_primary_though_the_timetable_named_the_lost_one() {
+fn promotion_moves_business_sessions_to_the_new_primary() {
     let mut world = with_a_monday();
     promoted(&mut world);
     assert_eq!(held_at(&world, "monday"), "west");
@@ -85,7 +85,7 @@ fn monday_opens_at_the_new_primary_though_the_timetable_named_the_lost_one() {
 }
 
 #[test]
-fn ordinary_business_follows_the_role_there_and_back() {
+fn business_sessions_follow_the_primary_through_switchovers() {
     let mut world = with_a_monday();
     switched(&mut world, "west");
     assert_eq!(held_at(&world, "monday"), "west");
@@ -128,7 +128,7 @@ fn a_session_at_a_lost_centre_is_an_error_until_it_is_moved() {
 }
 
 #[test]
-fn what_is_over_or_has_begun_is_neither_moved_nor_told() {
+fn past_and_started_sessions_are_neither_moved_nor_reported() {
     let mut world = with_a_monday();
     world.start("S1", SATURDAY_1800);
     world.close("S1", SATURDAY_2000);

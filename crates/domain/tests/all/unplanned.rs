@@ -1,5 +1,4 @@
-//! A session that is opened without the primary, through `apply` (R41; replication.md, "Opening,
-//! unplanned").
+//! Opening a session without the primary (R41; replication.md, "Opening, unplanned").
 
 use std::collections::BTreeMap;
 
@@ -10,7 +9,7 @@ use domain::schedule::session::unplanned::{BoundaryOutcome, Order, Used};
 use domain::schedule::session::{Act, Command as Plan, Phase};
 use domain::{Actor, Command, LineId, LogId, NodeId, Rejection, State, UnixMs};
 
-/// The order that a node of the secondary makes of a state.
+/// Builds the order to open session 2, as a secondary node would from this state.
 fn order(state: &State, at: UnixMs) -> Result<Order, Rejection> {
     order_by(operator("ann"), state, at)
 }
@@ -36,7 +35,7 @@ pub(crate) fn order_by(by: Actor, state: &State, at: UnixMs) -> Result<Order, Re
     })
 }
 
-/// Session 1 is over, and both operators have approved session 2.
+/// A world in which session 1 has closed and two operators have approved session 2.
 fn approved() -> World {
     let mut world = World::in_session_1();
     world.close("S1", SATURDAY_2000);
@@ -54,7 +53,7 @@ pub(crate) fn adopt(order: &Order, found: BoundaryOutcome) -> Command {
     Command::Session(Plan::Adopt { order, found })
 }
 
-/// The branch of an order, in session 2.
+/// Starts the order's branch, with session 2 serving.
 pub(crate) fn serving(main: &World, order: &Order) -> World {
     let mut branch = main.fork_at(order.at);
     branch.done(&node(), begin(order));
@@ -67,12 +66,12 @@ fn phase(world: &World) -> Phase {
 }
 
 #[test]
-fn i1_the_branch_begins_with_the_state_as_it_is_and_ends_what_is_short_lived() {
+fn i1_unplanned_branch_starts_from_current_state_and_invalidates_tokens() {
     let mut main = World::in_session_1();
     let card = domain::auth::portal::LandingOption::SmartcardOnlineAndReports;
     main.login("AU1", card, "friday");
     main.approve(Act::Open(session("S2")));
-    // The primary is lost in the middle of session 1, and its close with it.
+    // The primary is lost during session 1, so that session never closes.
     let order = order(&main.state, SATURDAY_2200).unwrap();
     let mut branch = main.fork_at(order.at);
     assert_eq!(branch.state.digests(), main.state.digests(), "I1");
@@ -102,7 +101,7 @@ fn i1_the_branch_begins_with_the_state_as_it_is_and_ends_what_is_short_lived() {
 }
 
 #[test]
-fn a_branch_of_another_genesis_or_on_the_main_line_does_not_begin() {
+fn unplanned_start_is_rejected_for_wrong_genesis_line_or_caller() {
     let mut main = approved();
     let order = order(&main.state, SATURDAY_2200).unwrap();
     assert_eq!(main.rejected(&node(), begin(&order)), Rejection::BranchOnly);
@@ -122,23 +121,23 @@ fn a_branch_of_another_genesis_or_on_the_main_line_does_not_begin() {
 }
 
 #[test]
-fn it_takes_the_approvals_that_counted_when_the_main_line_was_last_heard_s34() {
+fn unplanned_open_needs_approvals_valid_at_last_contact_with_primary_s34() {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
     let none = Rejection::NotApproved { have: 0, need: 2 };
     assert_eq!(order(&main.state, SATURDAY_2200).unwrap_err(), none);
     main.approve(Act::Open(session("S2")));
-    // Nobody can approve anew: what counted then counts two hours later.
+    // New approvals are impossible, so those valid at last contact still count two hours later.
     assert!(order(&main.state, SATURDAY_2200).is_ok());
     let over = order(&main.state, SATURDAY_2300).unwrap_err();
     assert!(matches!(over, Rejection::OutsideSession { .. }), "{over:?}");
-    // Those that had expired by then do not.
+    // Approvals that had expired at last contact do not count.
     main.at(main.now.plus(HOUR));
     assert_eq!(order(&main.state, SATURDAY_2200).unwrap_err(), none);
 }
 
 #[test]
-fn the_main_line_takes_it_over_once_and_rolls_it_over_i4_i8_i10() {
+fn main_line_adopts_an_unplanned_session_once_and_rolls_it_over_i4_i8_i10() {
     let mut main = approved();
     let order = order(&main.state, SATURDAY_2200).unwrap();
     let mut branch = serving(&main, &order);
@@ -186,12 +185,12 @@ fn the_main_line_takes_it_over_once_and_rolls_it_over_i4_i8_i10() {
 }
 
 #[test]
-fn a_session_that_the_primary_holds_meanwhile_goes_on_beside_it() {
+fn adoption_does_not_interrupt_a_session_at_the_primary() {
     let mut main = approved();
     let order = order(&main.state, SATURDAY_2200).unwrap();
     let mut branch = serving(&main, &order);
     branch.close("S2", SATURDAY_2300);
-    // Cut off, the primary held its own session 3.
+    // While cut off, the primary started session 3.
     main.start("S3", SATURDAY_2300);
     main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
     let header = main.state.header();
@@ -215,7 +214,7 @@ fn a_session_that_the_primary_holds_meanwhile_goes_on_beside_it() {
 }
 
 #[test]
-fn an_opening_at_the_cut_off_primary_gives_way_unless_the_secondary_confirmed_it() {
+fn adoption_overrides_the_primarys_own_opening_unless_it_was_confirmed() {
     let mut main = approved();
     let order = order(&main.state, SATURDAY_2200).unwrap();
     main.at(SATURDAY_2200);
@@ -253,7 +252,7 @@ fn an_opening_at_the_cut_off_primary_gives_way_unless_the_secondary_confirmed_it
 }
 
 #[test]
-fn what_is_not_on_the_main_line_is_named_in_the_plan_and_in_the_audit() {
+fn entries_missing_from_the_main_line_are_reported_in_plan_and_audit() {
     let mut main = approved();
     let kept = order(&main.state, SATURDAY_2200).unwrap();
     let used = |index| Used {

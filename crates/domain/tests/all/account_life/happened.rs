@@ -1,13 +1,13 @@
-//! What happened over all histories.
+//! Counts events across all histories, to show that the test covers each kind of event.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// How often each thing happened.
+/// The number of times that each event occurred.
 #[derive(Debug, Default)]
 pub(super) struct Happened(RefCell<BTreeMap<&'static str, u64>>);
 
-/// What must have happened, each in one history of twenty at least.
+/// Events that must each occur more than once per twenty histories.
 const EXPECTED: &[&str] = &[
     "initiated",
     "initiated by mail",
@@ -64,7 +64,7 @@ impl Happened {
         }
     }
 
-    /// What happened too seldom to show anything.
+    /// Returns the expected events that occurred too rarely.
     pub(super) fn too_seldom(&self, cases: u64) -> Vec<&'static str> {
         let counts = self.0.borrow();
         let seldom = |what: &&&str| counts.get(**what).copied().unwrap_or(0) <= cases / 20;

@@ -1,4 +1,4 @@
-//! What must never be, whatever was done before.
+//! Invariants that must hold after any sequence of steps.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use domain::{CardNumber, Command, ParticipantId, ProcedureId};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseResult;
 
-/// What the look-ups say is what the accounts say.
+/// Checks that the card index and the tokens agree with the accounts.
 pub(super) fn contradicting_look_ups(world: &World) -> TestCaseResult {
     let mut cards = BTreeSet::new();
     for account in world.state.accounts() {
@@ -39,7 +39,7 @@ pub(super) fn contradicting_look_ups(world: &World) -> TestCaseResult {
     Ok(())
 }
 
-/// A token that ended never lives again, and nothing is done with it.
+/// Checks that an ended token never becomes valid again and authorises nothing.
 pub(super) fn an_ended_token(
     world: &World,
     known: &mut Known,
@@ -59,7 +59,7 @@ pub(super) fn an_ended_token(
     Ok(())
 }
 
-/// The token is good for nothing that a person or an administrator does with one.
+/// Checks that user and administrator operations all reject the token.
 fn refuses(world: &mut World, token: TokenId) -> TestCaseResult {
     prop_assert!(!done(&world.change_password(
         token,
@@ -79,7 +79,7 @@ fn refuses(world: &mut World, token: TokenId) -> TestCaseResult {
     Ok(())
 }
 
-/// Nobody of a firm that is shut has a token, gets one, or acts: not its administrators either.
+/// Checks that no member of an inactive firm, administrators included, can log in or act.
 pub(super) fn anybody_of_a_shut_firm(
     world: &World,
     admins: &Admins,
@@ -117,7 +117,7 @@ pub(super) fn anybody_of_a_shut_firm(
     Ok(())
 }
 
-/// The acts that give access, each with the account that it is about.
+/// The changes that grant access, each with its target account.
 fn giving(who: &str) -> Vec<(String, Act)> {
     let number = CardNumber::parse(&format!("STRANGERS-{who}")).unwrap();
     let acts = [
@@ -137,15 +137,16 @@ fn giving(who: &str) -> Vec<(String, Act)> {
         Act::AllowMethod(Method::Smartcard),
     ];
     let mut acts: Vec<_> = acts.map(|act| (who.to_owned(), act)).into();
-    // Of somebody new, of the same firm and class.
+    // A new account of the same firm and class.
     let new = format!("{}9", &who[..2]);
     let create = Act::Create(Box::new(newcomer(&new, true)));
     acts.push((new, create));
     acts
 }
 
-/// Whatever an administrator of another firm tries with the account, or of the same firm with
-/// another administrator's, is refused, and leaves no trace.
+/// Checks that callers without authority over the account are rejected and change nothing.
+///
+/// They include another firm's administrator and, for an administrator's account, a colleague.
 pub(super) fn another_firms_administrator(
     world: &World,
     admins: &Admins,
@@ -186,7 +187,7 @@ pub(super) fn another_firms_administrator(
                 token,
                 reason: String::new(),
             },
-            // What operators alone do.
+            // Only operators may send these commands.
             account::Command::RevokeOtp {
                 account: account(),
                 reason: reason(),
@@ -228,8 +229,8 @@ pub(super) fn another_firms_administrator(
     Ok(())
 }
 
-/// Who makes a request never carries it out, whatever it is; nor does another firm, which cannot end
-/// it either.
+/// Checks that a maker cannot approve their own request, and that an unauthorised caller cannot
+/// approve, reject or withdraw it.
 pub(super) fn a_maker_who_approves(
     world: &World,
     admins: &Admins,
@@ -280,7 +281,7 @@ pub(super) fn a_maker_who_approves(
     Ok(())
 }
 
-/// A stranger who has one of the codes, and nothing that goes with it, sets nothing up (S24).
+/// Checks that one activation code without the second proof cannot set up 2FA (S24).
 pub(super) fn the_mailed_code_alone(
     world: &World,
     who: &str,
@@ -288,7 +289,7 @@ pub(super) fn the_mailed_code_alone(
 ) -> TestCaseResult {
     let account = world.state.account(&id(who));
     let has_card = account.is_some_and(|account| account.card.is_some());
-    // What the account lacks, so that it is the proof that fails.
+    // Choose the set-up that the account needs, so that only the proof can fail.
     let setting = match account.and_then(account::Account::set_up) {
         Some(SetUp::Password) => Setting::Password {
             code: Some(sealed("a stranger's")),
@@ -307,11 +308,11 @@ pub(super) fn the_mailed_code_alone(
         ),
         (true, SecondProof::IssuedHalf { matched: false }),
         (true, SecondProof::CurrentPassword(Verdict::Wrong)),
-        // The half that was passed on by voice, without what was mailed.
+        // The half of the code that the administrator passes on, without the mailed half.
         (false, SecondProof::IssuedHalf { matched: true }),
     ];
     if has_card {
-        // Two codes, where there is a card to prove.
+        // Both halves are not enough if the account has a card.
         tries.push((true, SecondProof::IssuedHalf { matched: true }));
     }
     for (code_matched, second) in tries {
@@ -323,7 +324,7 @@ pub(super) fn the_mailed_code_alone(
             token: None,
             code: sealed("half"),
         };
-        // Ann and Ben brought the addresses in.
+        // Dan issues the code because Ann and Ben imported the e-mail addresses.
         tried.ask(&operator("dan"), Command::Account(issue));
         let before = tried
             .state
@@ -351,13 +352,13 @@ pub(super) fn the_mailed_code_alone(
         prop_assert_eq!(after, before, "{:?}", second);
         happened.note("stranger's begin refused");
     }
-    // And with both it would have begun, where there is something to set up.
+    // Control case: with both proofs the set-up begins, if the account needs one.
     let begun = begin_set_up(&mut world.clone(), who, setting);
     happened.note_if(begun.is_some(), "begun with both proofs");
     Ok(())
 }
 
-/// Whether somebody got in with what counts for nothing, or by a method that is off.
+/// Whether the login should succeed: current password, enabled method and active account.
 fn rightly(world: &World, known: &Known, who: &str, method: Method, password: &str) -> bool {
     let place = (who.to_owned(), method);
     let account = world.state.account(&id(who));
@@ -366,7 +367,7 @@ fn rightly(world: &World, known: &Known, who: &str, method: Method, password: &s
         && account.is_some_and(account::Account::active)
 }
 
-/// A login that was begun does not outlive what it rests on.
+/// Checks that a pending login or set-up fails once its password, method or account is invalid.
 pub(super) fn an_ended_login(world: &World, known: &Known, happened: &Happened) -> TestCaseResult {
     for begun in &known.begun {
         let mut tried = world.clone();
@@ -391,8 +392,8 @@ pub(super) fn an_ended_login(world: &World, known: &Known, happened: &Happened) 
     Ok(())
 }
 
-/// Every password that was ever in use, tried by both ways in with the factor that is right: only
-/// the one that counts may work, and it does not with a card that was replaced.
+/// Tries every password with both methods and a correct second factor. Only the current password
+/// may work, and never with a replaced card.
 pub(super) fn an_ended_password(
     world: &World,
     known: &Known,
@@ -429,8 +430,8 @@ pub(super) fn an_ended_password(
     Ok(())
 }
 
-/// Logins, set-ups and activation codes that were begun on another line, or on this one before
-/// another was opened, are good for nothing.
+/// Checks that logins, set-ups and activation codes are invalid if they began on another line, or
+/// on this line before the branch opened.
 pub(super) fn what_another_line_began(
     world: &World,
     known: &Known,
@@ -455,7 +456,7 @@ pub(super) fn what_another_line_began(
     Ok(())
 }
 
-/// No token of Saturday is good on Monday, of whichever line it was.
+/// Checks that Saturday's tokens, from both lines, are invalid on Monday.
 pub(super) fn a_token_of_saturday(
     world: &World,
     tokens: &[TokenId],

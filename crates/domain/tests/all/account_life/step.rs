@@ -1,4 +1,4 @@
-//! One thing that somebody does, and what is known from it apart from the state.
+//! Executes one random step, and keeps a reference model that is independent of `State`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ impl Step {
     }
 }
 
-/// A login whose password was right, and which nobody ended.
+/// A login whose password was correct and which has not been completed.
 #[derive(Debug, Clone)]
 pub(super) struct Begun {
     pub(super) login: LoginId,
@@ -37,23 +37,23 @@ pub(super) struct Begun {
     pub(super) password: String,
 }
 
-/// What is known of the people from what was carried out, apart from the state.
+/// The reference model: expected facts, derived from the steps that succeeded.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Known {
-    /// The password that counts, by account and method.
+    /// The current password, by account and method.
     pub(super) passwords: BTreeMap<Place, String>,
-    /// Methods that are off for an account.
+    /// Disabled methods, by account.
     pub(super) off: BTreeSet<Place>,
-    /// Logins that wait for their factor.
+    /// Logins that wait for their second factor.
     pub(super) begun: Vec<Begun>,
-    /// Set-ups that wait for a code of the channel.
+    /// Set-ups that wait for a code from the OTP channel.
     pub(super) set_ups: Vec<(&'static str, ProcedureId)>,
-    /// Tokens that were seen to have ended.
+    /// Tokens that the test has observed as ended.
     pub(super) ended: BTreeSet<TokenId>,
 }
 
 impl Known {
-    /// What the import made.
+    /// Builds the model for the imported accounts.
     pub(super) fn of(world: &World) -> Self {
         let mut known = Self::default();
         for account in world.state.accounts().filter(|one| one.card.is_some()) {
@@ -69,7 +69,7 @@ impl Known {
     }
 }
 
-/// Who looks after accounts: two of firm A, one of firm B, and a user who only would like to.
+/// Tokens of firm A's two administrators, one of firm B's, and an ordinary user.
 pub(super) struct Admins {
     pub(super) own: [TokenId; 2],
     pub(super) other: TokenId,
@@ -77,7 +77,7 @@ pub(super) struct Admins {
 }
 
 impl Admins {
-    /// As far as they can log in on this line.
+    /// Logs all four in. A failed login gives a zero token.
     pub(super) fn log_in(world: &mut World) -> Self {
         let nobody = Self {
             own: [Digest::ZERO; 2],
@@ -87,7 +87,7 @@ impl Admins {
         nobody.still(world)
     }
 
-    /// The same people, with new tokens where theirs have ended.
+    /// Replaces ended tokens by logging in again.
     pub(super) fn still(self, world: &mut World) -> Self {
         let mut token = |who: &str, held: TokenId| {
             if world.state.tokens().get(&held, world.now).is_some() {
@@ -105,7 +105,7 @@ impl Admins {
         }
     }
 
-    /// The maker and the checker of what is done to `who`.
+    /// Returns the maker and the checker for changes to `who`.
     pub(super) fn two(&self, who: &str) -> [(Actor, Option<TokenId>); 2] {
         if is_admin(who) {
             ["ann", "ben"].map(|name| (operator(name), None))
@@ -114,7 +114,8 @@ impl Admins {
         }
     }
 
-    /// Those who may do nothing to `who`: of a delegated administrator its own firm's others too.
+    /// Returns tokens without authority over `who`. For an administrator, that includes a
+    /// colleague.
     pub(super) fn strangers(&self, who: &str) -> [TokenId; 2] {
         match is_admin(who) {
             true => [self.own[0], self.other],
@@ -131,7 +132,7 @@ pub(super) fn done(outcome: &Outcome) -> bool {
     matches!(outcome.result, domain::apply::outcome::Result::Done(_))
 }
 
-/// Whether it was the approval that carried the act out.
+/// Whether the outcome is the second of two required approvals.
 fn done_by_two(outcome: &Outcome) -> bool {
     matches!(
         outcome.result,
@@ -139,7 +140,7 @@ fn done_by_two(outcome: &Outcome) -> bool {
     )
 }
 
-/// Somebody whose password or channel was reset, and is yet to be set anew.
+/// Finds an account whose password or channel was reset and is not set up again yet.
 fn reset_waits(world: &World) -> Option<&'static str> {
     PEOPLE.into_iter().find(|who| {
         let account = world.state.account(&id(who));
@@ -148,7 +149,7 @@ fn reset_waits(world: &World) -> Option<&'static str> {
     })
 }
 
-/// The token that one of the people got last, of those that are good.
+/// Returns the newest valid token of any of `PEOPLE`; only from an OTP login if `by_otp`.
 fn held(world: &World, by_otp: bool) -> Option<Token> {
     let tokens = world.tokens.iter().rev();
     let mut tokens = tokens.filter_map(|id| world.state.tokens().get(id, world.now));
@@ -292,13 +293,13 @@ pub(super) fn carry_out(
                 known.set_ups.push((who, procedure));
             }
         }
-        // Seldom: a firm that is shut has no life to look at.
+        // Keep this rare: an inactive firm blocks most other steps.
         24 if step.how.is_multiple_of(3) => firm(world, known, step, happened),
         _ => world.at(world.now.plus(MINUTE)),
     }
 }
 
-/// What takes a maker and a checker.
+/// Executes a change that needs a maker and a checker.
 fn by_two(
     world: &mut World,
     known: &mut Known,
@@ -336,7 +337,7 @@ fn by_two(
         (_, 9) => Act::Delete,
         (_, of) => Act::Create(Box::new(newcomer(who, of.is_multiple_of(2)))),
     };
-    // Cards come from the clearing house alone.
+    // Only operators may register cards.
     let brings_card = match &act {
         Act::RegisterCard { .. } => true,
         Act::Create(one) => one.card.is_some(),
@@ -381,14 +382,14 @@ fn by_two(
             enters(known, &account);
         }
     }
-    // A channel that is reset after its password, or the other way round: both are to be set anew.
+    // If the password and the channel were reset one after the other, both must be set up again.
     let account = world.state.account(&id(who));
     if account.is_some_and(|account| account.password(Method::Otp).is_none()) {
         known.passwords.remove(&place(Method::Otp));
     }
 }
 
-/// Somebody new of this id.
+/// A new account with this id.
 pub(super) fn newcomer(who: &str, has_card: bool) -> Imported {
     let card = format!("FIRST-{who}");
     Imported {
@@ -428,7 +429,7 @@ fn firm(world: &mut World, known: &mut Known, step: Step, happened: &Happened) {
     }
 }
 
-/// What goes with the mailed code, and is right.
+/// Returns a correct second proof to go with the mailed code.
 fn second(world: &mut World, who: &str) -> SecondProof {
     let account = world.state.account(&id(who)).cloned();
     let version = |method| {
@@ -450,7 +451,7 @@ fn second(world: &mut World, who: &str) -> SecondProof {
     }
 }
 
-/// A set-up up to the code of the channel, with everything right.
+/// Begins a set-up with correct proofs. The channel's code is still to be confirmed.
 pub(super) fn begin_set_up(world: &mut World, who: &str, setting: Setting) -> Option<ProcedureId> {
     let subject = world.subject(who);
     world.ask_activation(who);
@@ -467,7 +468,7 @@ pub(super) fn begin_set_up(world: &mut World, who: &str, setting: Setting) -> Op
     done(&world.ask(&front(), Command::Initiation(begun))).then_some(procedure)
 }
 
-/// The end of one.
+/// Completes a set-up.
 pub(super) fn confirm(
     world: &mut World,
     procedure: ProcedureId,
@@ -482,7 +483,7 @@ pub(super) fn confirm(
     world.ask(&front(), Command::Initiation(confirm))
 }
 
-/// Sets up whatever the account lacks: both, or what was reset.
+/// Sets up the password, the channel or both, as needed. Returns whether a password was set.
 fn sets_up(
     world: &mut World,
     who: &str,

@@ -1,4 +1,4 @@
-//! Cards with certificates, and the revocation lists that are about them.
+//! Fixtures for card certificates and revocation lists.
 
 use domain::auth::factor::CardProof;
 use domain::auth::revocation::{Certificate, Issuer, IssuerId, List, Serial};
@@ -9,7 +9,7 @@ use super::World;
 
 const WEEK_MS: u64 = 7 * 24 * 3_600_000;
 
-/// An authority of cards, by its number.
+/// The card-issuing certificate authority with this number.
 fn authority(number: u8) -> Issuer {
     Issuer {
         id: IssuerId(Digest([number; 32])),
@@ -17,7 +17,7 @@ fn authority(number: u8) -> Issuer {
     }
 }
 
-/// An authority's list that is good from `now` on for a week.
+/// A revocation list that is valid for a week from `now`.
 pub fn revoking(issuer: u8, number: u64, now: UnixMs, serials: &[u8]) -> List {
     List {
         issuer: authority(issuer),
@@ -31,8 +31,8 @@ pub fn revoking(issuer: u8, number: u64, now: UnixMs, serials: &[u8]) -> List {
     }
 }
 
-/// What the edge found of a card: its number, and of each certificate up to the anchor who issued
-/// it, and its serial number.
+/// A card as verified by the server. `chain` holds the issuer and serial number of each certificate
+/// up to the trust anchor.
 pub fn shown(card: &str, chain: &[(u8, u8)]) -> CardProof {
     let chain = chain.iter().map(|(issuer, serial)| Certificate {
         issuer: authority(*issuer).id,
@@ -46,7 +46,7 @@ pub fn shown(card: &str, chain: &[(u8, u8)]) -> CardProof {
 }
 
 impl World {
-    /// The same history in a cluster that was founded by release 0.1.0.
+    /// Replays the log under rules version 1, as in a cluster bootstrapped by release 0.1.0.
     pub fn under_rules_1(mut self) -> Self {
         self.state = Self::empty().state;
         self.rows.clear();

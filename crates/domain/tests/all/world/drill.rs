@@ -1,11 +1,11 @@
-//! The Saturday with session 2 on a branch, from its opening to its end.
+//! Fixtures for Saturday's drill: session 2, which runs on a branch.
 
 use domain::schedule::session::Command as Plan;
 
 use super::{SATURDAY_2000, SATURDAY_2300, World, session};
 use domain::{Command, NodeId};
 
-/// Gives session 2 up, on the word of the nodes that refused to start its branch.
+/// The command that abandons session 2. `refused` lists the nodes that refused to start its branch.
 pub fn abandon(refused: Vec<NodeId>) -> Command {
     Command::Session(Plan::Abandon {
         session: session("S2"),
@@ -14,7 +14,7 @@ pub fn abandon(refused: Vec<NodeId>) -> Command {
     })
 }
 
-/// Session 1 with an initiation by `AU1`, closed; session 2 open, its branch serving.
+/// Returns the main line and the serving branch of session 2. `AU1` set up 2FA in session 1.
 pub fn drill() -> (World, World) {
     let mut main = World::in_session_1();
     main.initiate("AU1", "first", false);
@@ -24,7 +24,7 @@ pub fn drill() -> (World, World) {
     (main, branch)
 }
 
-/// Ends session 2 on both of its lines.
+/// Closes session 2 on both lines.
 pub fn close_both(main: &mut World, branch: &mut World) {
     branch.close("S2", SATURDAY_2300);
     main.close("S2", SATURDAY_2300);

@@ -1,4 +1,4 @@
-//! What gives access in the world: imports, step-ups, and what they are for.
+//! Helpers that grant access: imports, step-ups, approvals and activation codes.
 
 use domain::apply::outcome::Result as Came;
 use domain::auth::change::{self, Act, Reason, StepUpProof};
@@ -13,12 +13,12 @@ use domain::{Actor, ChangeRequestId, Command, Digest, Outcome};
 
 use super::{World, front, id, operator, sealed};
 
-/// The digest of verifiers that the entries of the world stand for.
+/// The fixed digest of password verifiers that all test imports use.
 pub fn verifiers() -> Digest {
     import::verifiers_digest([b"verifier".as_slice()])
 }
 
-/// Rows as operators approve them.
+/// The terms that operators approve for an import of these parts.
 pub fn terms(parts: &[(&[Participant], &[Imported])]) -> Terms {
     let count = |rows: usize| u32::try_from(rows).unwrap();
     let digest = |(firms, people): &(&[Participant], &[Imported])| {
@@ -33,7 +33,7 @@ pub fn terms(parts: &[(&[Participant], &[Imported])]) -> Terms {
     }
 }
 
-/// The entry of an import with these rows.
+/// The command that imports part `index`.
 pub fn entry(
     terms: &Terms,
     index: u32,
@@ -52,14 +52,14 @@ pub fn entry(
 }
 
 impl World {
-    /// An operator approves an import.
+    /// Approves an import as operator `who`.
     pub fn approve_import(&mut self, who: &str, terms: &Terms) -> Outcome {
         let terms = terms.clone();
         let command = account::Command::ApproveImport { terms };
         self.ask(&operator(who), Command::Account(command))
     }
 
-    /// Two operators bring firms and people in.
+    /// Imports firms and accounts, with the approval of two operators.
     pub fn import(&mut self, participants: &[Participant], accounts: &[Imported]) -> Outcome {
         let terms = terms(&[(participants, accounts)]);
         for who in ["ann", "ben"] {
@@ -69,7 +69,7 @@ impl World {
         self.ask(&operator("ann"), entry)
     }
 
-    /// The person behind the token proves its card, or its channel, for an act.
+    /// Performs a step-up for `act`, with the account's card if it has one, or else an OTP.
     pub fn step_up(&mut self, token: TokenId, act: Act) -> Outcome {
         let procedure = domain::ProcedureId(self.next_id());
         let begun = self.ask(
@@ -101,7 +101,7 @@ impl World {
         )
     }
 
-    /// Somebody approves a change request; a delegated administrator after a step-up.
+    /// Approves a change request. A delegated administrator first performs a step-up.
     pub fn approve_change(
         &mut self,
         by: &Actor,
@@ -114,12 +114,13 @@ impl World {
         self.approve_as_it_is(by, token, id)
     }
 
-    /// The two people whose it is give an account something.
+    /// Makes and approves a change request for `who`, as the responsible administrators or
+    /// operators.
     pub fn given(&mut self, who: &str, act: change_request::Act) {
         self.given_for(who, act, Reason::LostOrCompromised);
     }
 
-    /// The same, saying whether what it replaces may be in other hands.
+    /// Like `apply_change`, with a reason that tells whether the old credential may be compromised.
     pub fn given_for(&mut self, who: &str, act: change_request::Act, why: Reason) {
         let firm = who[..1].to_owned();
         let operators = || ["ann", "ben"].map(|name| (operator(name), None));
@@ -138,7 +139,7 @@ impl World {
         assert!(matches!(approved.result, Came::Done(_)), "{approved:?}");
     }
 
-    /// The same without a step-up.
+    /// Approves a change request without a step-up.
     pub fn approve_as_it_is(
         &mut self,
         by: &Actor,
@@ -149,7 +150,7 @@ impl World {
         self.ask(by, command)
     }
 
-    /// An activation code is issued, by the token's person or an operator.
+    /// Issues an activation code for `who`, as the token's holder or as an operator.
     pub fn issue(&mut self, by: &Actor, token: Option<TokenId>, who: &str) -> Outcome {
         let command = account::Command::IssueActivationCode {
             account: id(who),
@@ -159,9 +160,10 @@ impl World {
         self.ask(by, Command::Account(command))
     }
 
-    /// Whoever looks after the account issues an activation code for it.
+    /// Issues an activation code as an operator or, if that is rejected, as the firm's
+    /// administrator.
     pub fn issue_half(&mut self, who: &str) -> Outcome {
-        // Ann and Ben brought the addresses in.
+        // Dan issues the code because Ann and Ben imported the e-mail addresses.
         let outcome = self.issue(&operator("dan"), None, who);
         let admin = format!("{}D1", &who[..1]);
         let there = self.state.account(&id(&admin)).cloned();

@@ -1,4 +1,4 @@
-//! Logins step by step, several at a time.
+//! Login helpers with explicit login ids, so that several logins can be pending.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,7 @@ use domain::{Command, Digest, LoginId, Outcome};
 use super::{MINUTE, World, front, id, issued, sealed};
 
 impl World {
-    /// A login up to the factor, with the password that was typed.
+    /// Begins a login with this password. The second factor is still to be verified.
     pub fn open_login(
         &mut self,
         who: &str,
@@ -31,7 +31,7 @@ impl World {
         (login, self.ask(&front(), command))
     }
 
-    /// Its end, with what the edge found about the factor when the login had sent `codes` codes.
+    /// Completes a login. `codes` is the number of codes sent when the server checked `proof`.
     pub fn end_login(&mut self, login: LoginId, proof: Proof, codes: u8) -> Outcome {
         let token = Digest::of("token", &[&self.next_id()]);
         let command = Command::Login(login::Command::Verify {
@@ -47,7 +47,7 @@ impl World {
         outcome
     }
 
-    /// What the person's own factor of the method gives now.
+    /// Returns a currently valid proof of the account's second factor for `method`.
     pub fn factor(&self, who: &str, method: Method) -> Proof {
         let card = || {
             let account = self.state.account(&id(who))?;
@@ -59,7 +59,7 @@ impl World {
         }
     }
 
-    /// A whole login with a factor that is right, a minute later: no code is shown twice.
+    /// Logs in with a correct second factor. First advances a minute, so that no code is reused.
     pub fn enter(
         &mut self,
         who: &str,

@@ -1,5 +1,5 @@
-//! A small world for tests: one cluster, two firms, a Saturday with two sessions, and the Monday
-//! after it. Everything goes through `apply`.
+//! The test fixture: one cluster, two firms, Saturday's sessions and the following Monday. Every
+//! change goes through `apply`.
 #![allow(unreachable_pub, reason = "not each test needs all of the world")]
 
 mod cards;
@@ -146,7 +146,7 @@ pub fn founding() -> cluster::Founding {
     }
 }
 
-/// A line with its history.
+/// One line under test: its state, log and audit records.
 #[derive(Debug, Clone)]
 pub struct World {
     pub state: State,
@@ -154,13 +154,13 @@ pub struct World {
     pub now: UnixMs,
     pub log: Vec<(LogId, Envelope)>,
     pub rows: Vec<Row>,
-    /// The tokens that were issued, latest last.
+    /// Issued tokens, oldest first.
     pub tokens: Vec<TokenId>,
     counter: u64,
 }
 
 impl World {
-    /// Before its first entry.
+    /// A main line before its first entry.
     pub fn empty() -> Self {
         Self {
             state: State::unfounded(),
@@ -173,13 +173,14 @@ impl World {
         }
     }
 
-    /// Founded, with people: at each firm four users and two DAs. `*1` and `*2` have cards and
-    /// e-mail, `*3` e-mail alone, `*4` neither; DAs have both.
+    /// A bootstrapped cluster. Each firm has four users and two delegated administrators.
+    ///
+    /// `U1`, `U2`, `D1` and `D2` have a card and e-mail, `U3` only e-mail, and `U4` neither.
     pub fn founded() -> Self {
         Self::founded_at(SATURDAY_1755)
     }
 
-    /// The same at another time.
+    /// Like `founded`, but bootstrapped at `now`.
     pub fn founded_at(now: UnixMs) -> Self {
         Self::founded_from(founding(), now)
     }
@@ -223,7 +224,7 @@ impl World {
         world
     }
 
-    /// In session 1.
+    /// A bootstrapped cluster in which session 1 is open.
     pub fn in_session_1() -> Self {
         let mut world = Self::founded();
         world.start("S1", SATURDAY_1800);
@@ -254,7 +255,7 @@ impl World {
         applied
     }
 
-    /// The command, with the approval that the edge would have checked where it takes one.
+    /// Attaches the operator's signed approval, if the command needs one.
     fn signed(&self, actor: &Actor, command: Command) -> Command {
         let (Actor::Operator(operator), Some(act)) = (actor, Act::of(&self.state, &command)) else {
             return command;
@@ -266,7 +267,7 @@ impl World {
         Command::Signed(Box::new(Signed { approval, command }))
     }
 
-    /// An operator's approval as the edge hands it on, of the state as it is.
+    /// Builds an operator's approval for the current state, as the server passes it on.
     pub fn approval(&self, operator: &str, act: &Act) -> Approval {
         let holder = Holder::Operator(domain::OperatorId::parse(operator).unwrap());
         let mut known = self.state.registrations();
@@ -282,7 +283,7 @@ impl World {
         }
     }
 
-    /// Two operators set the policy.
+    /// Sets the policy, with the approval of two operators.
     pub fn set_policy(&mut self, policy: policy::Policy) {
         for who in ["ann", "ben"] {
             let policy = policy.clone();
@@ -315,7 +316,7 @@ impl World {
         }
     }
 
-    /// Moves the time; the line's clock with it, as an idle leader does.
+    /// Advances the test's time and the line's clock, as an idle leader does.
     pub fn at(&mut self, now: UnixMs) {
         self.now = self.now.max(now);
         self.ask(
@@ -365,7 +366,7 @@ impl World {
         }
     }
 
-    /// Opens session 2 at `now`, with its approvals. The state after it is the genesis.
+    /// Approves and opens session 2 at `now`. The resulting state is the genesis.
     pub fn open_session_2(&mut self, now: UnixMs) {
         self.at(now);
         self.approve(session::Act::Open(session("S2")));
@@ -377,7 +378,7 @@ impl World {
         );
     }
 
-    /// Says that nodes of the secondary have verified the genesis with this digest.
+    /// Records that the secondary's nodes have verified the genesis with this digest.
     pub fn confirm(&mut self, digest: Digest) {
         self.done(
             &node(),
@@ -389,7 +390,7 @@ impl World {
         );
     }
 
-    /// The branch of session 2, confirmed, started and serving.
+    /// Starts the serving branch of session 2, and confirms it on the main line.
     pub fn branch(&mut self) -> Self {
         let branch = self.branch_at(self.now);
         if let LineId::Branch { genesis, .. } = &branch.line {
@@ -398,7 +399,7 @@ impl World {
         branch
     }
 
-    /// The branch of session 2, whose first entry comes at `began`.
+    /// Starts the branch of session 2, with its first entry at `began`.
     pub fn branch_at(&self, began: UnixMs) -> Self {
         let mut branch = self.fork_at(began);
         let genesis = branch.state.digests().full;
@@ -431,7 +432,7 @@ impl World {
         }
     }
 
-    /// What this closed branch leaves behind.
+    /// Builds the evidence of this closed branch, for rollover.
     pub fn evidence(&self) -> Evidence {
         let LineId::Branch { session, genesis } = &self.line else {
             panic!("the main line leaves nothing behind");
@@ -469,12 +470,12 @@ impl World {
     }
 }
 
-/// Whether the outcome is a token.
+/// Whether a token was issued.
 pub fn issued(outcome: &Outcome) -> bool {
     matches!(outcome.result, Came::Done(Answer::TokenIssued(_)))
 }
 
-/// Waives every item.
+/// Waives every must-repeat item.
 pub fn waive(evidence: &Evidence) -> BTreeMap<u64, Reply> {
     let reason = "test".to_owned();
     evidence

@@ -1,4 +1,4 @@
-//! What people and administrators do in the world, step by step as an edge would propose it.
+//! Helpers for user and administrator operations. They submit the same commands as the server.
 
 use domain::apply::outcome::Result as Came;
 use domain::apply::request;
@@ -19,7 +19,7 @@ impl World {
         Subject::Known(id(who))
     }
 
-    /// The verdict of an edge that looked at the verifier: right if `password` is what was sealed.
+    /// Simulates the server's password check against the stored verifier.
     pub fn verdict(&self, who: &str, method: Method, password: &str) -> Verdict {
         self.state
             .account(&id(who))
@@ -48,7 +48,8 @@ impl World {
         )
     }
 
-    /// The same password under another verifier, as the edge proposes it after a right one.
+    /// Replaces a password's verifier, as the server does when it rehashes after a correct
+    /// password.
     pub fn rehash(&mut self, who: &str, method: Method, verdict: Verdict, to: &str) -> Outcome {
         self.ask(
             &front(),
@@ -80,7 +81,7 @@ impl World {
         outcome
     }
 
-    /// A whole login; the proof is what the person's factor gives now.
+    /// Performs a complete login with a currently valid second factor.
     pub fn login(&mut self, who: &str, option: LandingOption, password: &str) -> Outcome {
         let begun = self.begin_login(who, option, password);
         if matches!(begun.result, Came::Rejected(_)) {
@@ -95,14 +96,14 @@ impl World {
         self.verify_login(proof)
     }
 
-    /// A whole login of a user with a card of this number.
+    /// Performs a complete user login with this card number.
     pub fn login_with(&mut self, who: &str, card: &str, password: &str) -> Outcome {
         self.begin_login(who, LandingOption::SmartcardOnlineAndReports, password);
         let number = domain::CardNumber::parse(card).unwrap();
         self.verify_login(Proof::Card(Some(CardProof::bare(number))))
     }
 
-    /// The verdict on a code that the person types now.
+    /// The result of checking a correct OTP at the current time.
     pub fn code(&self, who: &str) -> CodeProof {
         let account = self.state.account(&id(who));
         match account.and_then(|account| account.otp.as_ref()) {
@@ -111,12 +112,12 @@ impl World {
         }
     }
 
-    /// Asks for an activation code.
+    /// Requests an activation code.
     pub fn ask_activation(&mut self, who: &str) -> Outcome {
         self.ask_activation_at(&front(), who)
     }
 
-    /// Asks for one at this front end.
+    /// Requests an activation code at this front end.
     pub fn ask_activation_at(&mut self, front_end: &Actor, who: &str) -> Outcome {
         let command = initiation::Command::Request {
             subject: self.subject(who),
@@ -126,7 +127,7 @@ impl World {
         self.ask(front_end, Command::Initiation(command))
     }
 
-    /// Initiates with an authenticator or e-mail. The last outcome is given.
+    /// Sets up 2FA with an authenticator or e-mail. Returns the outcome of the last command.
     pub fn initiate(&mut self, who: &str, password: &str, by_mail: bool) -> Outcome {
         let subject = self.subject(who);
         self.ask_activation(who);
@@ -185,7 +186,7 @@ impl World {
         )
     }
 
-    /// Makes a change request; its id, and what came of it.
+    /// Makes a change request, and returns its id and the outcome.
     pub fn make(
         &mut self,
         by: &Actor,
@@ -196,7 +197,7 @@ impl World {
         self.make_for(by, token, who, (act, Reason::LostOrCompromised))
     }
 
-    /// The same, saying whether what it replaces may be in other hands.
+    /// Like `make`, with a reason that tells whether the old credential may be compromised.
     pub fn make_for(
         &mut self,
         by: &Actor,
@@ -226,7 +227,7 @@ impl World {
         (request, self.ask(by, command))
     }
 
-    /// The serial of the account's activation codes, as an edge sees it.
+    /// The current serial number of the account's activation codes, or 0 if it has none.
     pub fn serial(&self, who: &str) -> u32 {
         let activation = self.state.activation(&id(who), self.now);
         activation.map_or(0, |activation| activation.serial)
@@ -316,7 +317,7 @@ impl World {
         )
     }
 
-    /// An operator shuts a firm's people out.
+    /// Suspends a firm as operator `who`.
     pub fn suspend_firm(&mut self, who: &str, firm: &str) -> Outcome {
         let command = participant::Command::Suspend {
             participant: ParticipantId::parse(firm).unwrap(),
@@ -325,7 +326,7 @@ impl World {
         self.ask(&operator(who), Command::Participant(command))
     }
 
-    /// An operator says that the firm be resumed or deleted.
+    /// Approves a change to a firm, such as resuming or deleting it, as operator `who`.
     pub fn say_of_firm(&mut self, who: &str, firm: &str, wanted: ParticipantChange) -> Outcome {
         let act = participant::Act {
             participant: ParticipantId::parse(firm).unwrap(),
@@ -350,7 +351,7 @@ impl World {
         )
     }
 
-    /// The token of a whole login with card and Friday's password.
+    /// Logs in with the card and its initial password, and returns the token.
     pub fn card_token(&mut self, who: &str) -> TokenId {
         let option = match self.state.account(&id(who)).unwrap().class {
             account::Class::User => LandingOption::SmartcardOnlineAndReports,
@@ -371,7 +372,7 @@ impl World {
         )
     }
 
-    /// A request with an id minted now.
+    /// An idempotency key for `body`, whose request id has the current time.
     pub fn key(&mut self, body: &str) -> request::Key {
         self.counter += 1;
         let mut id = [0; 16];

@@ -1,4 +1,4 @@
-//! Where random histories begin.
+//! Seeds the property tests.
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
@@ -8,8 +8,8 @@
 use domain::Digest;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
-/// Runs cases that `TIDEMARK_SEED` names, a number, and says which it was: the same number finds
-/// the same again, and another one looks elsewhere. Without it they are the same ones each time.
+/// Creates a runner that is seeded with the number in `TIDEMARK_SEED` (default 0), and prints the
+/// seed. The same seed generates the same cases.
 pub fn runner(config: Config) -> TestRunner {
     let seed = std::env::var("TIDEMARK_SEED").unwrap_or_else(|_| "0".to_owned());
     println!("TIDEMARK_SEED={seed}");
