@@ -15,10 +15,10 @@ use crate::primitives::encoding;
 use crate::primitives::id::{AccountId, ParticipantId, SessionId};
 use crate::primitives::time::UnixMs;
 
-/// The end of the chain.
+/// The position and hash of the end of an audit chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// How many records there are; the next one's sequence number.
+    /// The number of records, which is also the next record's sequence number.
     pub sequence: u64,
     /// The hash of the last record.
     pub hash: Digest,
@@ -33,56 +33,56 @@ impl Default for Head {
     }
 }
 
-/// What happened.
+/// The type of event that an audit record describes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Kind {
-    /// The cluster was founded.
+    /// The cluster was bootstrapped.
     Founded,
     /// The clock was moved.
     ClockAdvanced,
-    /// Entries are applied by later rules from here on.
+    /// The line's rules version was raised.
     RulesRaised,
     /// The calendar was set.
     CalendarSet,
     /// The policy was set.
     PolicySet,
-    /// The secondary was given up: answers go out without it.
+    /// Replication degraded to asynchronous: responses no longer wait for the secondary.
     ProtectionDegraded,
-    /// Answers wait for the secondary again.
+    /// Replication is synchronous again.
     ProtectionRecovered,
-    /// A switchover began: nobody serves.
+    /// A switchover began. Neither centre serves logins until it ends.
     SwitchStarted,
-    /// The other centre is the primary.
+    /// A switchover completed: the other centre is the primary.
     SwitchDone,
-    /// A switchover ended as it had begun.
+    /// A switchover was aborted, and the primary is unchanged.
     SwitchGivenUp,
-    /// A new main line began.
+    /// A promotion started a new main line.
     Promoted,
-    /// Other nodes belong to a centre.
+    /// A centre's set of nodes was changed.
     NodesChanged,
-    /// The secondary's nodes that protect answers are the new ones alone.
+    /// A node change completed: only the secondary's new nodes count for replication.
     NodesSettled,
-    /// An operator approved an act.
+    /// An operator approved an operation.
     ActApproved,
-    /// A secondary session was opened: the boundary.
+    /// A session at the secondary was opened. This entry is the boundary.
     SessionOpened,
-    /// Its branch was confirmed.
+    /// The start of a session's branch was confirmed.
     SessionConfirmed,
     /// A branch began.
     BranchStarted,
-    /// A session began to serve.
+    /// A session began to serve logins.
     SessionStarted,
     /// A session closed.
     SessionClosed,
     /// A branch was discarded.
     RolledOver,
-    /// A session was given up.
+    /// A session was abandoned.
     SessionAbandoned,
-    /// What was opened without the primary was taken over.
+    /// The main line adopted a session that was opened without the primary.
     SessionAdopted,
-    /// Held items were answered.
+    /// Must-repeat items on hold were repeated or waived.
     HoldsAnswered,
-    /// Firms and people were imported.
+    /// Participants and accounts were imported.
     AccountsImported,
     /// An account was suspended.
     AccountSuspended,
@@ -92,9 +92,9 @@ pub enum Kind {
     AccountCreated,
     /// A suspended account was resumed.
     AccountResumed,
-    /// Failures were forgotten.
+    /// An account's failure counters were cleared.
     AccountUnlocked,
-    /// An account got another name.
+    /// An account's display name was changed.
     AccountRenamed,
     /// An account was deleted.
     AccountDeleted,
@@ -102,35 +102,35 @@ pub enum Kind {
     EmailSet,
     /// A card was registered.
     CardRegistered,
-    /// A card was taken away.
+    /// A card was revoked.
     CardRevoked,
-    /// A password is to be set anew.
+    /// A password was reset, and must be set again.
     PasswordReset,
-    /// A channel is to be set up anew.
+    /// An OTP channel was reset, and must be set up again.
     ChannelReset,
-    /// A firm was entered or renamed.
+    /// A participant was created or renamed.
     ParticipantSet,
-    /// A firm's people were shut out, all at once.
+    /// A participant was suspended, which blocks all its accounts.
     ParticipantSuspended,
-    /// A suspended firm's people may log in again.
+    /// A suspended participant was resumed.
     ParticipantResumed,
-    /// A firm was deleted, with all its accounts.
+    /// A participant was deleted, with all its accounts.
     ParticipantDeleted,
-    /// A change was asked for.
+    /// A change request was made.
     ChangeRequested,
-    /// A change request was approved, and carried out.
+    /// A change request was approved and applied.
     ChangeApproved,
-    /// A change request was refused.
+    /// A change request was rejected.
     ChangeRejected,
-    /// A change request was taken back.
+    /// A change request was withdrawn.
     ChangeWithdrawn,
-    /// An operator said a change of go-live or methods.
+    /// An operator approved a change to go-live or to a login method.
     MigrationProposed,
     /// Go-live was planned, approved, postponed or withdrawn.
     GoLiveSet,
-    /// A method was switched.
+    /// A login method was enabled or disabled.
     MethodsSet,
-    /// A firm was enrolled for a session, or that was taken back.
+    /// A participant was enrolled for a session, or withdrawn from it.
     EnrolmentSet,
     /// A newer revocation list was set.
     RevocationListSet,
@@ -138,88 +138,88 @@ pub enum Kind {
     ActivationIssued,
     /// An administrator ended tokens.
     TokensEnded,
-    /// A second person looked at an act that took access away.
+    /// A second person reviewed an operation that removed access.
     ActReviewed,
-    /// An act that took access away left the list of those to be looked at, and nobody had.
+    /// An operation that removed access left the review list without being reviewed.
     ActUnreviewed,
-    /// A login was opened.
+    /// A login was started.
     LoginBegun,
     /// A code was sent again.
     CodeResent,
-    /// A login was checked.
+    /// A login's second factor was checked.
     LoginVerified,
-    /// Attempts that were refused unheard were counted; those outside a session in a node's own
-    /// trail of reads, since no line takes an entry for them.
+    /// A count of attempts that were rejected without being checked. Outside a session, no line
+    /// accepts the entry, so the count goes to the node's own read trail.
     AttemptsUnheard,
     /// A login completed a connectivity test (R27, R28, R51).
     ConnectivityCompleted,
-    /// A person logged out, or ended tokens of its own.
+    /// A person logged out, or ended their own tokens.
     LoggedOut,
-    /// A token's activity was noted.
+    /// A token's idle timeout was extended.
     TokenTouched,
-    /// An activation code was asked for.
+    /// An activation code was requested.
     ActivationRequested,
-    /// An initiation was begun.
+    /// An initiation was started.
     InitiationBegun,
     /// 2FA was initiated (R30, R31).
     Initiated,
     /// A password was changed.
     PasswordChanged,
-    /// A password was kept under a verifier of today's cost; it is the same password.
+    /// An unchanged password was rehashed with the current cost parameters.
     PasswordRehashed,
-    /// A step-up was asked for.
+    /// A step-up was requested.
     StepUpBegun,
     /// A step-up was verified.
     StepUpVerified,
-    /// A channel replacement was begun.
+    /// An OTP channel replacement was started.
     ReplacementBegun,
     /// An OTP channel was replaced.
     ChannelReplaced,
-    /// A request was sent again, and answered again.
+    /// A retried request was deduplicated.
     Repeated,
-    /// An operator had people reminded to set up 2FA.
+    /// An operator sent reminders to set up 2FA.
     RemindersSent,
-    /// People were told what a rollover forgot.
+    /// People were notified of changes that a rollover discarded.
     ForgottenTold,
     /// A notice was mailed.
     NoticeSent,
-    /// A notice could not be mailed, and is not tried any more.
+    /// A notice could not be mailed, and will not be retried.
     NoticeGivenUp,
     /// A new key was announced.
     KeyAnnounced,
     /// A node proved that it holds an announced key.
     KeyProved,
-    /// A key was put to use.
+    /// A key was activated.
     KeyUsed,
-    /// Values that older keys sealed were sealed anew.
+    /// Values encrypted under older keys were re-encrypted.
     ValuesResealed,
     /// A key was retired.
     KeyRetired,
-    /// An operator approved that a caller be registered, or deleted.
+    /// An operator approved a caller's registration or deletion.
     RegistrationApproved,
-    /// A caller was registered, or got another key.
+    /// A caller was registered, or its key was replaced.
     CallerRegistered,
-    /// A caller's access was taken away.
+    /// A caller was retired, which removes its access.
     CallerRetired,
-    /// A retired caller's id was used up.
+    /// A retired caller was permanently deleted.
     CallerDeleted,
-    /// An operator approved what a script may do.
+    /// An operator approved a script's grant.
     ScriptGrantApproved,
-    /// A script may run a plan.
+    /// A script's grant took effect.
     ScriptGranted,
-    /// A script may not run a plan any more.
+    /// A script's grant was withdrawn.
     ScriptGrantWithdrawn,
-    /// A script's act on a branch was counted.
+    /// A script used a run of its grant for an operation on a branch.
     ScriptRun,
     /// A backup of the main line was taken.
     BackupTaken,
-    /// The cluster began with a backup of another one.
+    /// The cluster was bootstrapped from another cluster's backup.
     Restored,
-    /// Records or accounts were read at a node; only in that node's own trail of reads.
+    /// Audit records or accounts were read. Recorded only in the serving node's read trail.
     Read,
-    /// A watch began; only in a trail of reads.
+    /// A watch began. Recorded only in a node's read trail.
     WatchBegun,
-    /// A watch ended; only in a trail of reads.
+    /// A watch ended. Recorded only in a node's read trail.
     WatchEnded,
     /// An operator set the line's clock back to the nodes' time.
     ClockRepaired,
@@ -234,7 +234,7 @@ impl fmt::Display for Kind {
 }
 
 impl Kind {
-    /// Whether it changes what an account is: a branch's are forgotten at rollover.
+    /// Whether this kind of event changes an account. On a branch, rollover discards the change.
     #[must_use]
     pub fn changes_account(self) -> bool {
         match self {
@@ -336,47 +336,47 @@ impl Kind {
     }
 }
 
-/// How it went.
+/// The result of an audited command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// Done.
+    /// The command succeeded.
     Done,
-    /// An attempt that failed.
+    /// An authentication attempt failed.
     Failed,
-    /// Rejected, with the rejection's code.
+    /// The command was rejected. Holds the rejection's code.
     Rejected(String),
 }
 
-/// Why a change of a branch must be repeated on the main line, or waived.
+/// The reason why a change on a branch must be repeated on the main line, or waived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Repeat {
-    /// Access was taken away: by suspension.
+    /// The account was suspended.
     Suspension,
-    /// Access was taken away from all of a firm's people.
+    /// The participant was suspended.
     ParticipantSuspension,
-    /// Access was taken away: password and channel were revoked.
+    /// The OTP password and channel were revoked.
     OtpRevocation,
-    /// Access was taken away: the card was revoked.
+    /// The card was revoked.
     CardRevocation,
-    /// Access was taken away: a login method was switched off for the account.
+    /// A login method was disabled for the account.
     MethodDisabled,
-    /// A password was changed as lost or compromised.
+    /// A lost or compromised password was changed.
     PasswordCompromised,
-    /// A channel was replaced as lost or compromised.
+    /// A lost or compromised OTP channel was replaced.
     ChannelCompromised,
-    /// Access was taken away: the account was deleted.
+    /// The account was deleted.
     Deletion,
-    /// A password was reset as lost or compromised.
+    /// A lost or compromised password was reset.
     PasswordReset,
-    /// A channel was reset as lost or compromised.
+    /// A lost or compromised OTP channel was reset.
     ChannelReset,
-    /// An e-mail address was changed as lost or compromised.
+    /// A lost or compromised e-mail address was changed.
     EmailCompromised,
-    /// Access was taken away from the cards that a revocation list names.
+    /// A revocation list was set, which blocks the cards on it.
     RevocationList,
 }
 
-/// What happened, before it has its place in the chain.
+/// An audit event that has not been appended to the hash chain yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Event {
     pub(crate) kind: Kind,
@@ -432,14 +432,14 @@ impl Event {
         self
     }
 
-    /// Names the act that was approved, by its digest.
+    /// Attaches the digest of the approved operation.
     pub(crate) fn approved(mut self, act: Digest) -> Self {
         let by = Vec::new();
         self.approved = Some(Approved { act, by });
         self
     }
 
-    /// As `approved`, by approvals that have no records of their own.
+    /// Like `approved`, but also attaches approvals that have no audit records of their own.
     pub(crate) fn approved_by(mut self, act: Digest, by: &approval::By) -> Self {
         let by = by.values().cloned().collect();
         self.approved = Some(Approved { act, by });
@@ -452,67 +452,67 @@ impl Event {
     }
 }
 
-/// What operators had approved when it was carried out.
+/// The approved operation whose execution an audit record describes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approved {
-    /// The digest of the act and its arguments, which each approval signed.
+    /// The digest of the operation and its arguments, which each approver signed.
     pub act: Digest,
-    /// Approvals that came with the act; of the others there are records before it.
+    /// The approvals submitted with the operation. Any others are in earlier audit records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub by: Vec<Approval>,
 }
 
-/// A record of the audit.
+/// An audit record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
-    /// Its place in the chain.
+    /// The record's position in the chain.
     pub sequence: u64,
-    /// The hash of the record before it.
+    /// The hash of the previous record.
     pub previous: Digest,
-    /// The log entry that it is of.
+    /// The log entry that produced the record.
     pub log: LogId,
-    /// When, by the line's clock.
+    /// The time of the event, by the line's clock.
     pub at: UnixMs,
-    /// The online session open then.
+    /// The session that was open at the time, if any.
     pub session: Option<SessionId>,
-    /// What happened.
+    /// The type of event.
     pub kind: Kind,
-    /// How it went.
+    /// The command's result.
     pub verdict: Verdict,
-    /// Who asked: a front end, an operator, a node.
+    /// The sender of the command, such as a front end, an operator or a node.
     pub actor: String,
     /// The person or operator who acted.
     pub by: String,
-    /// The account that was acted on.
+    /// The affected account.
     pub account: Option<AccountId>,
-    /// Its firm.
+    /// The affected participant.
     pub participant: Option<ParticipantId>,
-    /// Its class.
+    /// The affected account's class.
     pub class: Option<Class>,
-    /// Where.
+    /// The portal used.
     pub portal: Option<Portal>,
-    /// How.
+    /// The login method used.
     pub method: Option<Method>,
-    /// Whether and why it must be repeated after a rollover.
+    /// Set if the change is on the must-repeat list, with the reason.
     pub repeat: Option<Repeat>,
-    /// More, for people.
+    /// Further details, as human-readable text.
     pub detail: Option<String>,
-    /// The operator's signed statement, where one was counted.
+    /// The operator's signed approval, if the command had one and succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<Box<Approval>>,
-    /// What had been approved, where the act takes operators' approvals.
+    /// The approved operation, if this record describes its execution.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approved: Option<Box<Approved>>,
 }
 
 impl Row {
-    /// The record's hash, which the next one holds.
+    /// Returns the record's hash, which the next record stores in `previous`.
     #[must_use]
     pub fn hash(&self) -> Digest {
         self.head().hash
     }
 
-    /// Whether it changed what an account is, or took access away in another way.
+    /// Whether the record is a successful change to an account, or another removal of access.
     #[must_use]
     pub fn is_change(&self) -> bool {
         if planted::is(Fault::UnlistedPasswordChange) && self.kind == Kind::PasswordChanged {
@@ -537,7 +537,7 @@ impl Row {
         }
     }
 
-    /// Whether it follows on `head`.
+    /// Whether this record directly follows `head` in the chain.
     #[must_use]
     pub fn follows(&self, head: &Head) -> bool {
         self.sequence == head.sequence && self.previous == head.hash

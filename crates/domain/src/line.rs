@@ -18,14 +18,14 @@ use crate::primitives::id::{ClusterId, SessionId};
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// The place of an entry in a line's log.
+/// The id of an entry in a line's Raft log.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct LogId {
     /// The term of the leader that wrote it.
     pub term: u64,
-    /// The node that led.
+    /// The leader's node id.
     pub node: u64,
     /// The position in the log.
     pub index: u64,
@@ -37,14 +37,14 @@ impl fmt::Display for LogId {
     }
 }
 
-/// Which line.
+/// Identifies a line within a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LineId {
-    /// The line of record.
+    /// The permanent history.
     Main,
-    /// The line of a session at the secondary centre; named by what it starts from.
+    /// The temporary line of a session at the secondary, identified by its session and genesis.
     Branch {
-        /// The session.
+        /// The session that runs on the branch.
         session: SessionId,
         /// The full digest of the state at the boundary.
         genesis: Digest,
@@ -62,28 +62,28 @@ impl fmt::Display for LineId {
     }
 }
 
-/// A line among all lines of all clusters: on every peer message.
+/// Identifies a line across clusters and epochs. Every peer message carries one.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LineRef {
-    /// The cluster.
+    /// The cluster's id.
     pub cluster: ClusterId,
-    /// The line.
+    /// The line within the cluster.
     pub line: LineId,
     /// The main line's epoch; only a promotion raises it.
     pub epoch: u64,
 }
 
-/// Whether what a person changes now is there on the next business day.
+/// Whether a change survives rollover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Carry {
-    /// It is.
+    /// The change is permanent.
     CarriedForward,
-    /// It is forgotten at rollover (R44).
+    /// The change is discarded at rollover (R44).
     DiscardedAtRollover,
 }
 
 impl LineId {
-    /// What becomes of a change made on this line.
+    /// Returns whether changes on this line survive rollover.
     #[must_use]
     pub fn carry(&self) -> Carry {
         match self {
@@ -93,28 +93,28 @@ impl LineId {
     }
 }
 
-/// The state that a branch starts from: the main line's after the boundary entry, unmodified.
+/// Returns a branch's genesis: an unmodified copy of the main line's state after the boundary.
 #[must_use]
 pub fn fork(main_at_boundary: &State) -> State {
     main_at_boundary.clone()
 }
 
-/// The branch's first entry: the copy becomes the branch, and serves.
+/// Turns the genesis into a running branch. Called for the branch's first entry.
 pub(crate) fn start_branch(state: &mut State, session: SessionId, genesis: Digest) {
     state.header.line = LineId::Branch { session, genesis };
     state.header.fence = None;
     state.outbox = Outbox::default();
 }
 
-/// Ends everything short-lived and raises the floor under TOTP steps to the greatest that can
-/// have been accepted anywhere by `latest`, the latest time that any line has seen.
+/// Ends all short-lived records and raises the TOTP floor. `latest` is the latest time that any
+/// line has reached.
 pub(crate) fn end_short_lived(state: &mut State, latest: UnixMs) {
     state.short.end_all();
     state.header.generation = state.header.generation.saturating_add(1);
     raise_totp_floor(state, latest);
 }
 
-/// Raises the floor under TOTP steps to the greatest that can have been accepted by `latest`.
+/// Raises the TOTP floor to the highest step that can have been accepted by `latest`.
 pub(crate) fn raise_totp_floor(state: &mut State, latest: UnixMs) {
     let latest = latest.max(state.header.clock);
     let greatest = state.policy.latest_totp_step(latest);

@@ -1,4 +1,4 @@
-//! Operators' signed approvals: the arguments of each operation, and when an approval counts (S34).
+//! Operators' signed approvals: each operation's arguments, and when an approval is valid (S34).
 //!
 //! Arguments are defined only here, in readable form, so that operators sign exactly what they are
 //! shown. The server verifies signatures; this module counts approvals and keeps them for audits.
@@ -30,38 +30,38 @@ use crate::topology::centre::{self, nodes};
 use crate::topology::cluster::KeyPin;
 use crate::topology::promotion;
 
-/// Longest that an approval may be valid: 30 minutes (accounts.md, "Administration").
+/// Maximum lifetime of an approval: 30 minutes (accounts.md, "Administration").
 pub const LIFE_MS_MAX: u64 = 30 * 60 * 1_000;
-/// Most bytes of a certificate in an approval.
+/// Maximum size of the X.509 certificate in an approval.
 pub const CERTIFICATE_BYTES_MAX: usize = 4 * 1_024;
-/// Most bytes of a signature: RSA with 4,096 bits.
+/// Maximum size of a signature, enough for 4,096-bit RSA.
 pub const SIGNATURE_BYTES_MAX: usize = 512;
-/// The same limit before rules version 3.
+/// Maximum size of a signature before rules version 3.
 const SIGNATURE_BYTES_MAX_V1: usize = 128;
-/// Most acts that wait for another operator.
+/// Maximum number of operations that are waiting for more approvals.
 pub const PENDING_MAX: usize = 1_000;
 
-/// What an operator signs.
+/// The data that an operator signs to approve an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Statement {
-    /// The cluster.
+    /// The cluster for which the approval is valid.
     pub cluster: ClusterId,
     /// The main line's epoch.
     pub epoch: u64,
-    /// The act, by its stable name.
+    /// The operation's stable name, such as `policy.set`.
     pub act: String,
-    /// The digest of the act's arguments.
+    /// The digest of the operation's arguments.
     pub arguments: Digest,
     /// The log index that the operator was shown.
     pub index: u64,
-    /// When the approval ends.
+    /// When the approval expires.
     pub expires_at: UnixMs,
 }
 
-/// A signed statement with what it takes to check it again: the certificate whose key made it.
+/// A signed statement, with the X.509 certificate needed to verify it again later.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approval {
-    /// What was signed.
+    /// The signed statement.
     pub statement: Statement,
     /// The fingerprint of the certificate's key.
     pub key: KeyPin,
@@ -73,45 +73,45 @@ pub struct Approval {
     pub signature: Vec<u8>,
 }
 
-/// A command with the approval that the edge has checked.
+/// A command with an operator's approval, whose signature the server has verified.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signed {
-    /// The approval.
+    /// The operator's approval.
     pub approval: Approval,
-    /// What the operator asks for.
+    /// The approved command.
     pub command: Command,
 }
 
-/// An act that takes two operators, with everything that they agree on.
+/// An operation that needs two operators' approval, with the arguments that they sign.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Act {
-    /// Opening or giving up a session, by the digest of its plan.
+    /// Opens or abandons a session. The digest identifies the session's plan.
     Session(session::Act, Digest),
-    /// Go-live or a login method.
+    /// Changes the go-live date or switches a login method on or off.
     Migration(migration::Change),
-    /// A firm as a whole: that it be resumed or deleted.
+    /// Resumes or deletes a participant.
     Participant(participant::Act),
-    /// A change request, by the digest of what it asks for, and that of the card's verifier if it
-    /// brings a card.
+    /// Approves a change request. Holds the digest of its content and, if it registers a card, the
+    /// digest of the card's password verifier.
     ChangeRequest(ChangeRequestId, Digest, Option<Digest>),
-    /// The policy as a whole, and the one that it replaces if that was said.
+    /// Replaces the policy. The optional digest identifies the policy to be replaced.
     Policy(Box<Policy>, Option<Digest>),
-    /// Firms and people from files, by the digests of their rows.
+    /// Imports participants and accounts from files, identified by the digests of their rows.
     Import(Box<import::Terms>),
-    /// Who may call, by which key.
+    /// Registers a caller and its key.
     Register(Registering),
-    /// That nobody is called by a retired caller's id again.
+    /// Deletes a retired caller, so that its id can never be used again.
     DeleteCaller(Holder),
-    /// What a script may do.
+    /// Grants operations to a script.
     Grant(Box<script::Terms>),
-    /// That a centre goes on with a new main line.
+    /// Promotes a centre, which starts a new main line.
     Promotion(Box<promotion::Terms>),
-    /// Which nodes a centre has.
+    /// Changes a centre's set of nodes.
     Nodes(Box<nodes::Change>),
 }
 
 impl Act {
-    /// The act's stable name.
+    /// Returns the operation's stable name, such as `policy.set`.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -136,7 +136,7 @@ impl Act {
         }
     }
 
-    /// The act's arguments, in their order: what a person is shown is what is signed.
+    /// Returns the arguments as ordered name-value pairs. Operators see and sign exactly these.
     #[must_use]
     pub fn arguments(&self) -> Vec<(&'static str, String)> {
         match self {
@@ -169,9 +169,9 @@ impl Act {
         }
     }
 
-    /// The digest of the arguments: BLAKE3 over `tidemark approval arguments v1`, the act's name,
-    /// and each argument's name and value, each with its length as eight bytes, little endian,
-    /// before it.
+    /// Returns the BLAKE3 digest of `tidemark approval arguments v1`, the operation's name, and
+    /// each argument's name and value. Each part is prefixed with its length as a little-endian
+    /// `u64`.
     #[must_use]
     pub fn digest(&self) -> Digest {
         let arguments = self.arguments();
@@ -183,7 +183,7 @@ impl Act {
         Digest::of("tidemark approval arguments v1", &parts)
     }
 
-    /// What is to be signed for the act.
+    /// Builds the statement that an operator signs to approve this operation.
     #[must_use]
     pub fn statement(
         &self,
@@ -201,7 +201,7 @@ impl Act {
         }
     }
 
-    /// The act that a command of an operator approves, if it does.
+    /// Returns the operation that `command` approves, or `None` if it is not an approval.
     #[must_use]
     pub fn of(state: &State, command: &Command) -> Option<Self> {
         match command {
@@ -259,7 +259,7 @@ impl Act {
     }
 }
 
-/// The acts whose approvals have records of a kind of their own.
+/// Operations whose approvals have a dedicated audit kind. All others use `Kind::ActApproved`.
 const RECORDED_AS: [(Kind, &[&str]); 4] = [
     (
         Kind::MigrationProposed,
@@ -279,8 +279,8 @@ const RECORDED_AS: [(Kind, &[&str]); 4] = [
     (Kind::ScriptGrantApproved, &["script.grant"]),
 ];
 
-/// Whether a record of this kind can be of an operator's approval of the act of this name; none
-/// where a record of this kind is of no operator's approval.
+/// Whether approvals of the operation named `act` are audited as `kind`. Returns `None` if `kind`
+/// is not used for operators' approvals.
 #[must_use]
 pub fn is_recorded_as(kind: Kind, act: &str) -> Option<bool> {
     let mut own = RECORDED_AS.iter();
@@ -291,7 +291,7 @@ pub fn is_recorded_as(kind: Kind, act: &str) -> Option<bool> {
         .map(|(_, acts)| acts.contains(&act))
 }
 
-/// The acts, by the kinds of the records that they are carried out by (S34).
+/// Maps the audit kinds that record an execution to the operations that authorise it (S34).
 const CARRIED_OUT_AS: [(Kind, &[&str]); 15] = [
     (Kind::PolicySet, &["policy.set"]),
     (Kind::AccountsImported, &["account.import"]),
@@ -314,7 +314,7 @@ const CARRIED_OUT_AS: [(Kind, &[&str]); 15] = [
         ],
     ),
     (Kind::MethodsSet, &["method.set"]),
-    // A script's grant is the approval of what it opens.
+    // When a script opens a session, its grant serves as the approval.
     (Kind::SessionOpened, &["session.open", "script.grant"]),
     (Kind::BranchStarted, &["session.open", "script.grant"]),
     (Kind::SessionAdopted, &["session.open", "script.grant"]),
@@ -322,16 +322,18 @@ const CARRIED_OUT_AS: [(Kind, &[&str]); 15] = [
     (Kind::Promoted, &["centre.promote"]),
 ];
 
-/// Whether a record of this kind can be of the carrying out of the act of this name.
+/// Whether an audit record of `kind` can record the execution of the operation named `act`.
 #[must_use]
 pub fn is_carried_out_as(kind: Kind, act: &str) -> bool {
     let mut own = CARRIED_OUT_AS.iter();
     own.any(|(of, acts)| *of == kind && acts.contains(&act))
 }
 
-/// Whether the record is of an act that several operators must have approved. A method of one
-/// account is switched by one person, or by a change request; a branch that was planned begins by
-/// the boundary's approvals, and a promotion gives a session up by its own.
+/// Whether the audit record is for an operation that several operators must have approved.
+///
+/// Exceptions: a single account's login method is switched by one person or by a change request, a
+/// planned branch's start is covered by the boundary's approvals, and a session that a promotion
+/// abandons is covered by the promotion's approvals.
 #[must_use]
 pub fn takes_approvals(row: &Row) -> bool {
     let listed = CARRIED_OUT_AS.iter().any(|(kind, _)| *kind == row.kind);
@@ -373,19 +375,19 @@ fn migration_arguments(change: &migration::Change) -> Vec<(&'static str, String)
     }
 }
 
-/// Who approved, each with the statement.
+/// Signed approvals, keyed by the operator who gave them.
 pub type By = BTreeMap<OperatorId, Approval>;
 
-/// An act that too few operators have approved yet.
+/// An operation that is waiting for more approvals.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pending {
-    /// What it is about: one act on a thing waits at a time.
+    /// The target of the operation. Only one operation can be pending per target.
     pub about: String,
-    /// What was approved.
+    /// The operation being approved.
     pub act: Act,
-    /// By whom.
+    /// The approvals so far.
     pub by: By,
-    /// When it is forgotten.
+    /// When the pending operation expires.
     pub ends_at: UnixMs,
 }
 
@@ -403,7 +405,7 @@ impl Expires for Pending {
     }
 }
 
-/// The operator who asks, with an approval that fits the act and is valid now.
+/// Returns the calling operator and their approval, if it matches `act` and is valid now.
 pub(crate) fn given(
     state: &State,
     context: &Context<'_>,
@@ -430,8 +432,7 @@ pub(crate) fn given(
     Ok((operator.clone(), approval.clone()))
 }
 
-/// Whether it is this operator's approval of this act, on this line in this epoch; whenever it was
-/// given.
+/// Checks that `approval` is this operator's, for `act`, this cluster and `epoch`. Ignores expiry.
 pub(crate) fn fits(
     state: &State,
     operator: &OperatorId,
@@ -457,8 +458,9 @@ pub(crate) fn fits(
     fits.then_some(()).ok_or(Rejection::ApprovalDiffers)
 }
 
-/// Whether the index can have been shown before this entry. Entries without a command have one too.
-/// On a branch it is the main line's, which the edge alone can judge.
+/// Whether the operator can have seen log index `index` before the current entry. Entries without a
+/// command have indexes too. On a branch, the index is the main line's: only the server can check
+/// it.
 fn was_seen(state: &State, context: &Context<'_>, index: u64) -> bool {
     match state.header.line {
         LineId::Main => index < context.at.index,
@@ -472,8 +474,8 @@ fn is_key_of(state: &State, operator: &OperatorId, approval: &Approval) -> bool 
         .is_some_and(|registered| registered.key == approval.key)
 }
 
-/// Those approvals that count now: signed by operators who are still registered with the key, of
-/// this epoch, and not expired.
+/// Returns the approvals that are still valid: not expired, from this epoch, and signed with a key
+/// under which the operator is still registered.
 pub(crate) fn counted(state: &State, now: UnixMs, by: &By) -> By {
     by.iter()
         .filter(|(operator, approval)| {
@@ -485,20 +487,20 @@ pub(crate) fn counted(state: &State, now: UnixMs, by: &By) -> By {
         .collect()
 }
 
-/// How far an act has come with one more approval.
+/// An operation's approval count after an approval was added.
 pub(crate) struct Counted {
-    /// Who approved, this one too.
+    /// All valid approvals, including the new one.
     pub(crate) by: By,
-    /// How many have.
+    /// The number of valid approvals.
     pub(crate) have: u32,
-    /// How many it takes.
+    /// The number of approvals that the policy requires.
     pub(crate) need: u32,
-    /// The digest of what was approved.
+    /// The digest of the operation.
     pub(crate) act: Digest,
 }
 
-/// Notes an approval of an act; with the last one that it takes, the act no longer waits and is to
-/// be carried out. Who approves something else about the same thing begins anew.
+/// Records an approval of `act`. Once there are enough, removes the pending entry, and the caller
+/// executes the operation. Approving a different operation on the same target restarts the count.
 pub(crate) fn note(
     state: &mut State,
     context: &Context<'_>,

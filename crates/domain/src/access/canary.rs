@@ -24,14 +24,14 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Initiation, Purpose, Session};
 use crate::state::State;
 
-/// The size of the pool. An account can log in once per 30-second TOTP step, so this allows one
-/// account for the proofs and a login every second.
+/// The number of canary accounts. An account can log in once per 30-second TOTP step, so this
+/// allows one account for the drill's proofs and one login per second.
 pub const ACCOUNTS: u8 = 33;
 
 /// The front end that canaries' logins, initiations and tokens are bound to.
 pub(crate) static FRONT_END: LazyLock<FrontEndId> = LazyLock::new(FrontEndId::canary);
 
-/// The ids of the pool.
+/// Returns the ids of all canary accounts.
 pub fn account_ids() -> impl Iterator<Item = AccountId> {
     (0..ACCOUNTS).map(AccountId::canary)
 }
@@ -53,15 +53,15 @@ pub fn is_enabled(state: &State) -> bool {
     participant.is_some_and(Participant::active)
 }
 
-/// The grant under which the script may use canaries now.
+/// Returns the grant that lets the script use canaries now.
 ///
 /// # Errors
-/// Why there is none.
+/// The reason why the script has no valid grant.
 pub fn grant<'a>(state: &'a State, now: UnixMs, script: &ScriptId) -> Result<&'a Grant, Rejection> {
     script::granted(state, now, script, None, Deed::Canary)
 }
 
-/// The token with this hash, if it is live and a canary's.
+/// Returns the token with this hash, if it is live and belongs to a canary.
 #[must_use]
 pub fn token<'a>(state: &'a State, id: &TokenId, now: UnixMs) -> Option<&'a Token> {
     let token = state.tokens().get(id, now);
@@ -86,8 +86,8 @@ pub(crate) fn needs_rules_v3(command: &Command) -> bool {
     )
 }
 
-/// Whether a script may send the command as a canary. The second step of a login or initiation and
-/// a password change name no account; they reach only what is bound to [`FRONT_END`].
+/// Whether a script may send the command as a canary. A password change and the second step of a
+/// login or initiation name no account, but can only reach records bound to [`FRONT_END`].
 pub(crate) fn covers(command: &Command) -> bool {
     if let Command::Login(login::Command::Begin { subject, .. })
     | Command::Initiation(initiation::Command::Begin { subject, .. }) = command
@@ -113,10 +113,10 @@ pub(crate) fn authorise(state: &State, script: &ScriptId) -> Result<(), Rejectio
     grant(state, state.header.clock, script).map(drop)
 }
 
-/// The session that admits the actor's login or change: the open one.
+/// Returns the session in which the actor may log in or change factors: normally the open one.
 ///
-/// For a script, the session's restrictions on people do not apply, and a main line that is between
-/// sessions admits it until its grant ends. A paused line and a closed branch admit nobody.
+/// Scripts are exempt from the session's restrictions on people, and may use the main line between
+/// sessions until their grant ends. A paused line and a closed branch reject everyone.
 pub(crate) fn admitting_session<'a>(
     state: &'a State,
     context: &Context<'_>,
@@ -145,7 +145,8 @@ pub(crate) fn admitting_session<'a>(
     }))
 }
 
-/// Checks that the method is on for the service. Canaries can be tested before it is.
+/// Checks that the login method is enabled for the service. Scripts are exempt, so that canaries
+/// can test a method before it is enabled.
 pub(crate) fn admit_method(
     state: &State,
     context: &Context<'_>,

@@ -13,78 +13,78 @@ const SECOND_MS: u64 = 1_000;
 const MINUTE_MS: u64 = 60 * SECOND_MS;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 
-/// Longest overall life of a token that policy may set (S31).
+/// Upper limit for `token_life_ms` (S31).
 pub const TOKEN_LIFE_MS_MAX: u64 = 24 * HOUR_MS;
-/// Longest idle life of a token that policy may set (S31).
+/// Upper limit for `token_idle_ms` (S31).
 pub const TOKEN_IDLE_MS_MAX: u64 = HOUR_MS;
-/// Longest life of an e-mailed code that policy may set (S10).
+/// Upper limit for `code_life_ms` and `login_life_ms` (S10).
 pub const CODE_LIFE_MS_MAX: u64 = 10 * MINUTE_MS;
-/// Longest life of a step-up that policy may set (accounts.md, "Administration").
+/// Upper limit for `step_up_life_ms` (accounts.md, "Administration").
 pub const STEP_UP_LIFE_MS_MAX: u64 = 5 * MINUTE_MS;
-/// Most activation codes an hour that policy may set (accounts.md, "Initiation").
+/// Upper limit for `activations_an_hour` (accounts.md, "Initiation").
 pub const ACTIVATIONS_AN_HOUR_MAX: u32 = 3;
 
-/// Longest time before its step that policy may accept an authenticator code (S8).
+/// Upper limit for `totp_early_ms` (S8).
 pub const TOTP_EARLY_MS_MAX: u64 = 30 * SECOND_MS;
 
-/// Longest text that says whom to ask.
+/// Maximum length of a support contact.
 const SUPPORT_BYTES_MAX: usize = 256;
 
-/// What operators set.
+/// The cluster's limits and settings, which operators control.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Policy {
-    /// A token's overall life, if the session does not end sooner.
+    /// A token's maximum lifetime. The token ends earlier if the session closes.
     pub token_life_ms: u64,
-    /// A token's life without activity.
+    /// A token's idle timeout.
     pub token_idle_ms: u64,
-    /// How long an opened login waits for its factor.
+    /// How long a started login waits for its second factor.
     pub login_life_ms: u64,
-    /// How long an e-mailed code counts.
+    /// How long an e-mailed code is valid.
     pub code_life_ms: u64,
-    /// How long an activation code counts.
+    /// How long an activation code is valid.
     pub activation_life_ms: u64,
-    /// How long a step-up counts, once.
+    /// How long a step-up is valid. It can be used only once.
     pub step_up_life_ms: u64,
-    /// Most activation codes that an account can be sent in an hour.
+    /// Maximum number of activation codes mailed to one account per hour.
     pub activations_an_hour: u32,
-    /// How far ahead of the line's clock an envelope may be, without `AdvanceClock` before it.
+    /// How far an entry's timestamp may be ahead of the line's clock without an `AdvanceClock`.
     pub clock_jump_ms: u64,
-    /// How far clocks of nodes may be apart.
+    /// The tolerated difference between the nodes' clocks.
     pub clock_skew_ms: u64,
-    /// How long a changed e-mail address gets no code (accounts.md, "Initiation").
+    /// How long no codes are sent to a changed e-mail address (accounts.md, "Initiation").
     pub email_hold_ms: u64,
     /// How long a change request can be approved.
     pub change_request_life_ms: u64,
-    /// How long a request's record lives.
+    /// How long a request's deduplication record is kept.
     pub request_life_ms: u64,
-    /// How long before the next business day's opening the leader rolls over by itself.
+    /// How long before the next business day opens the leader starts the automatic rollover.
     pub rollover_lead_ms: u64,
-    /// How many operators approve a sensitive act (S34).
+    /// The number of operators who must approve a sensitive operation (S34).
     pub approvals: u32,
-    /// How long past its next update a revocation list of smartcards is relied on.
+    /// How long a smartcard revocation list stays usable after its next update was due.
     #[serde(default = "revocation_grace_ms")]
     pub revocation_grace_ms: u64,
-    /// Whether an authority's cards are refused as long as no revocation list of it was set.
+    /// Whether cards are rejected while their authority has no revocation list.
     #[serde(default)]
     pub revocation_list_required: bool,
-    /// What answers of the main line wait for (replication.md, "Protection").
+    /// The main line's replication mode (replication.md, "Protection").
     #[serde(default)]
     pub protection: Mode,
-    /// How long the secondary may confirm nothing before the line degrades, by the leader's
-    /// monotonic clock. A claim of no loss counts on it.
+    /// How long the secondary may acknowledge nothing before replication degrades to asynchronous,
+    /// on the leader's monotonic clock. A report of no data loss depends on this value.
     #[serde(default = "degrade_after_ms")]
     pub degrade_after_ms: u64,
-    /// Whom a person asks (R11).
+    /// The support contact shown to users (R11).
     pub support_contact: String,
-    /// The same in Traditional Chinese (R12). Empty, it is `support_contact` that is told.
+    /// The support contact in Traditional Chinese (R12). If empty, `support_contact` is shown.
     #[serde(default)]
     pub support_contact_zh_hant: String,
     /// How long before its step begins an authenticator code is accepted, for phones that run
     /// fast (S8). Zero is not stored, so that policies from rules version 1 keep their digests.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub totp_early_ms: u64,
-    /// The name, languages and applications, if they are not the preset's (rules 3).
+    /// The institution's name, languages and applications; `None` for the preset (rules version 3).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub institution: Option<Box<Institution>>,
     /// How old the last passed drill may be before `doctor` warns.
@@ -102,17 +102,17 @@ fn is_zero(value: &u64) -> bool {
     *value == 0
 }
 
-/// Whom a person asks, in both languages (R11, R12).
+/// The support contact shown to users, in both languages (R11, R12).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Support {
-    /// In English.
+    /// The English text.
     pub english: String,
-    /// In Traditional Chinese.
+    /// The Traditional Chinese text.
     pub chinese: String,
 }
 
 impl Support {
-    /// What is told as long as no operator said more.
+    /// Returns the text that is shown until operators configure a contact.
     #[must_use]
     pub fn unsaid() -> Self {
         Self {
@@ -172,13 +172,13 @@ impl Policy {
         }
     }
 
-    /// The name, languages and applications: the cluster's own, or else the preset.
+    /// Returns the cluster's institution settings, or the preset if it has none.
     #[must_use]
     pub fn institution(&self) -> &Institution {
         self.institution.as_deref().unwrap_or(Institution::preset())
     }
 
-    /// Whether a key is set that rules version 2 does not know.
+    /// Whether a drill setting is present. These settings need rules version 3.
     pub(crate) fn has_drill_settings(&self) -> bool {
         let settings = [self.drill_interval_ms, self.drill_rto_ms, self.drill_rpo_ms];
         settings.iter().any(Option::is_some)
@@ -190,14 +190,14 @@ impl Policy {
         totp::step(now.plus(self.clock_skew_ms).plus(self.totp_early_ms))
     }
 
-    /// Names these values: whoever replaces them says which they saw.
+    /// Returns the policy's digest. An update uses it to identify the policy that it replaces.
     #[must_use]
     pub fn digest(&self) -> Digest {
         Digest::of("policy", &[&encoding::encode(self)])
     }
 
-    /// Whom a person asks. Without words in Chinese the English ones stand: a hotline's number is
-    /// the same in both.
+    /// Returns the support contact. A custom contact without a Chinese text is shown in English in
+    /// both languages, because a hotline number needs no translation.
     #[must_use]
     pub fn support(&self) -> Support {
         let unsaid = Support::unsaid();
@@ -212,7 +212,7 @@ impl Policy {
         }
     }
 
-    /// What is wrong with these values; nothing when they may be set.
+    /// Describes each invalid setting. Empty if the policy is valid.
     #[must_use]
     pub fn problems(&self) -> Vec<&'static str> {
         let mut problems = Vec::new();

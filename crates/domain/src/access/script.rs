@@ -25,34 +25,34 @@ use crate::schedule::session::{self, Plan};
 use crate::state::State;
 use crate::topology::cluster::may_set;
 
-/// Longest window of a grant: 31 days.
+/// Maximum length of a grant's time window: 31 days.
 pub const WINDOW_MS_MAX: u64 = 31 * 24 * 3_600_000;
-/// Most runs of a grant.
+/// Maximum number of runs in a grant.
 pub const RUNS_MAX: u32 = 100;
-/// Most grants that are kept.
+/// Maximum number of stored grants.
 pub const GRANTS_MAX: usize = 1_000;
-/// How long a grant stays to be read after its window.
+/// How long a grant stays readable after its window ends.
 pub const KEPT_MS: u64 = 30 * 24 * 3_600_000;
 
-/// What a script can be granted.
+/// An operation that a grant can allow a script to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Deed {
     /// Opening the session.
     Open,
-    /// Closing it.
+    /// Closing the session.
     Close,
-    /// Rolling it over, where nothing must be repeated.
+    /// Rolling the session over, if its must-repeat list is empty.
     RollOver,
-    /// Opening it although the primary cannot be asked.
+    /// Opening the session while the primary is unreachable.
     OpenUnplanned,
-    /// Moving the primary's role to the other centre, either way.
+    /// A switchover between the centres, in either direction.
     SwitchOver,
     /// Acting as a canary account. It uses no runs.
     Canary,
 }
 
 impl Deed {
-    /// Its stable name.
+    /// Returns the operation's stable name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -66,27 +66,27 @@ impl Deed {
     }
 }
 
-/// What two operators agree on.
+/// The terms of a grant, which two operators approve.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
-    /// Whose.
+    /// The script that receives the grant.
     pub script: ScriptId,
-    /// The session.
+    /// The session that the grant covers.
     pub session: SessionId,
-    /// The digest of its plan.
+    /// The digest of the session's plan.
     pub plan: Digest,
-    /// What the script may do with it.
+    /// The operations that the script may run.
     pub deeds: BTreeSet<Deed>,
-    /// From when on.
+    /// The start of the grant's time window.
     pub from: UnixMs,
-    /// Until when.
+    /// The end of the grant's time window (exclusive).
     pub until: UnixMs,
-    /// How many acts it may carry out in all.
+    /// The total number of operations that the script may run.
     pub runs: u32,
 }
 
 impl Terms {
-    /// What operators agree on, for people and for the statement.
+    /// Returns the arguments that operators see and sign.
     pub(crate) fn arguments(&self) -> Vec<(&'static str, String)> {
         let deeds: Vec<&str> = self.deeds.iter().map(|deed| deed.name()).collect();
         vec![
@@ -100,7 +100,7 @@ impl Terms {
         ]
     }
 
-    /// Names the grant: the digest that its statements sign.
+    /// Returns the grant's id, which is the digest that operators sign.
     #[must_use]
     pub fn id(&self) -> Digest {
         approval::Act::Grant(Box::new(self.clone())).digest()
@@ -124,18 +124,18 @@ impl Terms {
     }
 }
 
-/// What a script may do.
+/// An approved permission for a script to run operations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// What operators agreed on.
+    /// The approved terms.
     pub terms: Terms,
-    /// The operators' statements.
+    /// The operators' signed approvals.
     pub approvals: approval::By,
-    /// Since when.
+    /// When the grant was approved.
     pub granted_at: UnixMs,
-    /// How many acts were carried out.
+    /// The number of runs used so far.
     pub used: u32,
-    /// By whom and when it was withdrawn, if it was.
+    /// The operator who withdrew the grant, and when; `None` unless it is withdrawn.
     pub withdrawn: Option<(OperatorId, UnixMs)>,
 }
 
@@ -153,33 +153,33 @@ impl Expires for Grant {
     }
 }
 
-/// What is asked about scripts.
+/// Commands for scripts and their grants.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// An operator approves a grant. It holds once enough have approved the same.
+    /// Approves a grant. It takes effect once enough operators have approved the same terms.
     Grant {
-        /// What is granted.
+        /// The terms of the grant.
         terms: Terms,
-        /// Why, for the record.
+        /// The reason, for the audit trail.
         reason: String,
     },
-    /// Takes a grant back, at once.
+    /// Withdraws a grant immediately.
     Withdraw {
-        /// Which.
+        /// The grant's id.
         grant: Digest,
-        /// Why.
+        /// The reason, for the audit trail.
         reason: String,
     },
-    /// Counts a run on the main line of an act that is carried out on a branch.
+    /// Uses one run of a grant on the main line, for an operation that executes on a branch.
     Run {
-        /// The session.
+        /// The session that the operation applies to.
         session: SessionId,
-        /// The act.
+        /// The operation being run.
         deed: Deed,
     },
     /// Creates or resets a canary account, ready for an initiation.
     ResetCanary {
-        /// The canary.
+        /// The canary account.
         account: AccountId,
         /// The encrypted half of the activation code that a person would get by mail.
         mailed: Sealed,
@@ -211,7 +211,7 @@ impl Command {
         }
     }
 
-    /// Whether a script asks for it itself.
+    /// Whether a script may send this command in its own name, not as a canary.
     pub(crate) fn is_run(&self) -> bool {
         match self {
             Self::Run { .. } | Self::RecordDrill(_) => true,
@@ -285,7 +285,7 @@ fn judge(state: &State, now: UnixMs, terms: &Terms) -> Result<(), Rejection> {
     if Plan::digest_of(&session) != terms.plan {
         return Err(Rejection::PlanDiffers);
     }
-    // A grant that was withdrawn is not granted again under its name: it has its runs counted.
+    // Even a withdrawn grant cannot be granted again under its id: that would reset its used runs.
     if state.grants.get(&terms.id(), now).is_some() {
         return Err(Rejection::AlreadySo);
     }
@@ -295,7 +295,7 @@ fn judge(state: &State, now: UnixMs, terms: &Terms) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// The session as it was opened, or as the calendar has it.
+/// Returns the session from its plan if it has been opened, or else from the calendar.
 pub(crate) fn planned(state: &State, session: &SessionId) -> Result<calendar::Session, Rejection> {
     match state.plan(session) {
         Some(plan) => Ok(plan.session.clone()),
@@ -303,13 +303,13 @@ pub(crate) fn planned(state: &State, session: &SessionId) -> Result<calendar::Se
     }
 }
 
-/// Whether the session still has the plan that the terms name: else the script is refused.
+/// Whether the session's plan still matches the grant. If not, the script is rejected.
 #[must_use]
 pub fn is_planned_as(state: &State, terms: &Terms) -> bool {
     planned(state, &terms.session).is_ok_and(|session| Plan::digest_of(&session) == terms.plan)
 }
 
-/// Takes a grant back. A fenced main line takes it too: it takes access away.
+/// Withdraws a grant. A paused main line accepts this too, because it only removes access.
 fn withdraw(state: &mut State, context: &Context<'_>, id: &Digest, reason: &str) -> Effect {
     let event = Event::new(Kind::ScriptGrantWithdrawn).detail(format!("grant {id}: {reason}"));
     let judged = session::operator(context).and_then(|operator| {
@@ -338,11 +338,11 @@ fn withdraw(state: &mut State, context: &Context<'_>, id: &Digest, reason: &str)
     Effect::done(Answer::Nothing, event)
 }
 
-/// The grant under which the script may do this now: the one with runs left that ends first. A
-/// switchover is of no session, so that each grant that names it counts.
+/// Returns the valid grant for this operation that expires first. A switchover belongs to no
+/// session, so `session` is `None` and any grant that lists the operation qualifies.
 ///
 /// # Errors
-/// Why there is none; of several grants, what is wrong with the last.
+/// The reason why no grant is valid. If several match, the reason is that of the last one.
 pub(crate) fn granted<'a>(
     state: &'a State,
     now: UnixMs,
@@ -381,14 +381,15 @@ fn holds(state: &State, now: UnixMs, grant: &Grant, deed: Deed) -> Result<(), Re
     if Plan::digest_of(&planned(state, &terms.session)?) != terms.plan {
         return Err(Rejection::PlanDiffers);
     }
-    // The canary's last checks come after the rollover, which is the last run.
+    // Canary checks need no run, because the last ones follow the rollover, which uses the last
+    // run.
     if grant.used >= terms.runs && deed != Deed::Canary {
         return Err(Rejection::RunsUsed { runs: terms.runs });
     }
     Ok(())
 }
 
-/// That the actor is no script, or one that may do this now.
+/// If the actor is a script, checks that it has a valid grant for the operation.
 pub(crate) fn may(
     state: &State,
     context: &Context<'_>,
@@ -401,7 +402,7 @@ pub(crate) fn may(
     }
 }
 
-/// Counts an act that was carried out, if by a script.
+/// If the actor is a script, uses up one run of its grant.
 pub(crate) fn count(
     state: &mut State,
     actor: &Actor,

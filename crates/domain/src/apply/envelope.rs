@@ -19,18 +19,18 @@ use crate::schedule::{calendar, session};
 use crate::topology::{centre, cluster};
 use crate::topology::{promotion, protection};
 
-/// Who asks.
+/// The sender of a command.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Actor {
-    /// A registered front end, for a person or about to find out for whom.
+    /// A registered front end, acting for a person who may not be authenticated yet.
     FrontEnd(FrontEndId),
     /// A registered back end.
     BackEnd(BackEndId),
     /// An operator.
     Operator(OperatorId),
-    /// A node, following the timetable.
+    /// A node acting on its own, for example to follow the timetable.
     Node(NodeId),
-    /// A script, within what two operators granted it.
+    /// A script, limited to the operations that two operators granted it.
     Script(ScriptId),
 }
 
@@ -46,55 +46,55 @@ impl fmt::Display for Actor {
     }
 }
 
-/// What is asked.
+/// A request to change the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// The cluster: founding, clock.
+    /// Cluster-wide commands: bootstrap, clock, backups and rules version.
     Cluster(cluster::Command),
-    /// The plan of a session.
+    /// A step in a session's life cycle.
     Session(session::Command),
-    /// A new calendar.
+    /// Replaces the calendar.
     SetCalendar(Box<calendar::Calendar>),
-    /// A new policy.
+    /// Replaces the policy.
     SetPolicy {
-        /// What it will be.
+        /// The new policy.
         policy: policy::Policy,
-        /// The digest of the one that the caller saw, if no other may be replaced.
+        /// If set, the command succeeds only if the current policy has this digest.
         seen: Option<Digest>,
     },
-    /// Accounts, by administrators.
+    /// Account administration.
     Account(account::Command),
-    /// A firm as a whole, by operators.
+    /// Operators' commands on a whole participant.
     Participant(participant::Command),
     /// Change requests.
     ChangeRequest(change_request::Command),
-    /// Go-live, methods, enrolment.
+    /// Go-live, login method settings and session enrolment.
     Migration(migration::Command),
-    /// A newer revocation list of an authority's smartcards.
+    /// Sets a newer revocation list for a smartcard authority.
     SetRevocationList(Box<revocation::List>),
-    /// Logins.
+    /// A step in a login.
     Login(login::Command),
-    /// Tokens.
+    /// Logout and token activity.
     Token(token::Command),
-    /// Initiations.
+    /// A step in setting up 2FA.
     Initiation(initiation::Command),
-    /// A person's own factors.
+    /// A person's changes to their own factors.
     Change(change::Command),
-    /// Notices, by the node that mails them.
+    /// Commands for notices, which the mailing node delivers.
     Notice(notice::Command),
-    /// Who may call.
+    /// Caller registration.
     Registration(registration::Command),
-    /// What scripts may do.
+    /// Script grants and runs.
     Script(script::Command),
-    /// Any of these with an operator's signed approval.
+    /// Another command, together with an operator's signed approval.
     Signed(Box<approval::Signed>),
-    /// The keys of the key files.
+    /// Key rotation.
     Keys(keys::Command),
-    /// What answers wait for, by the node that leads.
+    /// The leader degrades or restores synchronous replication.
     Protection(protection::Command),
-    /// The roles of the centres.
+    /// Switchover and changes to a centre's nodes.
     Centre(centre::Command),
-    /// A new main line begins with a certificate.
+    /// Starts a new main line from a promotion order.
     Promote(Box<promotion::Begin>),
 }
 
@@ -166,14 +166,14 @@ impl Command {
 /// An entry of a line's log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Envelope {
-    /// When, by the leader's clock.
+    /// The time of the entry, by the leader's clock.
     pub at: UnixMs,
-    /// Who.
+    /// The sender of the command.
     pub actor: Actor,
-    /// The line that it was meant for.
+    /// The line that the entry was proposed to.
     pub line: LineId,
-    /// The request, if its caller may repeat it.
+    /// The deduplication key, if the caller may retry the request.
     pub request: Option<request::Key>,
-    /// What.
+    /// The command to apply.
     pub command: Command,
 }

@@ -28,41 +28,41 @@ use crate::state::State;
 use crate::topology::{centre, cluster};
 use crate::topology::{promotion, protection};
 
-/// Most ended records of a kind that one entry removes.
+/// Maximum number of expired records that one entry removes from each table.
 const REMOVALS_AN_ENTRY: usize = 64;
 
-/// What applying gave.
+/// The result of applying a log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// What is answered.
+    /// The outcome that is returned to the caller.
     pub outcome: Outcome,
-    /// The audit records; none for an entry after a branch's close.
+    /// The audit records; empty if the line could not accept the entry, as after a branch's close.
     pub audit: Vec<audit::Row>,
 }
 
-/// What a noun's rules need to know besides state and command.
+/// The inputs of a command handler, apart from the state and the command.
 pub(crate) struct Context<'a> {
-    /// The line's clock with this entry.
+    /// The line's clock, including this entry's timestamp.
     pub(crate) now: UnixMs,
-    /// The entry.
+    /// The id of the entry being applied.
     pub(crate) at: LogId,
-    /// Who asks.
+    /// The sender of the command.
     pub(crate) actor: &'a Actor,
-    /// The actor as request records and the audit name it.
+    /// The actor's name in request records and audit records.
     caller: Arc<str>,
-    /// The approval that came with the command, if one did.
+    /// The operator's signed approval, if the command has one.
     pub(crate) approval: Option<&'a Approval>,
-    /// The full digest of the state before the first entry of a branch, or of a restored cluster.
+    /// The state's full digest before this entry, if it starts a branch, a restore or a promotion.
     pub(crate) genesis: Option<Digest>,
 }
 
-/// What came of a command.
+/// The result of a command handler, with its audit events.
 pub(crate) struct Effect {
     pub(crate) result: outcome::Result,
     pub(crate) events: Vec<Event>,
-    /// The token that the answer yields, if it does.
+    /// The token that the command issued, if any.
     pub(crate) token: Option<TokenId>,
-    /// Whether the edge's answer holds a secret, which no record keeps.
+    /// Whether the server's response contains a secret. Request records never store secrets.
     pub(crate) holds_secret: bool,
 }
 
@@ -100,10 +100,10 @@ impl Effect {
     }
 }
 
-/// Applies the entry at `at` of the line `line` to the state.
+/// Applies the log entry with id `at` to the state.
 ///
-/// `line` is what the Raft group is: the entry must be meant for it, and the state must be its
-/// own, or for a branch's first entry the genesis that it starts from.
+/// `line` identifies the Raft group. The entry must be addressed to that line, and `state` must be
+/// that line's state, or its genesis if this is a branch's first entry.
 pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -> Applied {
     let unapplied = |state: &State, rejection| Applied {
         outcome: Outcome {
@@ -113,7 +113,8 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         },
         audit: Vec::new(),
     };
-    // A branch's evidence was taken at its close: nothing may move after it, not even the clock.
+    // A branch's evidence is fixed when it closes, so nothing may change afterwards, even the
+    // clock.
     if state.header.ended {
         return unapplied(state, Rejection::LineEnded);
     }
@@ -124,7 +125,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         return unapplied(state, Rejection::LineChanged);
     }
     let clock = state.header.clock;
-    // What a branch starts from, before this entry moves its clock (I1).
+    // Take the genesis digest before this entry advances the clock (I1).
     let begins = starts_branch(envelope) || restores(envelope) || promotes(envelope);
     let genesis = begins.then(|| state.digests().full);
     // Proposers' clocks differ; the line's clock never runs backwards.
@@ -147,7 +148,8 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         Effect::rejected(Rejection::ClockJump, Event::new(kind_of(command)))
     } else {
         state.header.clock = now;
-        // Records that this policy would have dropped stay dropped, whatever policy comes.
+        // Keep `requests_from` monotonic: a later, longer TTL must not cover records already
+        // dropped.
         let forgotten = now.minus(state.policy.request_life_ms);
         state.header.requests_from = state.header.requests_from.max(forgotten);
         remove_ended(state, now);
@@ -192,7 +194,7 @@ fn starts_branch(envelope: &Envelope) -> bool {
     )
 }
 
-/// Whether the envelope founds a cluster with the state of a backup.
+/// Whether the envelope bootstraps a cluster from a backup.
 fn restores(envelope: &Envelope) -> bool {
     matches!(
         &envelope.command,
@@ -200,15 +202,15 @@ fn restores(envelope: &Envelope) -> bool {
     )
 }
 
-/// Whether the envelope is for this line, and the state is this line's.
+/// Whether both the envelope and the state belong to `line`.
 fn meant_for(state: &State, line: &LineId, envelope: &Envelope) -> bool {
     let is_genesis = state.header.line == LineId::Main && *line != LineId::Main;
     envelope.line == *line
         && (state.header.line == *line || (is_genesis && starts_branch(envelope)))
 }
 
-/// Whether the envelope may move the clock by more than a jump: the founding, a clock advance that
-/// will be accepted, and a branch's first entry, before which none can be applied to a genesis.
+/// Whether the envelope is exempt from `clock_jump_ms`: bootstrap, a promotion, a valid clock
+/// advance, or a branch's first entry (no clock advance can be applied to a genesis before it).
 fn may_jump(state: &State, envelope: &Envelope) -> bool {
     state.founding.is_none()
         || starts_branch(envelope)
@@ -246,7 +248,7 @@ fn may_jump(state: &State, envelope: &Envelope) -> bool {
         }
 }
 
-/// The answer: the former one for a request that is repeated, else what the command's noun says.
+/// Returns the stored result for a retried request. Otherwise checks and dispatches the command.
 fn answer(
     state: &mut State,
     line: &LineId,
@@ -274,7 +276,7 @@ fn answer(
                 let result = record.outcome.result.clone();
                 let secret = record.held_secret;
                 if secret && matches!(result, outcome::Result::Done(_)) {
-                    // The caller never saw the token, or it would not ask again.
+                    // A retry means that the caller never received the token, so end it.
                     if let Some(unseen) = unseen {
                         state.short.tokens.end(&unseen);
                     }
@@ -318,7 +320,7 @@ fn answer(
         Command::Notice(command) => notice::apply(state, context, command),
         Command::Registration(command) => registration::apply(state, context, command),
         Command::Script(command) => script::apply(state, context, command),
-        // One approval is of one act.
+        // An approval covers one operation, so signed commands cannot be nested.
         Command::Signed(_) => Effect::rejected(Rejection::NotAllowed, Event::new(kind_of(command))),
         Command::Keys(command) => keys::apply(state, context, command),
         Command::Protection(command) => protection::apply(state, context, *command),
@@ -345,7 +347,7 @@ fn remove_ended(state: &mut State, now: UnixMs) {
         .remove_ended(&state.header, REMOVALS_AN_ENTRY);
 }
 
-/// Chains the events to the audit.
+/// Converts the events to audit records and appends them to the hash chain.
 fn record(
     state: &mut State,
     context: &Context<'_>,
@@ -357,7 +359,7 @@ fn record(
         outcome::Result::FailedAttempt(_) => Verdict::Failed,
         outcome::Result::Rejected(rejection) => Verdict::Rejected(rejection.code()),
     };
-    // What was approved is kept with the first record of it, for whoever checks it later.
+    // Store the approval in the first audit record, so that it can be verified later.
     let mut approval = context.approval.filter(|_| verdict == Verdict::Done);
     let done = verdict == Verdict::Done;
     let mut rows = Vec::with_capacity(events.len());
@@ -399,7 +401,8 @@ fn note_request(
     held_secret: bool,
 ) {
     let Some(key) = envelope.request else { return };
-    // A refusal of the request itself leaves no record: there may be one of another body or line.
+    // Keep no record if the request id itself was rejected: the id may already have a record with
+    // another body, or on another line.
     let refused = match &outcome.result {
         outcome::Result::Rejected(
             Rejection::LineChanged
@@ -409,7 +412,7 @@ fn note_request(
             | Rejection::RequestBodyDiffers
             | Rejection::AlreadyDone
             | Rejection::TooMany
-            // Nothing is known of who asked: a record would cost memory, and protect nothing.
+            // The person is unauthenticated, so a record would use memory and protect nothing.
             | Rejection::ProcedureEnded
             | Rejection::TokenEnded,
         ) => true,
@@ -439,7 +442,7 @@ fn note_request(
     }
 }
 
-/// The audit kind of a command, for refusals that come before its noun is asked.
+/// Returns the audit kind for a command that is rejected before it reaches its handler.
 fn kind_of(command: &Command) -> Kind {
     match command {
         Command::Cluster(cluster::Command::Found(_)) => Kind::Founded,
@@ -470,7 +473,7 @@ fn kind_of(command: &Command) -> Kind {
     }
 }
 
-/// The digest that a keyed digest of an unknown id is shown as in the audit.
+/// Formats the keyed digest of an unknown user id for the audit trail.
 pub(crate) fn shown(id: &Digest) -> String {
     format!("unknown user id {id}")
 }

@@ -1,4 +1,4 @@
-//! The results of applying a log entry: answers and rejections.
+//! The results of applying a log entry: responses and rejections.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,171 +11,171 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::Day;
 use crate::schedule::session::Phase;
 
-/// What came of a command, and where it stands in the log.
+/// A command's result, with its position in the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
-    /// The entry.
+    /// The id of the log entry.
     pub at: LogId,
-    /// The line's clock after it.
+    /// The line's clock after the entry.
     pub clock: UnixMs,
-    /// What came of it.
+    /// The command's result.
     pub result: Result,
 }
 
 /// The three classes of outcome (docs/architecture.md).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Result {
-    /// The command was carried out.
+    /// The command succeeded.
     Done(Answer),
-    /// An attempt failed: counters moved, and the login or procedure under way.
+    /// An authentication attempt failed. Failure counters and the login or procedure may change.
     FailedAttempt(Answer),
-    /// Nothing of accounts, factors, tokens or policy changed.
+    /// The command was rejected. No account, factor, token or policy changed.
     Rejected(Rejection),
 }
 
-/// What is answered. Nothing here tells a secret.
+/// The response to a command. It never contains a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// Nothing to tell.
+    /// No response data.
     Nothing,
-    /// A login was opened; the same whatever the password. `send_code` is for the edge alone.
+    /// A login started, whether or not the password was right. Only the server sees `send_code`.
     LoginOpened {
-        /// When it ends.
+        /// When the login expires.
         ends_at: UnixMs,
-        /// Whether the edge sends the code that it sealed.
+        /// Whether the server should mail the code that it generated.
         send_code: bool,
     },
     /// A factor was wrong.
     CredentialsRejected,
-    /// The factors were right, and the login cannot be: told only then, and the code is used up.
+    /// The factors were right, but the login is not allowed. The one-time code is used up.
     Refused(Box<Rejection>),
     /// A token was issued.
     TokenIssued(Box<Issued>),
-    /// Whether the edge mails the activation code that it sealed; never told to the caller.
+    /// An activation request was recorded.
     ActivationNoted {
-        /// Whether.
+        /// Whether the server should mail the activation code. Never revealed to the caller.
         send_code: bool,
-        /// When a code that is asked for now ends: the same for everybody.
+        /// When a code requested now would expire. The value does not depend on the account.
         #[serde(default)]
         ends_at: UnixMs,
     },
-    /// A procedure goes on; a mailed code that was sealed for it is to be sent.
+    /// A procedure started or advanced. If it has an e-mail code, the server should send it.
     ProcedureOpened {
-        /// When it ends.
+        /// When the procedure expires.
         ends_at: UnixMs,
     },
     /// An account changed.
     Changed {
-        /// Whether it will be there on the next business day.
+        /// Whether the change survives rollover.
         carry: Carry,
     },
-    /// An activation's second half counts until then.
+    /// The administrator's half of an activation code was issued.
     HalfIssued {
-        /// Until when.
+        /// When the issued half expires.
         ends_at: UnixMs,
-        /// Whether it will be there on the next business day.
+        /// Whether the change survives rollover.
         carry: Carry,
     },
     /// Accounts were imported.
     Imported {
-        /// New firms.
+        /// The number of new participants.
         participants: u32,
-        /// New accounts.
+        /// The number of new accounts.
         accounts: u32,
     },
     /// People will be reminded to set up 2FA.
     Reminded {
-        /// How many.
+        /// The number of reminders queued.
         count: u32,
-        /// The last of those who were named, reminded or not; none if nobody was named.
+        /// The last account listed in the command, reminded or not; `None` if it listed none.
         through: Option<AccountId>,
     },
-    /// Tokens ended.
+    /// Tokens were ended.
     TokensEnded {
-        /// How many.
+        /// The number of tokens ended.
         count: u32,
     },
-    /// A session's plan moved.
+    /// A session's plan advanced.
     Plan {
-        /// The session.
+        /// The session's id.
         session: SessionId,
-        /// Where its plan is now.
+        /// The plan's current phase.
         phase: Phase,
     },
-    /// An approval was noted.
+    /// An approval was recorded.
     Approved {
         /// How many operators have approved.
         have: u32,
-        /// How many it takes.
+        /// How many approvals are required.
         need: u32,
     },
     /// The clock was moved.
     ClockAdvanced,
-    /// Values were sealed anew.
+    /// Values were re-encrypted.
     Resealed {
-        /// How many; others changed since they were read, and stayed.
+        /// The number replaced. Values that changed after they were read are skipped.
         count: u32,
     },
 }
 
-/// What the person at the front end gets, less the token itself.
+/// The details of a successful login, without the token itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issued {
-    /// Who logged in.
+    /// The account that logged in.
     pub account: AccountId,
-    /// The firm.
+    /// The account's participant.
     pub participant: ParticipantId,
     /// User or delegated administrator.
     pub class: Class,
-    /// Where.
+    /// The portal used.
     pub portal: Portal,
-    /// How.
+    /// The login method used.
     pub method: Method,
     /// The channel of the one-time password, if one was used (S40).
     pub channel: Option<ChannelKind>,
     /// Whether the business functions behind the portal are open (R27).
     pub functions: Functions,
-    /// Whether what the person changes now will be there on the next business day.
+    /// Whether changes made with this token survive rollover.
     pub carry: Carry,
     /// Whether the account has yet to initiate 2FA.
     pub initiation_required: bool,
-    /// When the token ends at the latest.
+    /// When the token expires, even if it stays active.
     pub ends_at: UnixMs,
-    /// The online session.
+    /// The session in which the token was issued.
     pub session: SessionId,
 }
 
-/// Whether functions are open after a login.
+/// Whether business functions are available after a login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Functions {
-    /// They are.
+    /// Business functions are available.
     Open,
-    /// "Function not available" is shown, and the connectivity is completed (R27).
+    /// "Function not available" is shown, and the connectivity test is complete (R27).
     NotAvailable,
-    /// Nothing is shown, and the connectivity is completed: DMS in a test session (R28).
+    /// The connectivity test is complete, with no message. Used for DMS (R28).
     Completed,
 }
 
-/// Why a command was not carried out.
+/// The reason why a command was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rejection {
-    /// There is no founded cluster yet.
+    /// The cluster has not been bootstrapped yet.
     NotFounded,
-    /// The cluster is founded already.
+    /// The cluster has already been bootstrapped.
     AlreadyFounded,
-    /// The envelope or the request was meant for another line, or for this one before it changed.
+    /// The entry was meant for another line, or the request id predates the last line change.
     LineChanged,
-    /// The line has ended: a branch after its close.
+    /// The line is a branch that has closed.
     LineEnded,
-    /// The request id is no UUIDv7.
+    /// The request id is not a UUIDv7.
     RequestIdMalformed,
-    /// The request's record may be gone already.
+    /// The request id is too old: its deduplication record may have been dropped.
     RequestTooOld,
-    /// The request's own time is in the future.
+    /// The timestamp in the request id is in the future.
     RequestFromTheFuture,
-    /// The request id was used for another body.
+    /// The request id was already used with a different body.
     RequestBodyDiffers,
-    /// It was done; the answer held a secret, which is gone.
+    /// The request already succeeded, but its response held a secret and cannot be repeated.
     AlreadyDone,
     /// The envelope's time is too far ahead of the line's clock.
     ClockJump,
@@ -183,286 +183,285 @@ pub enum Rejection {
     ClockNotSimulated,
     /// No online session is open.
     SessionClosed {
-        /// The next one, if one is planned.
+        /// The next planned session and its opening time, if any.
         next: Option<(SessionId, UnixMs)>,
     },
-    /// Another centre serves.
+    /// Another centre is serving logins.
     CentreNotServing {
-        /// Which.
+        /// The serving centre.
         serving: CentreName,
     },
-    /// The primary's role is moving to another centre: nobody serves.
+    /// A switchover is in progress, so neither centre serves logins.
     CentreSwitching {
-        /// Which.
+        /// The centre that is becoming the primary.
         to: CentreName,
     },
     /// There is no such centre, or it has no nodes.
     NoSuchCentre,
     /// The session's centre has no nodes: nobody could log in there.
     CentreWithoutNodes {
-        /// Which.
+        /// The session's centre.
         centre: CentreName,
     },
-    /// The secondary is given up: it lacks what was answered since.
+    /// Replication has degraded to asynchronous, so the secondary may lack acknowledged writes.
     Degraded {
-        /// Since when.
+        /// When replication degraded.
         since: UnixMs,
     },
-    /// A branch is open: operators' changes wait for its rollover.
+    /// A branch is open. Operators' changes must wait until after its rollover.
     BranchOpen {
-        /// The session.
+        /// The branch's session.
         session: SessionId,
     },
-    /// The act is for the main line alone.
+    /// The operation is allowed only on the main line.
     MainLineOnly,
-    /// The act is for a branch alone.
+    /// The operation is allowed only on a branch.
     BranchOnly,
-    /// Too many records of a kind, or requests of a caller.
+    /// A limit on stored records, or on a caller's requests, has been reached.
     TooMany,
-    /// Too many failures: wait.
+    /// Too many attempts. The caller must wait.
     RateLimited {
-        /// Until when.
+        /// When the caller may try again.
         until: UnixMs,
     },
     /// 2FA cannot be initiated in this session (R42).
     InitiationDenied,
-    /// The login was good, at the wrong portal (R50).
+    /// The credentials were valid, but the account belongs to the other portal (R50).
     WrongPortal,
-    /// The login was good, and the session is for enrolled participants (R5).
+    /// The credentials were valid, but the participant is not enrolled for this session (R5).
     NotEnrolled {
-        /// What people are told, if the timetable says so.
+        /// The message to show, if the timetable defines one.
         text: Option<String>,
-        /// The same in Traditional Chinese.
+        /// The message in Traditional Chinese.
         text_zh_hant: Option<String>,
     },
-    /// The method is off: for everybody, or for the account whose factors were proved (R2).
+    /// The login method is disabled, for the service or for the authenticated account (R2).
     MethodOff {
-        /// Which.
+        /// The disabled method.
         method: Method,
-        /// Since when, if that was set.
+        /// When the method was disabled, if known.
         from: Option<UnixMs>,
-        /// Until when, if it comes.
+        /// When the method will be enabled, if that is scheduled.
         until: Option<UnixMs>,
     },
-    /// The card's authority has no revocation list in time: the card does not log in (S36).
+    /// The card is rejected because its authority has no current revocation list (S36).
     RevocationsOverdue {
-        /// Since when its next update is due; none when there is no list.
+        /// When the list's next update was due; `None` if there is no list.
         since: Option<UnixMs>,
     },
-    /// A revocation list of the same authority that is as new or newer is held.
+    /// The line already has an equally new or newer revocation list from this authority.
     RevocationListOlder {
-        /// Its number.
+        /// The CRL number of the stored list.
         number: u64,
     },
     /// No go-live is planned.
     NoGoLive,
-    /// Go-live is planned for this date, and not for the one that was said.
+    /// Go-live is already scheduled, and the command conflicts with its date.
     GoLiveScheduled {
-        /// The date.
+        /// The scheduled date.
         date: Day,
     },
-    /// The last day of enrolment is over (R6).
+    /// The enrolment deadline has passed (R6).
     EnrolmentClosed {
-        /// The session.
+        /// The session's id.
         session: SessionId,
-        /// That local day; it counted still.
+        /// The last day for enrolment (inclusive), in the cluster's time zone.
         last: Day,
     },
     /// The front end does not serve the portal.
     PortalNotRegistered,
-    /// No such token, or it has ended.
+    /// The token is unknown or has ended.
     TokenEnded,
-    /// No such login or procedure, or it has ended.
+    /// The login or procedure is unknown or has ended.
     ProcedureEnded,
-    /// The act needs a verified step-up.
+    /// The operation needs a verified step-up.
     StepUpRequired,
-    /// The account has no password and OTP to change.
+    /// The account has not set up 2FA yet.
     InitiationRequired,
-    /// The account has initiated already.
+    /// The account has already set up 2FA.
     AlreadyInitiated,
-    /// The account has no registered e-mail; told to administrators alone.
+    /// The account has no e-mail address. Returned only to administrators.
     NoEmail,
-    /// The login was good, and the account's participant is suspended.
+    /// The credentials were valid, but the account's participant is suspended.
     ParticipantSuspended,
-    /// The participant's id was another firm's, which is gone.
+    /// The participant id belonged to a deleted participant and cannot be reused.
     ParticipantIdUsed,
-    /// The account is of another participant, or there is none.
+    /// The account or participant does not exist, or is outside the caller's participant.
     OtherParticipant,
-    /// The accounts are another one's to look after: users their own firm's delegated
-    /// administrators', those an operator's (R9).
+    /// An operator tried to manage a user. Users are managed by their participant's delegated
+    /// administrators, and operators manage only those administrators (R9).
     LookedAfterByAdmins,
-    /// No such change request, or none that the caller may see.
+    /// The change request does not exist, or the caller may not see it.
     NoSuchChangeRequest,
-    /// The change request was decided already.
+    /// The change request has already been decided.
     ChangeRequestDecided,
     /// The change request can no longer be approved.
     ChangeRequestExpired,
-    /// Who made a change request cannot check it (S34).
+    /// The maker of a change request cannot also be its checker (S34).
     MakerIsChecker,
-    /// Who made the change request has lost the right to.
+    /// The maker of the change request is no longer authorised.
     MakerNotActive,
-    /// What the change request is about has changed since it was made, or access was taken from the
-    /// account.
+    /// Since the change request was made, its target has changed or the account has lost access.
     ChangeRequestOutdated,
-    /// There is such an account.
+    /// The account already exists.
     AccountExists,
-    /// The user id was another person's, who is gone.
+    /// The user id belonged to a deleted account and cannot be reused.
     IdUsedBefore,
     /// The card belongs to another account.
     CardInUse,
-    /// The address was changed a short while ago: it gets no codes yet, and who had a part in the
-    /// change cannot reset the account.
+    /// The e-mail address changed recently. It receives no codes yet, and nobody involved in the
+    /// change may reset the account.
     EmailJustChanged {
-        /// Until when.
+        /// When these restrictions end.
         until: UnixMs,
     },
-    /// The account was never set up, and who asks chose the address that a code is mailed to: the
-    /// other half is not theirs to issue.
+    /// The caller chose the e-mail address of this never-initiated account, and so may not issue
+    /// the other half of its activation code.
     IssuerChoseEmail,
-    /// There is no such account; told to operators alone.
+    /// The account does not exist. Returned only to operators.
     NoSuchAccount,
     /// The caller may not do this.
     NotAllowed,
-    /// It is so already.
+    /// The command would change nothing.
     AlreadySo,
-    /// The import's rows contradict what is there; the first few are named.
+    /// The imported rows conflict with existing data. Lists the first few conflicts.
     ImportConflicts(Vec<String>),
-    /// The values of policy or calendar cannot be.
+    /// The command has invalid values. Lists the problems.
     BadValues(Vec<String>),
-    /// It is not what the caller saw any more.
+    /// The target has changed since the caller read it.
     ChangedSince,
     /// No such session in the calendar.
     NoSuchSession,
-    /// The session is held at the primary: there is nothing to open.
+    /// The session is held at the primary, so it has no branch to open.
     NotAtSecondary,
     /// An earlier session has not closed.
     EarlierSessionOpen {
-        /// Which.
+        /// The earlier session.
         session: SessionId,
     },
     /// An earlier secondary session has not been rolled over.
     RolloverPending {
-        /// Which.
+        /// The earlier session.
         session: SessionId,
     },
-    /// The time is outside the session.
+    /// The current time is outside the session.
     OutsideSession {
-        /// When it opens.
+        /// When the session opens.
         opens: UnixMs,
-        /// When it closes.
+        /// When the session closes.
         closes: UnixMs,
     },
-    /// Operators have not approved.
+    /// Too few operators have approved.
     NotApproved {
-        /// How many have.
+        /// How many operators have approved.
         have: u32,
-        /// How many it takes.
+        /// How many approvals are required.
         need: u32,
     },
-    /// The act takes a signed approval.
+    /// The operation needs a signed approval.
     ApprovalUnsigned,
-    /// The approval's time is over.
+    /// The approval has expired.
     ApprovalExpired,
-    /// The approval would be valid for longer than any may be.
+    /// The approval's lifetime exceeds the maximum.
     ApprovalTooLong,
-    /// The approval was signed with another key than the operator's registered one.
+    /// The approval was not signed with the operator's registered key.
     ApprovalOtherKey,
-    /// The approval is of another act, other arguments, or a state that the operator did not see.
+    /// The approval is for another operation, other arguments, or a state the operator never saw.
     ApprovalDiffers,
-    /// The caller's access was taken away.
+    /// The caller has been retired.
     CallerRetired,
     /// No such caller is registered.
     NoSuchCaller,
-    /// The caller was deleted: its id is nobody's again.
+    /// The caller was deleted, and its id cannot be reused.
     CallerIdUsed,
-    /// The operator was retired, and comes back with the key of then alone.
+    /// A retired operator can be registered again only with the same key.
     RetiredWithAnotherKey,
-    /// Who may still call is retired before it is deleted.
+    /// A caller must be retired before it can be deleted.
     CallerNotRetired,
-    /// The key is another caller's.
+    /// The key is registered to another caller.
     KeyPinned {
-        /// Whose.
+        /// The caller that has the key.
         holder: String,
     },
     /// Too few operators would be left.
     LastOperators {
-        /// How many must stay.
+        /// The minimum number of operators.
         need: u32,
     },
     /// No script may do this.
     ScriptMayNot,
-    /// Nobody has granted it.
+    /// The script has no grant for this operation.
     NotGranted,
     /// The time is outside the grant's window.
     OutsideWindow {
-        /// When it begins.
+        /// When the window begins.
         from: UnixMs,
-        /// When it ends.
+        /// When the window ends.
         until: UnixMs,
     },
     /// The grant's runs are used up.
     RunsUsed {
-        /// How many there were.
+        /// The number of runs that the grant allowed.
         runs: u32,
     },
-    /// The approval is of another plan than the one in force.
+    /// The approval or grant does not match the session's current plan.
     PlanDiffers,
-    /// The plan is not where it must be.
+    /// The session's plan is in the wrong phase for this command.
     WrongPhase {
-        /// Where it is.
+        /// The current phase.
         phase: Phase,
     },
-    /// The evidence is of another boundary.
+    /// The evidence belongs to another boundary.
     EvidenceDiffers,
-    /// Must-repeat items have no answer; their sequence numbers on the branch.
+    /// Some must-repeat items are neither repeated nor waived. Lists their branch sequence numbers.
     Unanswered(Vec<u64>),
-    /// An item is said to be repeated, and is not so on the main line.
+    /// An item is marked as repeated, but the main line does not show the change.
     NotRepeated {
-        /// Its sequence number on the branch.
+        /// The item's sequence number on the branch.
         item: u64,
     },
     /// No such key was announced.
     NoSuchKey {
-        /// Which.
+        /// The key's id.
         key: u32,
     },
-    /// A key of this id is known, or was: ids are never given twice.
+    /// The key id is already taken. Key ids are never reused.
     KeyIdUsed {
-        /// Which.
+        /// The key's id.
         key: u32,
     },
-    /// Nodes have not proved that they hold the key.
+    /// Some nodes have not proved that they hold the key.
     KeyNotProved {
-        /// Which.
+        /// The key's id.
         key: u32,
-        /// Those nodes.
+        /// The nodes whose proof is missing.
         nodes: Vec<NodeId>,
     },
-    /// Something still uses the key.
+    /// The key is still in use.
     KeyInUse {
-        /// Which.
+        /// The key's id.
         key: u32,
-        /// How many sealed values.
+        /// The number of values still encrypted under the key.
         values: u64,
-        /// Until when, if it comes with time.
+        /// When the key will no longer be needed, if that only takes time.
         until: Option<UnixMs>,
     },
     /// The key was retired.
     KeyRetired {
-        /// Which.
+        /// The key's id.
         key: u32,
     },
-    /// No such act is to be reviewed, or none that the caller may see.
+    /// The review item does not exist, or the caller may not see it.
     NoSuchReview,
     /// The command needs a rules version that the line does not have yet.
     UpgradeIncomplete {
-        /// The version that it needs.
+        /// The required rules version.
         needed: u32,
     },
 }
 
 impl Rejection {
-    /// The variant's name, for the audit.
+    /// Returns the variant's name, for the audit trail.
     #[must_use]
     pub fn code(&self) -> String {
         let whole = format!("{self:?}");

@@ -6,53 +6,53 @@ use crate::apply::request::{LIMITS, RecordLimits};
 use crate::schedule::session;
 use crate::state::State;
 
-/// A fault.
+/// A deliberate bug that a test can turn on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Fault {
-    /// The floor under TOTP steps is not raised when the line changes.
+    /// The TOTP floor is not raised when service moves to another line.
     NoTotpFloor = 1,
-    /// A command of the branch is applied to the main line.
+    /// A branch's command is applied to the main line.
     LeakFromBranch = 2,
     /// Rollover leaves the branch's accounts in place.
     SkipDiscard = 3,
     /// A node starts the branch before it has applied the boundary.
     SkipBoundaryWait = 4,
-    /// A snapshot and the log before the boundary are dropped while the genesis is not durable.
+    /// The log and snapshot before the boundary can be purged before the genesis is durable.
     SkipGenesisPin = 5,
-    /// The store answers before it has written.
+    /// The store acknowledges a write before writing it.
     EarlyAcknowledgement = 6,
-    /// The store answers what it has written and not synced.
+    /// The store acknowledges a write without an fsync.
     SkipSync = 7,
-    /// A vote is kept in memory alone.
+    /// A Raft vote is kept only in memory.
     VoteNotPersisted = 8,
-    /// A message of a branch that does not run here is taken by the main line.
+    /// A message for a branch that this node does not run is delivered to the main line.
     BranchOnMainLine = 9,
-    /// A node says what it has before it has promised to listen no more.
+    /// In a promotion, a node reads its log's tail before it freezes its main line.
     ReadBeforeSeal = 10,
-    /// A promotion goes on from the longest log.
+    /// A promotion continues from the longest log instead of the most up-to-date one.
     LongestLog = 11,
-    /// An old primary's node says that it has stopped, and goes on.
+    /// An old primary's node reports that it is fenced, but keeps running.
     SkipFence = 12,
-    /// A promotion goes on from what is known to be committed.
+    /// A promotion continues from the last applied entry and drops the rest of the log.
     PromotionWithoutTail = 13,
-    /// An old primary comes back, and a part of what it alone had is kept.
+    /// The report of an old primary's dropped records omits some of them.
     ForgetTail = 14,
-    /// An answer goes out before the log says that the secondary was given up.
+    /// A response is sent before the log records that replication has degraded.
     LateDegrade = 15,
-    /// A read shows what the secondary does not have.
+    /// A read returns data that the secondary does not have yet.
     UnprotectedRead = 16,
-    /// A read shows what this node has, whoever leads.
+    /// A read returns the node's local state without confirming it with the leader.
     StaleRead = 17,
-    /// A request is executed, or answered, though it was sent to another line first.
+    /// A request is executed, or its result replayed, although it was first sent to another line.
     AnyLine = 18,
-    /// A branch is sealed before it has closed, and before its records are in both centres.
+    /// A branch's evidence is finalised before the branch closes and both centres have its records.
     EarlyEvidence = 19,
     /// A node changes the genesis after verifying it, and starts the branch from the result.
     AlteredGenesis = 20,
     /// Rollover removes the second factors that were set up on the main line.
     RolloverLosesInitiations = 21,
-    /// Every node writes a value to an account that does not follow from the log.
+    /// Every node writes an account value that differs from the one the log implies.
     UnloggedAccountChange = 22,
     /// Password changes are missing from the list of changes that a rollover discards.
     UnlistedPasswordChange = 23,
@@ -110,14 +110,14 @@ pub fn is(fault: Fault) -> bool {
     PLANTED.load(std::sync::atomic::Ordering::SeqCst) == fault as u8
 }
 
-/// Whether the fault is on: never, in this build.
+/// Always `false`: this build has no planted faults.
 #[must_use]
 #[cfg(not(feature = "planted-faults"))]
 pub const fn is(_fault: Fault) -> bool {
     false
 }
 
-/// Whether the fault is on; turns it off, so that one node alone is affected.
+/// Returns whether the fault is on and turns it off, so that only one node is affected.
 #[must_use]
 #[cfg(feature = "planted-faults")]
 pub(crate) fn take(fault: Fault) -> bool {
@@ -128,7 +128,7 @@ pub(crate) fn take(fault: Fault) -> bool {
             .is_ok()
 }
 
-/// Whether the fault is on: never, in this build.
+/// Always `false`: this build has no planted faults.
 #[must_use]
 #[cfg(not(feature = "planted-faults"))]
 pub(crate) const fn take(_fault: Fault) -> bool {

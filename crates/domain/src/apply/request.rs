@@ -36,14 +36,14 @@ pub const LIMITS: RecordLimits = RecordLimits {
     per_caller: 100_000,
     total: 1_000_000,
 };
-/// How far ahead of the line's clock a request's own time may be. Short, since an id that is ahead
-/// of a change of lines cannot be told from one that came after it.
+/// How far a request id's timestamp may be ahead of the line's clock. It is short because an id
+/// dated after a line change is indistinguishable from one created after the change.
 pub const AHEAD_MS_MAX: u64 = 5_000;
 
-/// What a caller says of its request.
+/// Identifies a request for deduplication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Key {
-    /// The id, a UUIDv7.
+    /// The request id, a UUIDv7 chosen by the caller.
     pub id: RequestId,
     /// The hash of the request's body as the caller sent it.
     pub body: Digest,
@@ -60,26 +60,26 @@ impl From<&'static str> for MethodName {
     }
 }
 
-/// A request that was answered.
+/// The deduplication record of an executed request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answered {
-    /// Who sent it.
+    /// The caller's name.
     pub caller: Arc<str>,
-    /// The id.
+    /// The request id.
     pub id: RequestId,
-    /// What was asked.
+    /// The name of the method called.
     pub method: MethodName,
-    /// The hash of its body.
+    /// The hash of the request's body.
     pub body: Digest,
-    /// The line that it was executed on.
+    /// The line that executed the request.
     pub line: LineId,
-    /// What was answered; without the part that held a secret.
+    /// The outcome, without any secret.
     pub outcome: Outcome,
-    /// The token that the answer held: if the caller asks again it never saw it, and it ends.
+    /// The token that was issued. A retry ends it, because the caller never received it.
     pub token: Option<TokenId>,
-    /// Whether the answer held a secret, which is not kept.
+    /// Whether the response contained a secret, which is not stored.
     pub held_secret: bool,
-    /// When the record goes.
+    /// When the record expires.
     pub ends_at: UnixMs,
 }
 
@@ -116,7 +116,7 @@ impl Record for RequestFloor {
     }
 }
 
-/// A floor is compared with `Header::requests_from`, which makes it redundant once it gets there.
+/// A floor expires when `Header::requests_from` reaches it, because it is then redundant.
 impl Expires for RequestFloor {
     fn expires(&self) -> UnixMs {
         self.through
@@ -133,11 +133,11 @@ pub struct Requests {
 
 /// The result of looking a request up.
 pub(crate) enum RequestStatus<'a> {
-    /// It is new.
+    /// The request has not been seen before.
     New,
-    /// It was executed before.
+    /// The request was already executed.
     Answered(&'a Answered),
-    /// It may not be executed.
+    /// The request must not be executed.
     Refused(Rejection),
 }
 
@@ -202,7 +202,7 @@ impl Requests {
         refused.map_or(RequestStatus::New, RequestStatus::Refused)
     }
 
-    /// Records of the caller's ids from this time or earlier may be gone.
+    /// Returns the time at or before which the caller's ids may have lost their records.
     fn floor(&self, header: &Header, caller: &Arc<str>) -> UnixMs {
         let own = self.floors.get(caller, header.requests_from);
         own.map_or(header.requests_from, |floor| floor.through)
@@ -212,7 +212,7 @@ impl Requests {
         self.counts.get(caller).copied().unwrap_or(0)
     }
 
-    /// Keeps the record unless the request has one, and evicts another if a limit is exceeded.
+    /// Stores the record unless the request already has one, and evicts another if over a limit.
     pub(crate) fn note(&mut self, header: &Header, record: Answered, limits: RecordLimits) {
         if self.records.get(&record.key(), UnixMs(0)).is_some() {
             return;
@@ -224,7 +224,8 @@ impl Requests {
         } else if self.count(&caller) > limits.per_caller {
             Some(caller)
         } else if self.records.len() > limits.total {
-            // Only the largest user of the table pays, so it cannot shorten the others' window.
+            // Evict from the caller with the most records, so that it cannot shorten others'
+            // window.
             let largest = self.counts.iter().max_by_key(|(_, count)| **count);
             largest.map(|(caller, _)| caller.clone())
         } else {
@@ -277,7 +278,8 @@ impl Requests {
         self.floors = floors.cloned().collect();
     }
 
-    /// Accounts for a removed record, and makes sure that its id is refused from now on.
+    /// Updates the counts after a record is removed, and raises the floor so that its id is
+    /// rejected.
     fn removed(&mut self, header: &Header, record: &Answered) {
         let caller = record.caller.clone();
         match self.count(&caller).saturating_sub(1) {

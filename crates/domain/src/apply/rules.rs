@@ -1,4 +1,4 @@
-//! Rules versions: which behaviour of `apply` a line follows, and which commands need which.
+//! Rules versions: the behaviour of `apply` on a line, and the version that each command needs.
 //!
 //! Nodes of two releases replicate one log during an upgrade, and old entries must replay to the
 //! same digests. So `apply` follows the version in the state, and a command that an older node
@@ -16,7 +16,7 @@ pub const V3: u32 = 3;
 /// Evicts a caller's oldest request records at a limit, instead of refusing its new requests.
 pub const V4: u32 = 4;
 
-/// Each feature's test for a command that needs [`V3`].
+/// One predicate per feature, which is true for commands that need [`V3`].
 const NEEDS_V3: &[fn(&Command) -> bool] = &[
     crate::access::canary::needs_rules_v3,
     crate::schedule::calendar::needs_rules_v3,

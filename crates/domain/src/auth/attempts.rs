@@ -10,29 +10,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::primitives::time::UnixMs;
 
-/// Failures before the first wait.
+/// The number of failures at which throttling starts.
 pub const FREE_FAILURES: u32 = 10;
 /// The first wait; each further failure doubles it.
 pub const WAIT_MS_FIRST: u64 = 60_000;
 /// The longest wait.
 pub const WAIT_MS_MAX: u64 = 15 * 60_000;
-/// How long without a failure until the doubling begins anew; the consecutive count stays.
+/// The back-off restarts after this long without a failure. The consecutive count is kept.
 pub const FORGOTTEN_AFTER_MS: u64 = 24 * 3_600_000;
-/// Consecutive failures that disable a factor until it is unlocked or bound again (S12).
+/// The number of consecutive failures that locks a factor until it is unlocked or reset (S12).
 pub const CONSECUTIVE_FAILURES_MAX: u32 = 100;
-/// How long an address is known after a success.
+/// How long an address keeps its own counter after a successful login.
 pub const KNOWN_FOR_MS: u64 = 30 * 24 * 3_600_000;
-/// Most addresses known for a password; the one longest without success makes room.
+/// Maximum number of known addresses per password. The least recently successful is evicted.
 pub const KNOWN_MAX: usize = 8;
 
-/// Failures of one kind of origin.
+/// The failure counter of one known address, or of all unknown addresses together.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count {
-    /// Failures since the last success, or since they were last forgotten.
+    /// Failures since the last success, or since the counter was last reset.
     pub failures: u32,
-    /// When the last one was.
+    /// The time of the last failure.
     pub failed_at: UnixMs,
-    /// No attempt counts before this time.
+    /// Attempts before this time are rejected.
     pub wait_until: UnixMs,
 }
 
@@ -52,25 +52,25 @@ impl Count {
     }
 }
 
-/// An address from which the password was right lately.
+/// An address from which a login recently succeeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownAddress {
-    /// When it last was.
+    /// The time of the last successful login.
     pub succeeded_at: UnixMs,
-    /// Its own failures since.
+    /// The failures from this address since then.
     pub count: Count,
 }
 
-/// The failures of one password.
+/// The failure counters of one password.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempts {
-    /// Of all addresses that are not known.
+    /// The counter that all unknown addresses share.
     pub strangers: Count,
-    /// By known address.
+    /// The counters of known addresses.
     pub known: BTreeMap<IpAddr, KnownAddress>,
-    /// Since the last success, from anywhere.
+    /// Failures from any address since the last success.
     pub consecutive: u32,
-    /// When people last had the failures forgotten.
+    /// When the counters were last cleared by an unlock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unlocked_at: Option<UnixMs>,
 }
@@ -82,7 +82,7 @@ impl Attempts {
             .filter(|known| now.since(known.succeeded_at) < KNOWN_FOR_MS)
     }
 
-    /// Until when this address must wait; none when it may try now.
+    /// Returns when this address may try again, or `None` if it may try now.
     #[must_use]
     pub fn wait_until(&self, address: Option<IpAddr>, now: UnixMs) -> Option<UnixMs> {
         let count = self
@@ -97,7 +97,7 @@ impl Attempts {
         self.consecutive >= CONSECUTIVE_FAILURES_MAX
     }
 
-    /// Whether there is no failure to forget.
+    /// Whether all failure counters are zero.
     #[must_use]
     pub fn clear(&self) -> bool {
         let none = Count::default();
@@ -106,7 +106,7 @@ impl Attempts {
             && self.known.values().all(|known| known.count == none)
     }
 
-    /// Forgets all failures; known addresses stay known.
+    /// Clears all failure counters. Known addresses stay known.
     pub fn unlock(&mut self, now: UnixMs) {
         self.unlocked_at = Some(now);
         self.consecutive = 0;
@@ -144,10 +144,10 @@ impl Attempts {
         }
     }
 
-    /// Notes a success: the consecutive failures end, and the address is known from now on.
+    /// Records a success: resets the consecutive count and marks the address as known.
     ///
-    /// The strangers' count stands, unless a stranger was this: otherwise each login of the
-    /// owner would give an attacker ten more tries.
+    /// The shared counter is reset only if the address was unknown. Otherwise each login by the
+    /// owner would give an attacker ten more attempts.
     pub fn succeed(&mut self, address: Option<IpAddr>, now: UnixMs) {
         self.consecutive = 0;
         if self.known(address, now).is_none() {
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_doubles_from_one_to_fifteen_minutes_s13() {
+    fn wait_doubles_from_one_to_fifteen_minutes_s13() {
         let mut attempts = Attempts::default();
         let now = UnixMs(0);
         let mut waits = Vec::new();
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_cannot_shut_out_a_desk_that_succeeded_s13() {
+    fn failures_from_unknown_addresses_do_not_throttle_known_address_s13() {
         let mut attempts = Attempts::default();
         attempts.succeed(desk(), UnixMs(0));
         for _ in 0..30 {
@@ -206,7 +206,7 @@ mod tests {
         }
         assert!(attempts.wait_until(stranger(), UnixMs(1)).is_some());
         assert_eq!(attempts.wait_until(desk(), UnixMs(1)), None);
-        // The desk is a stranger again after 30 days.
+        // After 30 days, the address is unknown again.
         let later = UnixMs(KNOWN_FOR_MS);
         for _ in 0..30 {
             attempts.fail(stranger(), later);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hundred_consecutive_failures_lock_s12() {
+    fn password_locks_after_100_consecutive_failures_s12() {
         let mut attempts = Attempts::default();
         for _ in 0..CONSECUTIVE_FAILURES_MAX - 1 {
             attempts.fail(stranger(), UnixMs(0));

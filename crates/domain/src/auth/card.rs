@@ -1,6 +1,6 @@
-//! Whether a smartcard proves an account, and the reason for the audit when it does not.
+//! Checks whether a smartcard authenticates an account, and records the reason if it does not.
 //!
-//! The caller never sees the reason: every rejected card gets the same response (S23).
+//! Only the audit trail has the reason: every rejected card gets the same response (S23).
 
 use serde::{Deserialize, Serialize};
 
@@ -19,8 +19,8 @@ use crate::directory::change_request::{self, Act};
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// Why a card was rejected. The texts go into audit records, so they must not change, and they
-/// hold nothing that the caller chose.
+/// The reason why a card was rejected. The messages go into audit records, so they must not change,
+/// and they contain no caller input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[allow(missing_docs, reason = "each variant's message documents it")]
 pub enum CardRejection {
@@ -76,11 +76,11 @@ pub enum CardRejection {
     NotRegistered,
 }
 
-/// Checks that the card is not revoked and is the account's. The edge checked revocation too, but a
-/// list may have been set since.
+/// Checks that the card is not revoked and belongs to the account. The server has also checked
+/// revocation, but a newer list may have been set since.
 ///
 /// # Errors
-/// The reason for the audit.
+/// The reason for the rejection, for the audit trail.
 pub fn check_holder(
     state: &State,
     account: &Account,
@@ -98,10 +98,10 @@ pub fn check_holder(
     })
 }
 
-/// As [`check_holder`], and checks that the card's revocation lists are current.
+/// Like [`check_holder`], but also checks that the card's revocation lists are current.
 ///
 /// # Errors
-/// The reason for the audit.
+/// The reason for the rejection, for the audit trail.
 pub fn check(
     state: &State,
     account: &Account,
@@ -115,7 +115,7 @@ pub fn check(
     }
 }
 
-/// Adds the reason to an audit event. Rules 1 recorded none.
+/// Adds the rejection reason to an audit event, from rules version 2 on.
 pub(crate) fn with_reason(state: &State, event: Event, reason: Option<CardRejection>) -> Event {
     match reason.filter(|_| state.has_rules(rules::V2)) {
         Some(reason) => event.detail(format!("card rejected: {reason}")),

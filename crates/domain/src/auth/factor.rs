@@ -10,12 +10,12 @@ use crate::auth::revocation::Certificate;
 use crate::primitives::id::CardNumber;
 use crate::primitives::time::UnixMs;
 
-/// A secret that was sealed by AES-256-GCM under a key of the key file; opaque here.
+/// A secret encrypted with AES-256-GCM under a key from the key file. This crate never decrypts it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sealed {
-    /// Which key.
+    /// The id of the encryption key.
     pub key: u32,
-    /// The nonce.
+    /// The AES-GCM nonce.
     #[serde(with = "serde_bytes")]
     pub nonce: [u8; 12],
     /// The ciphertext with its tag.
@@ -38,29 +38,29 @@ pub enum Method {
     Otp,
 }
 
-/// One of an account's passwords; there is one a method.
+/// One of an account's passwords. Each login method has its own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Password {
-    /// The verifier.
+    /// The encrypted password hash.
     pub verifier: Sealed,
-    /// Counts the changes, so that a verdict on an older verifier is known for one.
+    /// Increases with each change, so that a check against an older password can be detected.
     pub version: u64,
-    /// When it was set.
+    /// When the password was set.
     pub set_at: UnixMs,
 }
 
-/// A card that signed a nonce, as its certificate says.
+/// The identity and certificate chain of a card that signed a nonce.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CardProof {
     /// The card's number.
     pub number: CardNumber,
-    /// Its certificate, and those of the authorities between it and the anchor: they are looked up
-    /// again on the revocation lists of the line, which may have come after the edge looked (S36).
+    /// The card's certificate and the intermediate certificates. `apply` checks them against the
+    /// line's revocation lists, which may have changed since the server's check (S36).
     pub chain: Vec<Certificate>,
 }
 
 impl CardProof {
-    /// A card with this number, of no certificate.
+    /// Creates a proof with this card number and no certificate chain.
     #[must_use]
     pub fn bare(number: CardNumber) -> Self {
         Self {
@@ -70,20 +70,20 @@ impl CardProof {
     }
 }
 
-/// The edge's verdict on a password that was typed.
+/// The result of the server's check of a password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// It fits the verifier of this version.
+    /// The password matches.
     Right {
-        /// The version that it was checked against.
+        /// The version of the password that it was checked against.
         version: u64,
     },
-    /// It does not, or there was nothing to check it against.
+    /// The password does not match, or there is no stored password.
     Wrong,
 }
 
 impl Verdict {
-    /// Whether the verdict is that this very password was typed.
+    /// Whether the check succeeded against this version of the password.
     #[must_use]
     pub fn fits(self, password: &Password) -> bool {
         self == Self::Right {
@@ -92,38 +92,39 @@ impl Verdict {
     }
 }
 
-/// The smartcard.
+/// An account's registered smartcard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Card {
-    /// The identity in its certificate.
+    /// The identity in the card's certificate.
     pub number: CardNumber,
     /// The card's password.
     pub password: Password,
 }
 
-/// What of password and channel is to be set anew; the other half proves the person (S26).
+/// The factor that was reset and must be set again. The other factor authenticates the person
+/// (S26).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Reset {
-    /// The password, with the channel that is there.
+    /// The password was reset. The channel remains.
     Password,
-    /// The channel, with the password that is there.
+    /// The channel was reset. The password remains.
     Channel,
 }
 
-/// Password and OTP, as initiation sets them (R30).
+/// An account's 2FA credentials: the password and OTP channel set at initiation (R30).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Otp {
-    /// The OTP password.
+    /// The password for OTP logins.
     pub password: Password,
-    /// Where the one-time passwords come from.
+    /// The source of one-time passwords.
     pub channel: Channel,
-    /// Consecutive failures of the one-time password with the right password (S12, S13).
+    /// Consecutive wrong one-time passwords entered after a correct password (S12, S13).
     pub failures: u32,
-    /// When it was initiated.
+    /// When 2FA was set up.
     pub initiated_at: UnixMs,
-    /// When password or channel last changed.
+    /// When the password or channel last changed.
     pub changed_at: UnixMs,
-    /// What is to be set anew before anybody logs in by it.
+    /// The factor that must be set again before OTP logins work.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reset: Option<Reset>,
     /// Future TOTP steps that may have been used while the clock was wrong. They are never
@@ -133,28 +134,28 @@ pub struct Otp {
 }
 
 impl Otp {
-    /// Whether the channel is disabled until it is bound again (S12).
+    /// Whether the channel is disabled until it is set up again (S12).
     #[must_use]
     pub fn locked(&self) -> bool {
         self.failures >= CONSECUTIVE_FAILURES_MAX || self.reset == Some(Reset::Channel)
     }
 }
 
-/// Where one-time passwords come from.
+/// The source of an account's one-time passwords.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Channel {
     /// An authenticator app (S40: the default).
     Authenticator {
-        /// The sealed seed.
+        /// The encrypted TOTP seed.
         seed: Sealed,
-        /// The greatest step accepted; none at or below it is accepted again (S5).
+        /// The highest TOTP step accepted so far. Only later steps are accepted (S5).
         last_step: u64,
     },
     /// Codes by e-mail to the registered address.
     Email,
 }
 
-/// Which channel, without its secrets.
+/// The type of an OTP channel, without its secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ChannelKind {
     /// An authenticator app.
@@ -164,7 +165,7 @@ pub enum ChannelKind {
 }
 
 impl Channel {
-    /// Which it is.
+    /// Returns the channel's type.
     #[must_use]
     pub fn kind(&self) -> ChannelKind {
         match self {
@@ -174,23 +175,23 @@ impl Channel {
     }
 }
 
-/// A channel that is being set up, with what its first code is checked against.
+/// A channel that is being set up, with the secret that verifies its first code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NewChannel {
     /// An authenticator app.
     Authenticator {
-        /// The sealed seed.
+        /// The encrypted TOTP seed.
         seed: Sealed,
     },
     /// Codes by e-mail.
     Email {
-        /// The sealed code that was sent.
+        /// The encrypted code that was sent.
         code: Sealed,
     },
 }
 
 impl NewChannel {
-    /// Which it is.
+    /// Returns the channel's type.
     #[must_use]
     pub fn kind(&self) -> ChannelKind {
         match self {
@@ -199,9 +200,9 @@ impl NewChannel {
         }
     }
 
-    /// The channel, once `proof` showed that the person has it; none when it did not.
+    /// Returns the confirmed channel if `proof` is valid for it.
     ///
-    /// The step that confirmed it counts as used: it cannot be the first login's (S9).
+    /// The confirming TOTP step counts as used, so it cannot also serve for the first login (S9).
     #[must_use]
     pub fn confirmed(&self, proof: CodeProof, steps: Steps) -> Option<Channel> {
         match (self, proof) {
@@ -217,33 +218,33 @@ impl NewChannel {
     }
 }
 
-/// Which TOTP steps can be accepted now.
+/// The range of TOTP steps that can be accepted now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Steps {
-    /// None at or below it.
+    /// The line's TOTP floor. Steps at or below it are rejected.
     pub floor: u64,
-    /// None below it: the edge looks one step back, and the log takes some seconds.
+    /// The earliest step. It allows for the server's one-step tolerance and for replication delay.
     pub first: u64,
-    /// None above it (S8).
+    /// The latest step (S8).
     pub last: u64,
 }
 
 impl Steps {
-    /// Whether the step is among them, and above the last that was accepted (S5).
+    /// Whether `step` is in range and later than `last_step`, the last one accepted (S5).
     #[must_use]
     pub fn admit(self, step: u64, last_step: u64) -> bool {
         step > self.floor && step > last_step && (self.first..=self.last).contains(&step)
     }
 }
 
-/// The edge's verdict on a one-time password that was typed.
+/// The result of the server's check of a one-time password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CodeProof {
-    /// The TOTP step that it matched, if any.
+    /// The TOTP step that the code matched, if any.
     Step(Option<u64>),
-    /// Whether it is the code that was mailed.
+    /// The result for an e-mailed code.
     Mailed {
-        /// Whether it is.
+        /// Whether the entered code equals the mailed code.
         matched: bool,
     },
 }

@@ -8,7 +8,7 @@ use crate::auth::factor::Method;
 use crate::directory::account::Class;
 use crate::primitives::id::{NAME_BYTES_MAX, well_formed};
 
-/// Where a class of accounts logs in. The stored names are those of the preset's applications.
+/// The portal for a class of accounts. The variants are named after the preset's applications.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Portal {
     /// All applications for users.
@@ -43,7 +43,7 @@ impl fmt::Display for Portal {
 pub struct OptionId([u8; NAME_BYTES_MAX]);
 
 impl OptionId {
-    /// The text.
+    /// Returns the id as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         let text = self.0.split(|byte| *byte == 0).next().unwrap_or_default();
@@ -86,7 +86,7 @@ impl fmt::Debug for OptionId {
 /// The preset's options keep the variants of release 0.1.0, so that stored digests do not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LandingOption {
-    /// One choice that grants both services of CCMS (R22).
+    /// The smartcard option that grants both CCMS services (R22).
     SmartcardOnlineAndReports,
     /// Security management by smartcard (R24).
     SmartcardSecurity,
@@ -96,9 +96,9 @@ pub enum LandingOption {
     OtpReports,
     /// Security management by OTP (R24).
     OtpSecurity,
-    /// Any other option (rules 3).
+    /// An option that the institution configured (rules version 3).
     Configured {
-        /// Its id.
+        /// The option's id.
         id: OptionId,
         /// The portal of its application.
         portal: Portal,
@@ -139,7 +139,7 @@ impl LandingOption {
         }
     }
 
-    /// The portal it belongs to.
+    /// Returns the option's portal.
     #[must_use]
     pub fn portal(self) -> Portal {
         match self {
@@ -149,7 +149,7 @@ impl LandingOption {
         }
     }
 
-    /// The method it logs in with.
+    /// Returns the option's login method.
     #[must_use]
     pub fn method(self) -> Method {
         match self {

@@ -18,13 +18,13 @@ use crate::primitives::table::{Expires, Expiring, Record};
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// Most live tokens of one account; a further login ends the oldest.
+/// Maximum number of live tokens per account. One more login ends the oldest token.
 pub const TOKENS_AN_ACCOUNT_MAX: usize = 16;
-/// Most live tokens on a line.
+/// Maximum number of live tokens on a line.
 pub const TOKENS_MAX: usize = 1_000_000;
-/// How many endings the state remembers for watchers.
+/// The number of recent token endings that the state keeps for watchers.
 pub const ENDINGS_KEPT: usize = 10_000;
-/// The shortest time between two records of a token's activity.
+/// The minimum interval between two extensions of a token's idle timeout.
 pub const ACTIVITY_MS_MIN: u64 = 60_000;
 
 /// The hash of a token.
@@ -33,35 +33,34 @@ pub type TokenId = Digest;
 /// A live token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// Its hash.
+    /// The token's hash.
     pub id: TokenId,
-    /// Whose.
+    /// The account that logged in.
     pub account: AccountId,
-    /// The firm.
+    /// The account's participant.
     pub participant: ParticipantId,
     /// User or delegated administrator.
     pub class: Class,
-    /// The option that was logged in through.
+    /// The landing option used for the login.
     pub option: LandingOption,
     /// The channel of the one-time password, if one was used (S40).
     pub channel: Option<ChannelKind>,
     /// The front end that obtained it; no other may use it.
     pub front_end: FrontEndId,
-    /// The online session.
+    /// The session in which the token was issued.
     pub session: SessionId,
-    /// The person's address at the login, as the front end stated it.
+    /// The person's IP address at login, as reported by the front end.
     pub address: Option<IpAddr>,
-    /// The step-up or replacement that it has under way: one at a time.
+    /// The token's step-up or channel replacement in progress. It can have only one.
     pub procedure: Option<ProcedureId>,
-    /// How often the firm's tokens had been ended when it was issued: another count, and it has
-    /// ended with them.
+    /// The participant's `endings` count at issue. The token is invalid once that count changes.
     #[serde(default)]
     pub endings: u64,
-    /// When it was issued.
+    /// When the token was issued.
     pub issued_at: UnixMs,
-    /// When it ends at the latest.
+    /// When the token expires, even if it stays active.
     pub ends_at: UnixMs,
-    /// When it ends without activity.
+    /// When the token expires unless there is more activity.
     pub idle_until: UnixMs,
 }
 
@@ -80,17 +79,17 @@ impl Expires for Token {
 }
 
 impl Token {
-    /// Where it counts.
+    /// Returns the portal for which the token is valid.
     #[must_use]
     pub fn portal(&self) -> Portal {
         self.option.portal()
     }
-    /// How its person logged in.
+    /// Returns the login method that was used.
     #[must_use]
     pub fn method(&self) -> Method {
         self.option.method()
     }
-    /// The ids of its scopes. `state` is the state that holds the token.
+    /// Returns the token's scope ids. `state` must be the state that holds the token.
     #[must_use]
     pub fn scopes<'a>(&self, state: &'a State) -> &'a [String] {
         if self.account.is_canary() {
@@ -100,23 +99,23 @@ impl Token {
     }
 }
 
-/// What ended.
+/// An event that ended one or more tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ending {
-    /// One token.
+    /// One token ended.
     Token(TokenId),
-    /// All tokens of a firm's people that were issued before.
+    /// All of a participant's existing tokens ended.
     Participant(ParticipantId),
 }
 
-/// The latest endings, as a snapshot holds them.
+/// The recent token endings, as stored in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endings {
-    /// How many endings there were on this line.
+    /// The total number of endings on this line.
     pub ended: u64,
-    /// The hash over all endings.
+    /// The running hash of all endings.
     pub hash: Digest,
-    /// The latest of them.
+    /// The most recent endings.
     pub latest: Vec<Ending>,
 }
 
@@ -125,7 +124,7 @@ pub struct Endings {
 pub struct Tokens {
     live: Expiring<Token>,
     by_account: OrdSet<(AccountId, UnixMs, TokenId)>,
-    /// How often all tokens of a firm were ended; it follows from the firms.
+    /// How often each participant's tokens were all ended. Derived from the participant table.
     endings_of: OrdMap<ParticipantId, u64>,
     endings: Vector<Ending>,
     ended: u64,
@@ -156,13 +155,13 @@ impl FromIterator<Token> for Tokens {
 }
 
 impl Tokens {
-    /// The token with this hash, if it lives.
+    /// Returns the token with this hash, if it is live.
     #[must_use]
     pub fn get(&self, id: &TokenId, now: UnixMs) -> Option<&Token> {
         self.live.get(id, now).filter(|token| self.counts(token))
     }
 
-    /// Whether the token did not end with its firm's.
+    /// Whether the token was issued after its participant's tokens were last ended.
     fn counts(&self, token: &Token) -> bool {
         let endings = self.endings_of.get(&token.participant);
         token.endings == endings.copied().unwrap_or_default()
@@ -180,8 +179,8 @@ impl Tokens {
             .filter_map(move |(_, _, id)| self.get(id, now))
     }
 
-    /// The endings from position `from` on, as far as they are remembered, and the position after
-    /// them. None when `from` is older than what is remembered.
+    /// Returns the endings from position `from`, and the next position. Returns `None` if `from` is
+    /// older than the oldest ending kept.
     #[must_use]
     pub fn endings_from(&self, from: u64) -> Option<(Vec<Ending>, u64)> {
         let remembered = self.endings.len() as u64;
@@ -193,7 +192,7 @@ impl Tokens {
         ))
     }
 
-    /// How many endings there were on this line.
+    /// Returns the total number of endings on this line.
     #[must_use]
     pub fn ended(&self) -> u64 {
         self.ended
@@ -221,7 +220,7 @@ impl Tokens {
         self.endings = endings.latest.into();
     }
 
-    /// Ends all tokens at once. Watchers are told by the generation, not one by one.
+    /// Ends all tokens. Watchers notice this from `Header::generation`, not from single endings.
     pub(crate) fn end_all(&mut self) {
         *self = Self {
             ended: self.ended.saturating_add(self.live.len() as u64),
@@ -231,7 +230,7 @@ impl Tokens {
         };
     }
 
-    /// The records of the account's tokens, those that ended with the firm's too, oldest first.
+    /// Returns the ids of the account's stored tokens, oldest first, even those no longer valid.
     fn kept_of(&self, account: &AccountId) -> Vec<TokenId> {
         self.by_account
             .range((account.clone(), UnixMs(0), Digest::ZERO)..)
@@ -251,7 +250,7 @@ impl Tokens {
         self.live.set(token);
     }
 
-    /// Notes what the token has under way; gives what it had.
+    /// Sets the token's procedure in progress, and returns the previous one.
     pub(crate) fn set_procedure(
         &mut self,
         id: &TokenId,
@@ -267,7 +266,7 @@ impl Tokens {
         self.live.change(id, |token| token.idle_until = idle_until);
     }
 
-    /// Ends one token; says whether it lived.
+    /// Ends one token. Returns whether it existed.
     pub(crate) fn end(&mut self, id: &TokenId) -> bool {
         let Some(token) = self.live.remove(id) else {
             return false;
@@ -276,7 +275,7 @@ impl Tokens {
         true
     }
 
-    /// Ends all tokens of the account; says how many there were.
+    /// Ends all of the account's tokens, and returns their number.
     pub(crate) fn end_of(&mut self, account: &AccountId) -> u32 {
         let live = self.of(account, UnixMs(0)).count();
         for id in &self.kept_of(account) {
@@ -285,7 +284,7 @@ impl Tokens {
         u32::try_from(live).unwrap_or(u32::MAX)
     }
 
-    /// Ends all tokens that the front end obtained; says how many there were.
+    /// Ends all tokens that the front end obtained, and returns their number.
     pub(crate) fn end_at(&mut self, front_end: &FrontEndId) -> u32 {
         self.end_where(|token| token.front_end == *front_end)
     }
@@ -300,8 +299,8 @@ impl Tokens {
         u32::try_from(own.len()).unwrap_or(u32::MAX)
     }
 
-    /// Ends all tokens of the firm's people at once, however many there are: `endings` is the
-    /// count that tokens name from now on. The records of the others go as they expire.
+    /// Ends all of a participant's tokens without visiting them, by setting its count to `endings`.
+    /// Their records are removed as they expire.
     pub(crate) fn end_participant(&mut self, participant: &ParticipantId, endings: u64) {
         self.set_endings_of(participant, endings);
         let id = participant.as_str().as_bytes();
@@ -309,7 +308,7 @@ impl Tokens {
         self.note(Ending::Participant(participant.clone()));
     }
 
-    /// The count that tokens of the firm's people name.
+    /// Sets the `endings` count that the participant's tokens must have to be valid.
     pub(crate) fn set_endings_of(&mut self, participant: &ParticipantId, endings: u64) {
         self.endings_of.insert(participant.clone(), endings);
     }
@@ -336,31 +335,31 @@ impl Tokens {
     }
 }
 
-/// What is asked about tokens.
+/// Commands for existing tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// The person logs out, or ends others of its tokens (R29).
+    /// Logs out, or ends other tokens of the same account (R29).
     End {
-        /// The token that is shown.
+        /// The caller's token.
         token: TokenId,
-        /// Which end.
+        /// The tokens to end.
         which: Which,
     },
-    /// Notes activity, so that the token does not end for idleness (S31).
+    /// Records activity, which extends the token's idle timeout (S31).
     Touch {
-        /// The token.
+        /// The active token.
         token: TokenId,
     },
 }
 
-/// Which tokens a person ends.
+/// The tokens that a logout ends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Which {
-    /// The one that is shown.
+    /// The caller's token.
     This,
-    /// All of the account.
+    /// All tokens of the account.
     All,
-    /// Another one of the account.
+    /// One specific token of the account.
     One(TokenId),
 }
 
@@ -373,10 +372,10 @@ impl Command {
     }
 }
 
-/// The live token that the actor shows, if it is the front end that obtained it.
+/// Returns the live token, if the actor is the front end that obtained it.
 ///
 /// # Errors
-/// `TokenEnded` also when the token is another front end's.
+/// `TokenEnded`, even if the token is live but belongs to another front end.
 pub(crate) fn shown<'a>(
     state: &'a State,
     context: &Context<'_>,

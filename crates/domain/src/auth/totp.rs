@@ -2,7 +2,7 @@
 
 use crate::primitives::time::UnixMs;
 
-/// A step's length.
+/// The length of a time step.
 pub const STEP_MS: u64 = 30_000;
 
 /// The step that a time falls in.
@@ -11,6 +11,6 @@ pub fn step(at: UnixMs) -> u64 {
     at.0 / STEP_MS
 }
 
-/// How many steps back one may be that is accepted: the edge looks one back (S8), and the way
-/// through the log is less than a step.
+/// The maximum age of an accepted step: one for the server's tolerance (S8), and one for the delay
+/// until the entry is applied.
 pub const STEPS_BACK: u64 = 2;

@@ -24,7 +24,7 @@ impl InitiationCheck {
         let (Some(account), Verdict::Done) = (&row.account, &row.verdict) else {
             return;
         };
-        // Resetting the second of the two factors revokes both.
+        // Resetting one factor revokes both if the other is already reset.
         let may_revoke = matches!(
             row.kind,
             Kind::OtpRevoked | Kind::AccountDeleted | Kind::PasswordReset | Kind::ChannelReset
@@ -72,7 +72,7 @@ pub struct DiscardCheck {
 impl DiscardCheck {
     /// Adds the next audit record of the branch.
     pub fn add(&mut self, row: &Row) {
-        // Not `Row::is_change`, which builds the list under test.
+        // Do not use `Row::is_change` here: it builds the list that this check verifies.
         let changes = row.kind.changes_account() || row.repeat.is_some();
         self.audited += u64::from(changes && row.verdict == Verdict::Done);
         if row.is_change() {
@@ -81,7 +81,8 @@ impl DiscardCheck {
         }
     }
 
-    /// Compares with the list's length, and with the branch's first and last state if they exist.
+    /// Compares the audit records with the discard list's length and, if available, with the
+    /// branch's first and last state.
     #[must_use]
     pub fn finish(self, listed: u64, states: Option<(&State, &State)>) -> Discards {
         Discards {
@@ -110,8 +111,8 @@ impl DiscardCheck {
     }
 }
 
-/// The parts of an account that only a listed change may alter. A login alters the others: failure
-/// counters, the last code used, and a rehashed verifier.
+/// Returns the parts of an account that only a listed change may alter. A login can alter the
+/// others: failure counters, the last code used, and a rehashed verifier.
 fn lasting(account: &Account) -> impl PartialEq + '_ {
     let card = account.card.as_deref();
     let otp = account.otp.as_deref();

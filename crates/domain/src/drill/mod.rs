@@ -18,10 +18,10 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::session::{Phase, REASON_BYTES_MAX};
 use crate::state::State;
 
-/// The most drill records that are kept. The oldest is dropped first.
+/// Maximum number of drill records. The oldest is dropped first.
 pub const RECORDS_MAX: usize = 400;
 
-/// What a drill rehearses.
+/// The scenario that a drill rehearses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DrillKind {
     /// A session at the secondary, opened through the primary.
@@ -56,7 +56,7 @@ impl DrillKind {
 /// A drill's result, as its runner reports it. The evidence bundle is the proof.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrillResult {
-    /// What was rehearsed.
+    /// The scenario that was rehearsed.
     pub kind: DrillKind,
     /// The session. A failover-and-return needs none.
     pub session: Option<SessionId>,
@@ -71,13 +71,13 @@ pub struct DrillResult {
 /// A past drill.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrillRecord {
-    /// Counts the cluster's records, from 1.
+    /// The record's sequence number in this cluster, starting at 1.
     pub number: u64,
     /// When the drill ended. Recording an old drill again does not make it recent.
     pub at: UnixMs,
-    /// Who ran it.
+    /// The operator or script that reported the drill.
     pub by: String,
-    /// The result.
+    /// The reported result.
     pub result: DrillResult,
 }
 

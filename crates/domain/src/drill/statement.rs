@@ -1,13 +1,14 @@
-//! What a node signs for a drill's proofs: digests, counts and user ids, but no secret.
+//! The statements that nodes sign for a drill's proofs: digests, counts and user ids, but no
+//! secrets.
 //!
-//! Statements are stored in evidence bundles as JSON, so their field names are released.
+//! Evidence bundles store statements as JSON, so their field names must not change.
 
 use serde::{Deserialize, Serialize};
 
 use crate::line::LogId;
 use crate::primitives::time::UnixMs;
 
-/// The most accounts that one list in a statement names.
+/// Maximum number of accounts in one list of a statement.
 pub const LISTED_MAX: usize = 100;
 
 /// One node's finding.
@@ -15,15 +16,15 @@ pub const LISTED_MAX: usize = 100;
 pub struct Statement {
     /// The cluster's uuid.
     pub cluster: String,
-    /// The node.
+    /// The node's id.
     pub node: u64,
     /// The node's centre.
     pub centre: String,
     /// The drill's session; empty for a drill without one.
     pub session: String,
-    /// When, by the node's clock.
+    /// When the statement was made, by the node's clock.
     pub at: UnixMs,
-    /// What the node found.
+    /// The result of the node's check.
     pub finding: Finding,
 }
 
@@ -37,20 +38,20 @@ pub enum Finding {
         entry: LogId,
         /// The digest in the session's plan, once it is confirmed.
         recorded: Option<String>,
-        /// This node's main line after that entry, if the node still knows it.
+        /// The digest of this node's main line after that entry, if the node still has it.
         main: Option<String>,
-        /// The state from which the branch started, on a node of the session's centre.
+        /// The digest of the branch's first state. Only nodes of the session's centre have it.
         branch: Option<String>,
     },
     /// The main line's digests after an entry.
     Digests {
-        /// The entry.
+        /// The entry after which the digests were taken.
         entry: LogId,
         /// The account digest.
         account: String,
         /// The full digest.
         full: String,
-        /// Every registered node, so that a missing statement shows.
+        /// Every registered node, so that a missing statement can be detected.
         nodes: Vec<u64>,
     },
     /// The result of replaying the main line from the node's disk.
@@ -73,11 +74,11 @@ pub enum Finding {
 pub struct Initiations {
     /// The time of the first audit record that was read.
     pub since: UnixMs,
-    /// How many the audit trail has.
+    /// The number of initiations in the audit trail.
     pub audited: u64,
     /// How many of them are in the state.
     pub found: u64,
-    /// The first accounts that lack theirs.
+    /// The first accounts whose initiation is missing from the state.
     pub lost: Vec<String>,
 }
 
@@ -95,10 +96,10 @@ pub struct Discards {
 /// The accounts that differ between a branch's genesis and its close.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangedAccounts {
-    /// How many differ.
+    /// The number of accounts that differ.
     pub changed: u64,
     /// How many of them the discard list names.
     pub listed: u64,
-    /// The first of those that it does not name.
+    /// The first changed accounts that the discard list omits.
     pub unlisted: Vec<String>,
 }

@@ -8,12 +8,12 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::primitives::id::{self, NAME_BYTES_MAX};
 use crate::primitives::text::misleads;
 
-/// Most bytes of a certificate's serial number (RFC 5280 §4.1.2.2 allows 20).
+/// Maximum length of a certificate's serial number (RFC 5280 §4.1.2.2 allows 20 bytes).
 pub const SERIAL_BYTES_MAX: usize = 32;
 
-/// Longest user principal name, in bytes.
+/// Maximum length of a user principal name.
 const UPN_BYTES_MAX: usize = 256;
-/// Hexadecimal digits that name the issuer in the issuer-and-serial form.
+/// The number of hexadecimal digits that identify the issuer in the issuer-and-serial form.
 const ISSUER_DIGITS: usize = 32;
 const UUID_PREFIX: &str = "URN:UUID:";
 

@@ -1,9 +1,9 @@
-//! Digests: a plain hash, and a multiset hash that is kept up to date record by record.
+//! Digests: a plain hash, and a multiset hash that is updated one record at a time.
 //!
 //! The multiset hash is LtHash with 1,024 lanes of 16 bits over BLAKE3 (Bellare and Micciancio
-//! 1997; Lewi et al., 2019): adding and removing a record are one addition each, and finding two
-//! different sets of records with one hash is as hard as a short-vector problem. A sum of short
-//! hashes would not be.
+//! 1997; Lewi et al., 2019). Adding or removing a record is one vector addition. Finding a
+//! collision is as hard as a short-vector problem, which would not be true for a sum of short
+//! hashes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 pub struct Digest(#[serde(with = "serde_bytes")] pub [u8; 32]);
 
 impl Digest {
-    /// The hash of nothing yet: before the first record of a chain.
+    /// The all-zero digest, which precedes the first record of a hash chain.
     pub const ZERO: Self = Self([0; 32]);
 
-    /// The hash of `parts`, each with its length before it, so that no two lists of parts collide.
+    /// Hashes `domain` and `parts`. Each is length-prefixed, so different lists cannot collide.
     #[must_use]
     pub fn of(domain: &str, parts: &[&[u8]]) -> Self {
         let mut hasher = blake3::Hasher::new();
@@ -29,7 +29,7 @@ impl Digest {
         Self(*hasher.finalize().as_bytes())
     }
 
-    /// The first and last bytes, for people: `9f3c…88`.
+    /// Returns an abbreviated form for display: `9f3c…88`.
     #[must_use]
     pub fn short(&self) -> String {
         let [first, second, .., last] = self.0;
@@ -37,12 +37,12 @@ impl Digest {
     }
 }
 
-/// A plain BLAKE3 hash of bytes that come part by part, however they are cut.
+/// An incremental BLAKE3 hasher. The result does not depend on how the input is split.
 #[derive(Debug, Clone, Default)]
 pub struct Hasher(blake3::Hasher);
 
 impl Hasher {
-    /// Takes the next part.
+    /// Appends `part` to the input.
     pub fn add(&mut self, part: &[u8]) {
         self.0.update(part);
     }
@@ -95,7 +95,7 @@ impl std::str::FromStr for Digest {
 #[error("a digest is 64 hexadecimal digits")]
 pub struct NotADigest;
 
-/// Lanes of the multiset hash.
+/// The number of 16-bit lanes in the multiset hash.
 const LANES: usize = 1024;
 
 /// A multiset hash of records (replication.md, "Digests").
@@ -139,7 +139,7 @@ impl SetHash {
         }
     }
 
-    /// The hash of the set as it is now.
+    /// Returns the digest of the current set.
     #[must_use]
     pub fn digest(&self) -> Digest {
         let mut bytes = [0_u8; LANES * 2];
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_set_hash_forgets_order_and_what_was_removed() {
+    fn set_hash_ignores_order_and_removed_records() {
         let mut one = SetHash::default();
         one.add(b"a");
         one.add(b"b");
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_twice_is_not_a_record_once() {
+    fn set_hash_counts_duplicate_records() {
         let mut once = SetHash::default();
         once.add(b"a");
         let mut twice = once.clone();
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_do_not_run_into_each_other() {
+    fn digest_depends_on_part_boundaries_and_round_trips_as_text() {
         assert_ne!(
             Digest::of("t", &[b"ab", b"c"]),
             Digest::of("t", &[b"a", b"bc"])

@@ -9,18 +9,18 @@ use serde::{Deserialize, Serialize};
 pub use crate::primitives::card_number::CardNumber;
 use crate::primitives::time::UnixMs;
 
-/// Longest name that any identifier may have, in bytes.
+/// Maximum length of an identifier.
 pub const NAME_BYTES_MAX: usize = 48;
 
-/// The id of the canaries' participant and front end, and the start of their user ids. `parse`
-/// refuses it, so it collides with no existing id and no input can name it.
+/// The id of the canaries' participant and front end, and the prefix of their user ids. `parse`
+/// rejects it, so it collides with no existing id and no input can name it.
 pub const CANARY: &str = "_CANARY";
 
 fn is_canary(text: &str) -> bool {
     text.starts_with(CANARY) && text.strip_prefix('_').is_some_and(well_formed)
 }
 
-/// Why a text is no identifier.
+/// The error for text that is not a valid identifier.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{kind} must be 1 to {NAME_BYTES_MAX} letters, digits, '-', '_' or '.', starting with a letter or digit"
@@ -41,7 +41,7 @@ pub(crate) fn well_formed(text: &str) -> bool {
             .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'))
 }
 
-/// Reads an identifier from the text where it stands: a state has millions of them.
+/// Parses an identifier from a borrowed string, to avoid a copy. A state has millions of them.
 struct Text<T>(fn(&str) -> Result<T, Malformed>);
 
 impl<T> Visitor<'_> for Text<T> {
@@ -64,10 +64,10 @@ macro_rules! name {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Parses the text; letters are folded where the kind of name ignores case.
+            /// Parses the text, and normalises its case if this type of id ignores case.
             ///
             /// # Errors
-            /// `Malformed` when the text is empty, too long or has another character.
+            /// `Malformed` if the text is empty, too long or has an invalid character.
             pub fn parse(text: &str) -> Result<Self, Malformed> {
                 if !well_formed(text) {
                     return Err(Malformed { kind: $kind });
@@ -93,7 +93,7 @@ macro_rules! name {
                 $reserved(&self.0)
             })?
 
-            /// The text.
+            /// Returns the id as text.
             #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
@@ -144,39 +144,39 @@ fn lower(text: &str) -> Arc<str> {
 }
 
 name!(
-    /// A firm. Case is ignored.
+    /// The id of a participant (a member firm). Case is ignored.
     ParticipantId, "a participant id", upper, is_canary
 );
 name!(
-    /// A person's user id, unique over users and delegated administrators. Case is ignored.
+    /// A person's user id, unique across users and delegated administrators. Case is ignored.
     AccountId, "a user id", upper, is_canary
 );
 name!(
-    /// Staff of the clearing house, known by a client certificate.
+    /// The id of an operator, who authenticates with a client certificate.
     OperatorId, "an operator id", lower
 );
 name!(
-    /// A registered web server that logs people in.
+    /// The id of a registered web server that logs people in.
     FrontEndId, "a front end id", lower, is_canary
 );
 name!(
-    /// A registered system that checks tokens.
+    /// The id of a registered service that checks tokens.
     BackEndId, "a back end id", lower
 );
 name!(
-    /// A registered program that runs approved plans alone.
+    /// The id of a registered program that runs approved plans unattended.
     ScriptId, "a script id", lower
 );
 name!(
-    /// An online session of the timetable (R15).
+    /// The id of a session in the timetable (R15).
     SessionId, "a session id", as_is
 );
 name!(
-    /// A help text with its link, as landing pages show it (R7).
+    /// The id of a help link on the landing pages (R7).
     LinkId, "a link id", as_is
 );
 name!(
-    /// A data centre.
+    /// The name of a data centre.
     CentreName, "a centre name", lower
 );
 
@@ -201,31 +201,31 @@ impl AccountId {
         Self(Arc::from(format!("{CANARY}-{number:02}")))
     }
 
-    /// What sorts before every user id.
+    /// Returns a value that sorts before every user id, for range queries.
     #[must_use]
     pub fn first() -> Self {
         Self(Arc::from(""))
     }
 }
 
-/// A process that serves; belongs to one centre. Never used again once retired.
+/// The id of a node, which belongs to one centre. A retired id is never reused.
 ///
-/// Ids below `PLACES` name places; a node whose disk is lost or wiped comes back under the next id
-/// of its place, `PLACES` further.
+/// Ids below `NODE_SLOTS` identify node slots. A node that loses its disk returns in the same slot,
+/// with its id increased by `NODE_SLOTS`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
-/// How many places for nodes there are, the one of 0 included, which nobody has.
+/// The number of node slots, including the unused slot 0.
 pub const PLACES: u64 = 1_000;
 
 impl NodeId {
-    /// The place: what certificates and configurations name.
+    /// Returns the node's slot, which is the id used in certificates and configuration files.
     #[must_use]
     pub fn place(self) -> Self {
         Self(self.0 % PLACES)
     }
 
-    /// The next node's id at the same place.
+    /// Returns the id of the next incarnation in the same slot.
     #[must_use]
     pub fn next_life(self) -> Self {
         Self(self.0.saturating_add(PLACES))
@@ -246,7 +246,7 @@ macro_rules! bytes16 {
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                // The form of RFC 9562, which people recognise.
+                // Use the familiar UUID format of RFC 9562.
                 for (index, byte) in self.0.iter().enumerate() {
                     if matches!(index, 4 | 6 | 8 | 10) {
                         f.write_str("-")?;
@@ -283,28 +283,28 @@ macro_rules! bytes16 {
 }
 
 bytes16!(
-    /// A cluster, for good: part of every peer message.
+    /// A cluster's permanent id. Every peer message carries it.
     ClusterId
 );
 bytes16!(
-    /// A request, chosen by its caller: a UUIDv7, so that it carries its time (replication.md).
+    /// A request id, chosen by the caller. It is a UUIDv7, so it has a timestamp (replication.md).
     RequestId
 );
 bytes16!(
-    /// A login under way.
+    /// The id of a login in progress.
     LoginId
 );
 bytes16!(
-    /// An initiation, channel replacement or step-up under way.
+    /// The id of an initiation, channel replacement or step-up in progress.
     ProcedureId
 );
 bytes16!(
-    /// A change request.
+    /// The id of a change request.
     ChangeRequestId
 );
 
 impl RequestId {
-    /// The time that the caller wrote into the id (RFC 9562, 5.7); none if it is no UUIDv7.
+    /// Returns the timestamp in the id (RFC 9562, 5.7), or `None` if it is not a UUIDv7.
     #[must_use]
     pub fn minted_at(&self) -> Option<UnixMs> {
         let [a, b, c, d, e, f, version, _, variant, ..] = self.0;
@@ -319,7 +319,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_people_ignore_case_and_refuse_odd_characters() {
+    fn user_ids_ignore_case_and_reject_invalid_characters() {
         assert_eq!(AccountId::parse("c001user1").unwrap().as_str(), "C001USER1");
         for bad in ["", "-a", "a b", "a/b", "ä", &"a".repeat(NAME_BYTES_MAX + 1)] {
             assert!(AccountId::parse(bad).is_err(), "{bad}");
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_id_carries_its_time() {
+    fn request_id_has_a_timestamp_only_if_it_is_uuid_v7() {
         let id: RequestId = "0188a1f0-0000-7abc-8123-456789abcdef".parse().unwrap();
         assert_eq!(id.minted_at(), Some(UnixMs(0x0188_a1f0_0000)));
         let v4: RequestId = "0188a1f0-0000-4abc-8123-456789abcdef".parse().unwrap();

@@ -11,23 +11,23 @@ use crate::primitives::digest::SetHash;
 use crate::primitives::encoding;
 use crate::primitives::time::UnixMs;
 
-/// What stands in a table: it holds its own key.
+/// A table row that contains its own key.
 pub trait Record: Clone + Serialize {
     /// The key's type.
     type Key: Ord + Clone;
     /// The table's name in hashes and on disk.
     const TABLE: &'static str;
-    /// The key.
+    /// Returns the record's key.
     fn key(&self) -> Self::Key;
 }
 
-/// A record that lives until a time.
+/// A record with an expiry time.
 pub trait Expires: Record {
-    /// The first moment at which the record counts no longer.
+    /// Returns the first instant at which the record is expired.
     fn expires(&self) -> UnixMs;
 }
 
-/// Records by key.
+/// An ordered map of records that maintains their multiset hash.
 #[derive(Debug, Clone)]
 pub struct Table<V: Record> {
     rows: OrdMap<V::Key, Arc<V>>,
@@ -64,7 +64,7 @@ impl<V: Record> Table<V> {
         self.rows.get(key).map(Arc::as_ref)
     }
 
-    /// Puts the record in the place of the one with its key; gives that one.
+    /// Inserts the record, and returns the one that it replaced, if any.
     pub fn set(&mut self, record: V) -> Option<Arc<V>> {
         self.hash.add(&Self::canonical(&record));
         let former = self.rows.insert(record.key(), Arc::new(record));
@@ -74,7 +74,7 @@ impl<V: Record> Table<V> {
         former
     }
 
-    /// Changes the record with this key, if there is one; says whether there was.
+    /// Updates the record with this key. Returns whether it exists.
     pub fn change(&mut self, key: &V::Key, change: impl FnOnce(&mut V)) -> bool {
         let Some(former) = self.rows.get(key) else {
             return false;
@@ -85,7 +85,7 @@ impl<V: Record> Table<V> {
         true
     }
 
-    /// Takes the record with this key out.
+    /// Removes and returns the record with this key.
     pub fn remove(&mut self, key: &V::Key) -> Option<Arc<V>> {
         let former = self.rows.remove(key)?;
         self.hash.remove(&Self::canonical(&former));
@@ -97,7 +97,7 @@ impl<V: Record> Table<V> {
         self.rows.values().map(Arc::as_ref)
     }
 
-    /// The records from this key on.
+    /// Iterates over the records, starting at `key`.
     pub fn iter_from<'a>(&'a self, key: &V::Key) -> impl Iterator<Item = &'a V> + use<'a, V> {
         self.rows
             .range(key.clone()..)
@@ -123,7 +123,7 @@ impl<V: Record> Table<V> {
     }
 }
 
-/// Records that end by themselves, with an index by time so that ending them is bounded work.
+/// A table of expiring records, indexed by expiry time so that removing them is bounded work.
 #[derive(Debug, Clone)]
 pub struct Expiring<V: Expires> {
     table: Table<V>,
@@ -150,13 +150,13 @@ impl<V: Expires> FromIterator<V> for Expiring<V> {
 }
 
 impl<V: Expires> Expiring<V> {
-    /// The record with this key, unless it ended before `now`.
+    /// Returns the record with this key, unless it has expired by `now`.
     #[must_use]
     pub fn get(&self, key: &V::Key, now: UnixMs) -> Option<&V> {
         self.table.get(key).filter(|record| now < record.expires())
     }
 
-    /// Puts the record in the place of the one with its key.
+    /// Inserts the record, replacing any with the same key.
     pub fn set(&mut self, record: V) {
         let key = record.key();
         self.by_expiry.insert((record.expires(), key.clone()));
@@ -168,7 +168,7 @@ impl<V: Expires> Expiring<V> {
         }
     }
 
-    /// Changes the record with this key, if there is one; says whether there was.
+    /// Updates the record with this key. Returns whether it exists.
     pub fn change(&mut self, key: &V::Key, change: impl FnOnce(&mut V)) -> bool {
         let Some(former) = self.table.get(key) else {
             return false;
@@ -179,29 +179,29 @@ impl<V: Expires> Expiring<V> {
         true
     }
 
-    /// Takes the record with this key out.
+    /// Removes and returns the record with this key.
     pub fn remove(&mut self, key: &V::Key) -> Option<Arc<V>> {
         let former = self.table.remove(key)?;
         self.by_expiry.remove(&(former.expires(), key.clone()));
         Some(former)
     }
 
-    /// The record that ends first.
+    /// Returns the record that expires first.
     #[must_use]
     pub fn first(&self) -> Option<&V> {
         let (_, key) = self.by_expiry.get_min()?;
         self.table.get(key)
     }
 
-    /// Takes out the record that ends first.
+    /// Removes and returns the record that expires first.
     pub fn remove_first(&mut self) -> Option<Arc<V>> {
         let (_, key) = self.by_expiry.get_min()?.clone();
         self.remove(&key)
     }
 
-    /// Takes out at most `limit` records that ended by `now`; gives them.
+    /// Removes and returns at most `limit` records that have expired by `now`.
     pub fn remove_ended(&mut self, now: UnixMs, limit: usize) -> Vec<Arc<V>> {
-        // The usual case, at every entry and for every table: skip building an iterator.
+        // Fast path: this runs for every table on every entry, and usually nothing has expired.
         if self
             .by_expiry
             .get_min()
@@ -219,17 +219,17 @@ impl<V: Expires> Expiring<V> {
         ended.iter().filter_map(|key| self.remove(key)).collect()
     }
 
-    /// All records, ended or not, in the order of their keys.
+    /// Iterates over all records in key order, including expired ones.
     pub fn iter(&self) -> impl Iterator<Item = &V> {
         self.table.iter()
     }
 
-    /// The records from this key on, ended or not.
+    /// Iterates over the records starting at `key`, including expired ones.
     pub fn iter_from<'a>(&'a self, key: &V::Key) -> impl Iterator<Item = &'a V> + use<'a, V> {
         self.table.iter_from(key)
     }
 
-    /// How many records there are, ended or not.
+    /// Returns the number of records, including expired ones.
     #[must_use]
     pub fn len(&self) -> usize {
         self.table.len()
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn ended_records_go_a_bounded_number_at_a_time() {
+    fn expired_records_are_removed_in_bounded_batches() {
         let mut table: Expiring<Item> = (0..10).map(|id| Item { id, until: 5 }).collect();
         assert!(table.get(&3, UnixMs(4)).is_some());
         assert!(table.get(&3, UnixMs(5)).is_none());

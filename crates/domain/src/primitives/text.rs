@@ -1,7 +1,7 @@
 //! Validates names and reasons, which operators must be able to read reliably before they sign.
 
-/// Whether a character shows as nothing or moves what stands around it: control characters, the
-/// two separators of lines, and what sets the direction of a text (Unicode's `Bidi_Control`).
+/// Whether a character is invisible or rearranges the text around it: control characters, the line
+/// and paragraph separators, and Unicode's `Bidi_Control` characters.
 #[must_use]
 pub fn misleads(letter: char) -> bool {
     letter.is_control()

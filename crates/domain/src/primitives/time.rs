@@ -18,13 +18,13 @@ impl UnixMs {
     /// client's timestamp type can hold.
     pub const NEVER: Self = Self(221_845_392_000_000);
 
-    /// This time and `ms` milliseconds; the latest time there is, when that would overflow.
+    /// Adds `ms` milliseconds, saturating on overflow.
     #[must_use]
     pub fn plus(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms))
     }
 
-    /// This time less `ms` milliseconds; 1970 when that would be before it.
+    /// Subtracts `ms` milliseconds, saturating at 1970.
     #[must_use]
     pub fn minus(self, ms: u64) -> Self {
         Self(self.0.saturating_sub(ms))

@@ -10,14 +10,14 @@ use crate::primitives::encoding;
 /// The two digests of a state (replication.md, "Digests").
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digests {
-    /// Over participants, accounts, factors and change requests.
+    /// The digest of participants, accounts, factors and change requests.
     pub account: Digest,
-    /// Over everything but audit records.
+    /// The digest of everything except the audit records.
     pub full: Digest,
 }
 
-/// What the digests of a state are counted from, without the state: cheap to take after each entry,
-/// so that they are counted only where somebody asks.
+/// The inputs of a state's digests. They are cheap to capture after every entry, so that the
+/// digests are computed only on demand.
 #[derive(Debug, Clone)]
 pub struct Undigested {
     account: [SetHash; 4],
@@ -95,7 +95,7 @@ impl Undigested {
         }
     }
 
-    /// The digests.
+    /// Computes the digests.
     #[must_use]
     pub fn digests(&self) -> Digests {
         let account = sum(&self.account);

@@ -49,51 +49,51 @@ use crate::topology::cluster::Founding;
 use crate::topology::promotion::Certificate;
 use crate::topology::protection::Protection;
 
-/// The newest rules that this binary knows. The leader raises a line to them once all nodes do.
+/// The newest rules version in this binary. The leader raises a line to it once all nodes have it.
 pub const RULES_VERSION: u32 = rules::V4;
 
-/// The small facts of a line.
+/// A line's metadata: identity, clock, log position and similar small values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// The rules that entries are applied by.
+    /// The rules version under which entries are applied.
     pub rules_version: u32,
-    /// The line.
+    /// The line that this state belongs to.
     pub line: LineId,
-    /// When the line became what it is; request ids that are older may have gone to another.
+    /// The time of the last line change. Older request ids may have been sent to another line.
     pub line_since: UnixMs,
     /// The main line's epoch.
     pub epoch: u64,
-    /// Counts the times that everything short-lived was ended.
+    /// Increases each time that all short-lived records are ended.
     pub generation: u64,
-    /// Records of requests minted before this may be gone; it never falls.
+    /// Requests with ids from this time or earlier may have lost their deduplication records.
     pub requests_from: UnixMs,
-    /// No TOTP step at or below it is accepted.
+    /// TOTP steps at or below this value are rejected.
     pub totp_floor: u64,
-    /// The line's clock: the latest time that an entry carried.
+    /// The line's clock: the latest timestamp of any applied entry.
     pub clock: UnixMs,
-    /// How far the simulated clock is ahead of the machines'.
+    /// How far the simulated clock is ahead of the system clocks.
     pub clock_offset_ms: i64,
     /// The last entry that was applied.
     pub applied: LogId,
-    /// The end of the audit chain.
+    /// The head of the audit chain.
     pub audit: audit::Head,
-    /// The secondary session that fences this line.
+    /// The session at the secondary for which this line is paused, if any.
     pub fence: Option<SessionId>,
-    /// The session that serves on this line.
+    /// The session that is serving on this line, if any.
     pub current: Option<SessionId>,
-    /// A branch after its close: nothing more is applied.
+    /// Whether this is a closed branch, which applies no more entries.
     pub ended: bool,
-    /// The business day.
+    /// The current business day.
     pub business_day: Option<Day>,
-    /// What the main line promises of its answers.
+    /// The status of the main line's replication to the secondary.
     pub protection: Protection,
     /// The latest time that the line's clock showed before a repair set it back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_repaired_from: Option<UnixMs>,
 }
 
-/// Everything that counts once or for a short time. It lies outside the account digest, and a
-/// change of lines ends it whole.
+/// All single-use and short-lived records. They are outside the account digest, and all end when
+/// service moves to another line.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Short {
     pub(crate) tokens: Tokens,
@@ -113,7 +113,7 @@ impl Short {
     }
 }
 
-/// A value that changes seldom, with its digest.
+/// A rarely changing value with its cached digest.
 #[derive(Debug, Clone)]
 pub(crate) struct Digested<T> {
     value: Arc<T>,
@@ -136,7 +136,7 @@ impl<T> std::ops::Deref for Digested<T> {
     }
 }
 
-/// What a line knows.
+/// The replicated state of a line.
 #[derive(Debug, Clone)]
 pub struct State {
     pub(crate) header: Header,
@@ -146,11 +146,11 @@ pub struct State {
     pub(crate) policy: Digested<Policy>,
     pub(crate) calendar: Digested<Calendar>,
     pub(crate) participants: Table<Participant>,
-    /// The deleted ones of which accounts are left; it follows from the two tables.
+    /// Deleted participants that still have accounts. Derived from participants and accounts.
     pub(crate) erasing: OrdSet<ParticipantId>,
     pub(crate) accounts: Table<Account>,
     pub(crate) by_participant: OrdSet<(ParticipantId, AccountId)>,
-    /// The delegated administrators among them: few, where a firm may have very many people.
+    /// An index of delegated administrators, which avoids scanning a participant's many users.
     pub(crate) admins: OrdSet<(ParticipantId, AccountId)>,
     pub(crate) by_card: OrdMap<CardNumber, AccountId>,
     pub(crate) change_requests: ChangeRequests,
@@ -180,7 +180,7 @@ impl Default for State {
 }
 
 impl State {
-    /// The state of a line without entries.
+    /// Returns the state of a line before its first entry.
     #[must_use]
     pub fn unfounded() -> Self {
         Self {
@@ -235,42 +235,42 @@ impl State {
         }
     }
 
-    /// The small facts.
+    /// Returns the line's metadata.
     #[must_use]
     pub fn header(&self) -> &Header {
         &self.header
     }
 
-    /// How the cluster was founded; none before its first entry.
+    /// Returns the bootstrap configuration, or `None` before the first entry.
     #[must_use]
     pub fn founding(&self) -> Option<&Founding> {
         self.founding.as_deref()
     }
 
-    /// The policy.
+    /// Returns the current policy.
     #[must_use]
     pub fn policy(&self) -> &Policy {
         &self.policy
     }
 
-    /// The calendar.
+    /// Returns the current calendar.
     #[must_use]
     pub fn calendar(&self) -> &Calendar {
         &self.calendar
     }
 
-    /// The firm; a deleted one too.
+    /// Returns the participant with this id, even if it is deleted.
     #[must_use]
     pub fn participant(&self, id: &ParticipantId) -> Option<&Participant> {
         self.participants.get(id)
     }
 
-    /// All firms, deleted ones too.
+    /// Iterates over all participants, including deleted ones.
     pub fn participants(&self) -> impl Iterator<Item = &Participant> {
         self.participants.iter()
     }
 
-    /// The account.
+    /// Returns the account with this id, even if it is deleted.
     #[must_use]
     pub fn account(&self, id: &AccountId) -> Option<&Account> {
         self.accounts.get(id)
@@ -287,7 +287,7 @@ impl State {
         self.accounts.len()
     }
 
-    /// The accounts from the id `from` on.
+    /// Iterates over the accounts, starting at the id `from`.
     pub fn accounts_from<'a>(
         &'a self,
         from: &AccountId,
@@ -301,7 +301,7 @@ impl State {
         self.accounts.len() + self.requests.records().len() + self.short.tokens.live().len()
     }
 
-    /// The firm's accounts that were not deleted, from the id `from` on.
+    /// Iterates over the participant's accounts that are not deleted, starting at the id `from`.
     pub fn accounts_of<'a>(
         &'a self,
         participant: &'a ParticipantId,
@@ -319,37 +319,37 @@ impl State {
         self.accounts.get(self.by_card.get(number)?)
     }
 
-    /// The change requests, open and lately decided.
+    /// Returns the open and the recently decided change requests.
     #[must_use]
     pub fn change_requests(&self) -> &ChangeRequests {
         &self.change_requests
     }
 
-    /// What holds for the whole service: go-live and methods.
+    /// Returns the service-wide go-live and login method settings.
     #[must_use]
     pub fn migration(&self) -> &Migration {
         &self.migration
     }
 
-    /// On which terms the firm's people log in; none where nothing was said.
+    /// Returns the participant's login method settings and enrolments; `None` means the defaults.
     #[must_use]
     pub fn terms(&self, participant: &ParticipantId) -> Option<&Terms> {
         self.terms.get(participant)
     }
 
-    /// The changes of the migration that wait for another operator.
+    /// Iterates over the migration changes that are waiting for more approvals.
     pub fn proposals(&self, now: UnixMs) -> impl Iterator<Item = &Proposal> {
         let proposals = self.proposals.iter();
         proposals.filter(move |proposal| now < proposal.ends_at)
     }
 
-    /// Acts that wait for another operator's approval: policy, registrations, grants.
+    /// Iterates over operations waiting for more approvals, such as policy changes and grants.
     pub fn pending(&self, now: UnixMs) -> impl Iterator<Item = &Pending> {
         let pending = self.pending.iter();
         pending.filter(move |pending| now < pending.ends_at)
     }
 
-    /// Everybody who was ever registered, retired ones included.
+    /// Iterates over all registered callers, including retired ones.
     pub fn registrations(&self) -> impl Iterator<Item = &Registration> {
         self.registrations.iter()
     }
@@ -367,7 +367,7 @@ impl State {
         live.filter(|known| matches!(known.holder, Holder::Operator(_)))
     }
 
-    /// What scripts may do, or could lately.
+    /// Iterates over script grants, including recently expired and withdrawn ones.
     pub fn grants(&self) -> impl Iterator<Item = &Grant> {
         self.grants.iter()
     }
@@ -377,13 +377,13 @@ impl State {
         self.revocations.iter().map(|kept| &kept.list)
     }
 
-    /// One revocation list of this authority, if any was set: its complete list if it has one.
+    /// Returns one of this authority's revocation lists: the complete list, if it has one.
     #[must_use]
     pub fn revocation_list(&self, issuer: &revocation::IssuerId) -> Option<&revocation::List> {
         revocation::of_issuer(self, *issuer).next()
     }
 
-    /// The plan of a session, once it was opened.
+    /// Returns the session's plan, if the session has been opened.
     #[must_use]
     pub fn plan(&self, session: &SessionId) -> Option<&Plan> {
         self.plans.get(session)
@@ -394,13 +394,13 @@ impl State {
         self.plans.iter()
     }
 
-    /// The approvals of an act.
+    /// Returns the approvals of a session operation.
     #[must_use]
     pub fn approvals(&self, act: &crate::schedule::session::Act) -> Option<&Approvals> {
         self.approvals.get(act)
     }
 
-    /// Accounts that wait for an operator's answer after a rollover that ran by itself.
+    /// Iterates over the holds that an automatic rollover left for an operator to resolve.
     pub fn holds(&self) -> impl Iterator<Item = &Hold> {
         self.holds.iter()
     }
@@ -411,7 +411,7 @@ impl State {
         &self.short.tokens
     }
 
-    /// A login under way.
+    /// Returns the login with this id, if it is in progress.
     #[must_use]
     pub fn login(&self, id: &crate::primitives::id::LoginId, now: UnixMs) -> Option<&Login> {
         self.short.logins.get(id, now)
@@ -423,7 +423,7 @@ impl State {
         self.short.activations.get(account, now)
     }
 
-    /// A procedure under way.
+    /// Returns the procedure with this id, if it is in progress.
     #[must_use]
     pub fn procedure(
         &self,
@@ -433,7 +433,7 @@ impl State {
         self.short.procedures.get(id, now)
     }
 
-    /// The notices that wait for their mail.
+    /// Returns the notices that are waiting to be mailed.
     #[must_use]
     pub fn outbox(&self) -> &Outbox {
         &self.outbox
@@ -445,7 +445,7 @@ impl State {
         self.unknown.get(id, now)
     }
 
-    /// The line as peers name it; none before the cluster is founded.
+    /// Returns the line's identity in peer messages, or `None` before bootstrap.
     #[must_use]
     pub fn reference(&self) -> Option<LineRef> {
         Some(LineRef {
@@ -455,18 +455,18 @@ impl State {
         })
     }
 
-    /// The cluster; none before it is founded.
+    /// Returns the cluster's id, or `None` before bootstrap.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.founding().map(|founding| founding.cluster)
     }
 
-    /// The session that serves people on this line at `now`.
+    /// Returns the session that is serving logins on this line at `now`.
     ///
     /// # Errors
-    /// `CentreNotServing` on a fenced line; `CentreSwitching` while the primary's role moves;
-    /// `SessionClosed` when no session is open, or when its closing time has passed, whatever the
-    /// log says.
+    /// `CentreNotServing` on a paused line, and `CentreSwitching` during a switchover.
+    /// `SessionClosed` if no session is open, or if its closing time has passed even though no
+    /// entry has closed it.
     pub fn open_session(&self, now: UnixMs) -> Result<&Plan, Rejection> {
         if let (Some(_), Some(serving)) = (&self.header.fence, self.serving_centre()) {
             return Err(Rejection::CentreNotServing {
@@ -506,15 +506,15 @@ impl State {
         Some((next.id, next.opens))
     }
 
-    /// Puts a new or changed account, keeps the look-ups by firm and card true, and notes what its
-    /// holder is to be told (S28).
+    /// Stores a new or changed account, updates the participant and card indexes, and queues
+    /// notices for its owner (S28).
     pub(crate) fn put_account(&mut self, account: Account) {
         let id = account.id.clone();
         let former = self.accounts.set(account);
         let Some(now) = self.accounts.get(&id) else {
             return;
         };
-        // Most changes leave the look-ups as they are, and writing them costs each entry time.
+        // Write the indexes only if they change, which is rare, to keep entries fast.
         let is_found = !now.deleted();
         if former.as_ref().is_some_and(|former| !former.deleted()) != is_found {
             let place = (now.participant.clone(), id.clone());

@@ -17,7 +17,7 @@ use crate::topology::cluster::Centre;
 use crate::topology::promotion::Certificate;
 use crate::{CentreName, NodeId, Rejection, SessionId, UnixMs};
 
-/// Most accounts of deleted firms that one entry erases.
+/// Maximum number of deleted participants' accounts that one entry erases.
 pub const ERASED_AN_ENTRY: usize = 64;
 
 impl State {
@@ -27,7 +27,7 @@ impl State {
         self.undigested().digests()
     }
 
-    /// What its digests are counted from.
+    /// Captures the inputs of the state's digests, without computing them.
     #[must_use]
     pub fn undigested(&self) -> Undigested {
         Undigested::from_state(self)
@@ -44,7 +44,8 @@ impl State {
         self.keys.get(&id)
     }
 
-    /// The key of this purpose that is in use; none in a cluster founded without a record of keys.
+    /// Returns the active key for this purpose; `None` if the cluster was bootstrapped without
+    /// keys.
     #[must_use]
     pub fn key_in_use(&self, purpose: Purpose) -> Option<&Key> {
         self.keys
@@ -52,7 +53,7 @@ impl State {
             .find(|key| key.purpose == purpose && key.stage == Stage::InUse)
     }
 
-    /// Every node that must prove an announced key: all of both centres.
+    /// Returns the nodes that must prove an announced key: all nodes of both centres.
     #[must_use]
     pub fn key_holders(&self) -> Vec<NodeId> {
         let centres = self.centres().into_iter();
@@ -62,7 +63,7 @@ impl State {
             .collect()
     }
 
-    /// How many sealed values of this line's state the key made.
+    /// Counts the values in this line's state that are encrypted under the key.
     #[must_use]
     pub fn values_sealed_by(&self, key: u32) -> u64 {
         values_by(self, |by| by == key)
@@ -71,7 +72,7 @@ impl State {
             .unwrap_or(u64::MAX)
     }
 
-    /// The values that another key than this one sealed.
+    /// Iterates over the values that are encrypted under any key other than `key`.
     pub fn to_reseal(
         &self,
         key: u32,
@@ -79,9 +80,11 @@ impl State {
         values_by(self, move |by| by != key)
     }
 
-    /// The session whose branch stands: one that was opened without the primary and is not rolled
-    /// over yet, else the one that fences this line. A centre runs one branch at a time: what the
-    /// primary opened before it heard of an order waits for that.
+    /// Returns the session whose branch the secondary should run. It runs only one at a time.
+    ///
+    /// A session opened without the primary has priority until its rollover. Otherwise it is the
+    /// session for which this line is paused, which the primary may have opened unaware of the
+    /// other.
     #[must_use]
     pub fn standing_branch(&self) -> Option<&SessionId> {
         let unplanned = self.unplanned().next().map(|plan| &plan.session.id);
@@ -93,19 +96,19 @@ impl State {
         self.plans().filter(|plan| plan.is_unplanned_and_stands())
     }
 
-    /// The centres; none before the cluster is founded.
+    /// Returns the centres, or `None` before bootstrap.
     #[must_use]
     pub fn centres(&self) -> Option<&Centres> {
         self.centres.as_deref()
     }
 
-    /// The primary centre; none before the cluster is founded.
+    /// Returns the primary centre, or `None` before bootstrap.
     #[must_use]
     pub fn primary(&self) -> Option<&Centre> {
         self.centres().map(|centres| &centres.primary)
     }
 
-    /// The nodes of the centre of this name; none where there is no such centre.
+    /// Iterates over the centre's nodes. Empty if there is no such centre.
     pub fn nodes_of(&self, centre: &CentreName) -> impl Iterator<Item = NodeId> + '_ {
         let centre = self.centres().and_then(|centres| centres.named(centre));
         centre
@@ -113,8 +116,7 @@ impl State {
             .flat_map(|centre| centre.nodes.iter().map(|node| node.id))
     }
 
-    /// The registered nodes of the secondary centre, which protect what the primary answers; none
-    /// in a cluster of one centre.
+    /// Iterates over the secondary centre's registered nodes. Empty in a cluster with one centre.
     pub fn secondary_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         let secondary = self
             .centres()
@@ -124,8 +126,8 @@ impl State {
             .flat_map(|centre| centre.nodes.iter().map(|node| node.id))
     }
 
-    /// The centre that serves by this line's state: the primary, or the one whose session fences
-    /// it, or on a branch the one that holds it (R18).
+    /// Returns the centre that serves logins according to this state (R18): the session's centre on
+    /// a branch or a paused main line, and otherwise the primary.
     #[must_use]
     pub fn serving_centre(&self) -> Option<&CentreName> {
         let session = match &self.header.line {
@@ -138,7 +140,7 @@ impl State {
         }
     }
 
-    /// The certificate that this main line began with; none in the first epoch.
+    /// Returns the promotion order that started this main line; `None` in the first epoch.
     #[must_use]
     pub fn certificate(&self) -> Option<&Certificate> {
         self.certificate.as_deref()
@@ -160,7 +162,8 @@ impl State {
             .ok_or(Rejection::UpgradeIncomplete { needed: version })
     }
 
-    /// Acts that took access away and wait for a review, or were reviewed lately, the oldest first.
+    /// Iterates over operations that removed access and are unreviewed or recently reviewed, oldest
+    /// first.
     pub fn reviews(&self, now: UnixMs) -> impl Iterator<Item = &Review> {
         let all = self.reviews.iter();
         all.filter(move |review| now < review.expires())
@@ -173,20 +176,20 @@ impl State {
         (ahead_ms > TOLERANCE_MS + self.policy.clock_skew_ms).then_some(ahead_ms)
     }
 
-    /// The firm, unless it was deleted.
+    /// Returns the participant, unless it is deleted.
     #[must_use]
     pub fn firm(&self, id: &ParticipantId) -> Option<&Participant> {
         self.participants.get(id).filter(|firm| !firm.deleted())
     }
 
-    /// Whether the account is gone for good, by itself or with its firm.
+    /// Whether the account or its participant is deleted.
     #[must_use]
     pub fn gone(&self, account: &Account) -> bool {
         let firm = self.participants.get(&account.participant);
         account.deleted() || firm.is_some_and(Participant::deleted)
     }
 
-    /// Puts a new or changed firm; where its people's tokens were ended, they end.
+    /// Stores a new or changed participant, and ends its tokens if its `endings` count changed.
     pub(crate) fn put_participant(&mut self, firm: Participant) {
         let (id, endings) = (firm.id.clone(), firm.endings);
         if firm.deleted() && self.has_accounts(&id) {
@@ -198,7 +201,7 @@ impl State {
         }
     }
 
-    /// Whether the firm has a delegated administrator who may act, beside these people.
+    /// Whether the participant has an active delegated administrator who is not in `excluded`.
     pub(crate) fn has_admin(&self, firm: &ParticipantId, beside: &[By]) -> bool {
         self.admins
             .range((firm.clone(), AccountId::first())..)
@@ -211,22 +214,21 @@ impl State {
         self.accounts_of(firm, &AccountId::first()).next().is_some()
     }
 
-    /// Finds the deleted firms of which accounts are left: after a snapshot's rows, as it was when
-    /// the snapshot was taken.
+    /// Rebuilds the set of deleted participants that still have accounts, after loading a snapshot.
     pub(super) fn find_erasing(&mut self) {
         let deleted = self.participants.iter().filter(|firm| firm.deleted());
         let left = deleted.filter(|firm| self.has_accounts(&firm.id));
         self.erasing = left.map(|firm| firm.id.clone()).collect();
     }
 
-    /// Puts a firm of a snapshot, whose tokens' endings stand in rows of their own.
+    /// Restores a participant from a snapshot. Token endings are restored from their own rows.
     pub(super) fn restore_participant(&mut self, firm: Participant) {
         self.short.tokens.set_endings_of(&firm.id, firm.endings);
         self.participants.set(firm);
     }
 
-    /// Erases some accounts of firms that were deleted: a bounded number, and not faster than
-    /// their holders can be told. Only on the main line: what a branch leaves is discarded whole.
+    /// Erases a bounded number of deleted participants' accounts, and pauses while the notice queue
+    /// is long. Runs only on the main line, because a branch is discarded anyway.
     pub(crate) fn erase_some(&mut self) {
         if self.header.line != LineId::Main || self.outbox.len() > REMINDERS_ROOM {
             return;

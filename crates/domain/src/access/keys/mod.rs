@@ -1,7 +1,7 @@
 //! The key life cycle: announced by an operator, proved by every node, activated, retired.
 //!
-//! The state holds no key material. The leader re-encrypts old values in bounded batches
-//! (`sealed`). A branch keeps the keys of its boundary and accepts no key commands.
+//! The state holds no key material. The leader re-encrypts old values in bounded batches (see
+//! `sealed`). A branch keeps the keys from its boundary and rejects key commands.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,27 +26,26 @@ use crate::primitives::time::UnixMs;
 use crate::state::State;
 use crate::topology::cluster::KeyProof;
 
-/// Most keys that a cluster knows, retired ones included.
+/// Maximum number of keys in a cluster, including retired keys.
 pub const KEYS_MAX: usize = 64;
-/// Most values that one entry seals anew.
+/// Maximum number of values that one log entry re-encrypts.
 pub const RESEALED_MAX: usize = 500;
-/// A digest key is used from so long after the entry that says so: every node has applied it by
-/// then, so that all of them know a repeated request by one digest.
+/// The delay between activating a digest key and using it. By then every node has applied the
+/// entry, so all nodes compute the same digest for a retried request.
 pub const DIGEST_LEAD_MS: u64 = 60_000;
 
-/// What a key is for.
+/// The purpose of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Purpose {
-    /// Sealing verifiers, seeds and codes (S22, S39).
+    /// Encrypts password verifiers, TOTP seeds and codes (S22, S39).
     Seal,
-    /// Digests of what must be recognised but not read, such as unknown user ids; and signing
-    /// checkpoints of the audit.
+    /// Computes keyed digests, such as those of unknown user ids, and signs audit checkpoints.
     Digest,
 }
 
 impl Purpose {
-    /// As key files write it.
+    /// Returns the name used in key files.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -62,46 +61,46 @@ impl fmt::Display for Purpose {
     }
 }
 
-/// The Ed25519 public key by which a digest key's checkpoints are believed. It stays when the key
-/// is retired, so that what it signed can be checked for ever.
+/// The Ed25519 public key that verifies a digest key's audit checkpoints. It is kept after the key
+/// is retired, so that old checkpoints can always be verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckpointKey(#[serde(with = "serde_bytes")] pub [u8; 32]);
 
-/// Where a key is in its life.
+/// The stage of a key's life cycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
-    /// Nodes are proving that they hold it; nothing is made with it.
+    /// Not yet in use. Nodes are proving that they hold the key.
     Announced,
-    /// What is made new is made with it.
+    /// Used for all new values.
     InUse,
-    /// Another took its place; what it made is still read, and sealed values are made anew.
+    /// Replaced by another key. Its values are still read, and encrypted ones are re-encrypted.
     Old,
-    /// Nothing uses it: nodes start without it.
+    /// No longer used. Nodes can start without the key.
     Retired,
 }
 
-/// A key, as the cluster knows it.
+/// A key's metadata. The key material is only in the nodes' key files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Key {
-    /// Its id in the key files; never given twice.
+    /// The key's id in the key files. Ids are never reused.
     pub id: u32,
-    /// What it is for.
+    /// Whether the key encrypts or computes digests.
     pub purpose: Purpose,
-    /// What a node compares its own key file with.
+    /// A check value, which each node compares with its own key file.
     pub code: Digest,
-    /// The public half of its signatures; none of a key that signs nothing.
+    /// The public key that verifies its signatures; `None` if the key does not sign.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public: Option<CheckpointKey>,
-    /// Where it is.
+    /// The key's life-cycle stage.
     pub stage: Stage,
-    /// When the cluster heard of it.
+    /// When the key was announced.
     pub announced_at: UnixMs,
-    /// From when on it was used, last; a digest key from somewhat after the entry.
+    /// The start of the key's latest period of use. See `DIGEST_LEAD_MS` for digest keys.
     pub used_from: Option<UnixMs>,
-    /// Until when it was used; none while it is, and before.
+    /// The end of that period; `None` while the key is in use or has not been used yet.
     pub used_until: Option<UnixMs>,
-    /// The code of each node that proved to hold it. None of a key that the cluster was founded
-    /// with: without it no node ever started.
+    /// Each node's proof that it holds the key. Empty for the keys given at bootstrap, because no
+    /// node could start without them.
     pub proofs: BTreeMap<NodeId, Digest>,
 }
 
@@ -114,7 +113,7 @@ impl Record for Key {
 }
 
 impl Key {
-    /// Whether a node must hold it.
+    /// Whether every node must hold this key.
     #[must_use]
     pub fn needed(&self) -> bool {
         match self.stage {
@@ -123,7 +122,7 @@ impl Key {
         }
     }
 
-    /// What a node that must hold it compares its key file with.
+    /// Returns the values that a node compares with its key file.
     #[must_use]
     pub fn reference(&self) -> KeyProof {
         KeyProof {
@@ -135,38 +134,38 @@ impl Key {
     }
 }
 
-/// What is asked about keys.
+/// Commands that manage keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// An operator says that a new key is in the key files, or will be.
+    /// An operator announces a new key that is, or will be, in the key files.
     Announce {
-        /// The key, as the node that was asked holds it.
+        /// The key's metadata, from the key file of the node that received the request.
         key: KeyProof,
     },
-    /// A node says that it holds an announced key; which node, the actor says.
+    /// The calling node proves that it holds an announced key.
     Prove {
-        /// Which key.
+        /// The key's id.
         key: u32,
-        /// A code over cluster, key and node that only a holder of the key can make.
+        /// A check value over cluster, key and node that only a holder of the key can compute.
         code: Digest,
     },
-    /// An operator has an announced key used, or an old one again.
+    /// An operator activates an announced key, or reactivates an old one.
     Use {
-        /// Which key.
+        /// The key's id.
         key: u32,
-        /// The nodes' codes as a holder of the key checked them.
+        /// The nodes' proofs, as verified by a node that holds the key.
         checked: BTreeMap<NodeId, Digest>,
     },
-    /// The leader seals values anew that older keys sealed.
+    /// The leader replaces values encrypted under older keys with re-encrypted copies.
     Reseal {
-        /// The key that they are sealed with now.
+        /// The id of the key that encrypted `values`.
         key: u32,
         /// At most `RESEALED_MAX` values.
         values: Vec<Resealed>,
     },
-    /// An operator retires a key that nothing uses.
+    /// An operator retires a key that is no longer used.
     Retire {
-        /// Which key.
+        /// The key's id.
         key: u32,
     },
 }
@@ -195,7 +194,7 @@ impl Command {
     }
 }
 
-/// The keys that a cluster is founded with: the first of each purpose is used at once.
+/// Builds the key table at bootstrap. The lowest id of each purpose is activated at once.
 pub(crate) fn founded(proofs: &[KeyProof], at: UnixMs) -> Table<Key> {
     let mut used: Vec<Purpose> = Vec::new();
     let mut sorted: Vec<&KeyProof> = proofs.iter().collect();
@@ -229,10 +228,10 @@ fn announced(proof: &KeyProof, at: UnixMs) -> Key {
     }
 }
 
-/// Whether the key can be retired now.
+/// Checks that the key can be retired now.
 ///
 /// # Errors
-/// What still uses it.
+/// If the key is unknown, already retired, or still needed by a stored value or a branch.
 pub fn may_retire_key(state: &State, id: u32, now: UnixMs) -> Result<(), Rejection> {
     let key = found(state, id)?;
     match (key.stage, key.purpose) {
@@ -242,10 +241,10 @@ pub fn may_retire_key(state: &State, id: u32, now: UnixMs) -> Result<(), Rejecti
             values: state.values_sealed_by(id),
             until: None,
         }),
-        // Nothing was ever made with it.
+        // The key has never been used.
         (Stage::Announced, _) => Ok(()),
         (Stage::Old, purpose) => {
-            // A branch began with its boundary's state, and reads by its keys until it goes.
+            // A branch needs the keys from its boundary until it is discarded.
             if let Some(session) = &state.header.fence {
                 return Err(Rejection::BranchOpen {
                     session: session.clone(),
@@ -281,8 +280,8 @@ fn detail(command: &Command) -> String {
     }
 }
 
-/// Whether an operator acts on the main line. A session at the secondary does not matter: its
-/// branch has its own copy, and values of it are never sealed anew.
+/// Checks that the actor is an operator and that this is the main line. An open branch is no
+/// obstacle: it has its own copy of the keys, and its values are never re-encrypted.
 fn by_operator(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     match context.actor {
         Actor::Operator(_) => on_main(state),
@@ -362,12 +361,12 @@ fn use_key(
                     nodes: missing,
                 });
             }
-            // A node said something else since its code was looked at.
+            // A node's proof has changed since the proofs were verified.
             if *checked != key.proofs {
                 return Err(Rejection::ChangedSince);
             }
         }
-        // Every node holds it still: without it none starts.
+        // No proofs are needed: a node cannot start without an old key.
         Stage::Old => {}
         Stage::InUse => return Err(Rejection::AlreadySo),
         Stage::Retired => return Err(Rejection::KeyRetired { key: id }),
@@ -403,7 +402,7 @@ fn reseal(state: &mut State, context: &Context<'_>, key: u32, values: &[Resealed
         return refused(Rejection::NotAllowed);
     }
     let in_use = state.key_in_use(Purpose::Seal).map(|key| key.id);
-    // Another key took its place since: what it sealed would have to be sealed again.
+    // If another key has been activated since, these values would need re-encrypting again.
     if in_use != Some(key) || values.iter().any(|value| value.sealed.key != key) {
         return refused(Rejection::ChangedSince);
     }
@@ -427,7 +426,7 @@ fn retire(state: &mut State, context: &Context<'_>, id: u32) -> Result<(), Rejec
     Ok(())
 }
 
-/// Whether nothing in the state was made by the old key and is still wanted.
+/// Checks that nothing in the state still depends on the old key.
 fn unused(state: &State, now: UnixMs, key: &Key, purpose: Purpose) -> Result<(), Rejection> {
     let in_use = |values, until| {
         Err(Rejection::KeyInUse {
@@ -441,8 +440,8 @@ fn unused(state: &State, now: UnixMs, key: &Key, purpose: Purpose) -> Result<(),
             0 => Ok(()),
             values => in_use(values, None),
         },
-        // Failures of unknown user ids and records of requests are known by its digests until
-        // they are forgotten.
+        // Failure counters of unknown user ids and request records use this key's digests until
+        // they expire.
         Purpose::Digest => match key.used_until.map(|at| at.plus(FORGOTTEN_AFTER_MS)) {
             Some(until) if now < until => in_use(0, Some(until)),
             Some(_) | None => Ok(()),
@@ -450,8 +449,8 @@ fn unused(state: &State, now: UnixMs, key: &Key, purpose: Purpose) -> Result<(),
     }
 }
 
-/// The retired key that sealed something in the command, if one did: the edge sealed it before it
-/// knew, and nobody could open it.
+/// Returns the id of a retired key that encrypted a value in the command, if any. This happens if
+/// the server encrypted the value before it saw the retirement. No node could decrypt it.
 pub(crate) fn retired_in(state: &State, command: &crate::apply::envelope::Command) -> Option<u32> {
     let retired: Vec<u32> = state
         .keys

@@ -18,81 +18,81 @@ use crate::primitives::encoding;
 use crate::primitives::id::{AccountId, ChangeRequestId, LoginId, ProcedureId};
 use crate::state::State;
 
-/// Where a sealed value stands: what it is sealed for follows from it.
+/// The location of an encrypted value in the state. It determines the AEAD associated data.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Place {
-    /// The verifier of one of an account's passwords, reset or not.
+    /// The verifier of one of an account's passwords, even if that password has been reset.
     Verifier {
-        /// Whose.
+        /// The account that owns the password.
         account: AccountId,
-        /// Of which method.
+        /// The login method that uses the password.
         method: Method,
     },
     /// The seed of an account's authenticator app.
     Seed {
-        /// Whose.
+        /// The account that owns the seed.
         account: AccountId,
     },
     /// The mailed half of an activation code.
     MailedHalf {
-        /// Whose.
+        /// The account being activated.
         account: AccountId,
     },
-    /// The half that an administrator passes on.
+    /// The half of an activation code that an administrator hands over.
     IssuedHalf {
-        /// Whose.
+        /// The account being activated.
         account: AccountId,
     },
     /// The verifier of the card's password in a change request.
     AskedFor {
-        /// Which request.
+        /// The change request's id.
         request: ChangeRequestId,
-        /// For whom.
+        /// The account that the request changes.
         account: AccountId,
     },
-    /// The seed that is being set up in a procedure.
+    /// A new TOTP seed that a procedure is setting up.
     ProcedureSeed {
-        /// Which procedure.
+        /// The procedure's id.
         procedure: ProcedureId,
-        /// Whose.
+        /// The account that the procedure belongs to.
         account: AccountId,
     },
     /// The code that was mailed for a procedure.
     ProcedureCode {
-        /// Which procedure.
+        /// The procedure's id.
         procedure: ProcedureId,
-        /// Whose.
+        /// The account that the procedure belongs to.
         account: AccountId,
     },
     /// The code that was mailed for a login.
     LoginCode {
-        /// Which login.
+        /// The login's id.
         login: LoginId,
-        /// Whose.
+        /// The account that is logging in.
         account: AccountId,
     },
 }
 
-/// A value that was sealed anew.
+/// A value that was re-encrypted under the active key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resealed {
-    /// Where it stands.
+    /// The value's location in the state.
     pub place: Place,
-    /// The digest of what stood there when it was opened: anything else since stays.
+    /// The digest of the old ciphertext. If the stored value has changed since, it is not replaced.
     pub was: Digest,
-    /// The same value under the key in use.
+    /// The new ciphertext.
     pub sealed: Sealed,
 }
 
 impl Sealed {
-    /// Names this very ciphertext.
+    /// Returns a digest that identifies this exact ciphertext.
     #[must_use]
     pub fn digest(&self) -> Digest {
         Digest::of("sealed", &[&encoding::encode(self)])
     }
 }
 
-/// All values of the state whose key fits.
+/// Returns every encrypted value in the state whose key id satisfies the predicate.
 pub(crate) fn values_by<'a>(
     state: &'a State,
     by: impl Fn(u32) -> bool + Copy + 'a,
@@ -143,7 +143,7 @@ pub(crate) fn values_by<'a>(
         Some((place, fitting(sealed, by)?))
     });
     let logins = short.logins.iter().filter_map(move |of| {
-        // What is sealed for nobody is never opened, and goes with its login.
+        // Skip unknown user ids: their code is never decrypted, and expires with the login.
         let account = of.subject.account()?.clone();
         let sealed = fitting(of.code.as_ref()?, by)?;
         Some((
@@ -214,7 +214,7 @@ fn in_setting(setting: &Setting) -> Option<(InProcedure, &Sealed)> {
     }
 }
 
-/// Puts the value in its place, if what it was made of stands there still; says whether.
+/// Stores the re-encrypted value, unless the original has changed. Returns whether it did.
 pub(super) fn replace(state: &mut State, value: &Resealed) -> bool {
     let with = |slot: Option<&mut Sealed>| match slot {
         Some(slot) if slot.digest() == value.was => {
@@ -326,7 +326,7 @@ fn in_procedure_mut(kind: &mut change::Kind) -> Option<&mut Sealed> {
     }
 }
 
-/// Every sealed value that a command brings into the state.
+/// Returns every encrypted value that the command would add to the state.
 pub(crate) fn carried_by(command: &Command) -> Vec<&Sealed> {
     match command {
         Command::Account(command) => by_administrators(command),

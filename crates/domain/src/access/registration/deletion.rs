@@ -10,24 +10,24 @@ use crate::audit::{Event, Kind};
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// That a caller's id is used up.
+/// The record of a caller's permanent deletion.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deleted {
-    /// When.
+    /// When the caller was deleted.
     pub at: UnixMs,
-    /// The operators' statements.
+    /// The operators' signed approvals.
     pub approvals: approval::By,
-    /// Why.
+    /// The reason that the last approver gave.
     pub reason: String,
 }
 
-/// What a deletion that waits for another operator is about.
+/// Returns the key under which the caller's deletion waits for approvals.
 #[must_use]
 pub fn about(holder: &Holder) -> String {
     format!("delete {holder}")
 }
 
-/// Notes an operator's approval; with the last one that it takes, the id is used up.
+/// Records an operator's approval, and deletes the caller once there are enough.
 pub(super) fn delete(
     state: &mut State,
     context: &Context<'_>,

@@ -29,26 +29,26 @@ use crate::state::State;
 use crate::topology::centre;
 use crate::topology::cluster::{Founding, KeyPin, may_set};
 
-/// Most callers that are registered, retired ones included.
+/// Maximum number of registered callers, including retired ones.
 pub const REGISTRATIONS_MAX: usize = 1_000;
-/// Fewest operators that stay: with one alone nothing could be approved any more.
+/// Minimum number of operators. A single operator could never approve anything again.
 pub const OPERATORS_MIN: u32 = 2;
 
-/// Who calls, by role and id.
+/// A caller's identity: its role and id.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Holder {
     /// Staff of the clearing house.
     Operator(OperatorId),
     /// A web server that logs people in.
     FrontEnd(FrontEndId),
-    /// A system that checks tokens.
+    /// A service that checks tokens.
     BackEnd(BackEndId),
-    /// A program that runs approved plans alone.
+    /// A program that runs approved plans unattended.
     Script(ScriptId),
 }
 
 impl fmt::Display for Holder {
-    /// As certificates write it: `operator/alice`.
+    /// Uses the same form as client certificates: `operator/alice`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Operator(id) => write!(f, "operator/{id}"),
@@ -59,7 +59,7 @@ impl fmt::Display for Holder {
     }
 }
 
-/// That a text names no caller.
+/// The error for text that is not a valid caller id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("write a caller as operator/ID, front-end/ID, back-end/ID or script/ID")]
 pub struct NoHolder;
@@ -80,7 +80,7 @@ impl FromStr for Holder {
 }
 
 impl Holder {
-    /// Whom the log names so; none for a node.
+    /// Returns the actor's caller id, or `None` for a node.
     #[must_use]
     pub fn of(actor: &Actor) -> Option<Self> {
         match actor {
@@ -93,19 +93,19 @@ impl Holder {
     }
 }
 
-/// Who is to be registered, and how.
+/// The arguments for registering a caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registering {
-    /// Who.
+    /// The caller to register.
     pub holder: Holder,
-    /// The certificate's key.
+    /// The fingerprint of the key in the caller's certificate.
     pub key: KeyPin,
-    /// The portals that a front end serves; none for others.
+    /// The portals that a front end serves; empty for other roles.
     pub portals: Vec<Portal>,
 }
 
 impl Registering {
-    /// What operators agree on.
+    /// Returns the arguments that operators sign.
     pub(crate) fn arguments(&self) -> Vec<(&'static str, String)> {
         let portals = self.portals.iter().map(|portal| match portal {
             Portal::Ccms => "ccms",
@@ -136,33 +136,33 @@ impl Registering {
     }
 }
 
-/// That a caller's access was taken away.
+/// The record of a caller's retirement, which removes its access.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retired {
-    /// When.
+    /// When the caller was retired.
     pub at: UnixMs,
-    /// By whom.
+    /// The operator who retired the caller.
     pub by: OperatorId,
-    /// Why.
+    /// The reason that the operator gave.
     pub reason: String,
 }
 
 /// A caller, registered or retired.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
-    /// Who.
+    /// The caller's role and id.
     pub holder: Holder,
-    /// The certificate's key.
+    /// The fingerprint of the key in the caller's certificate.
     pub key: KeyPin,
     /// The portals that a front end serves.
     pub portals: Vec<Portal>,
-    /// Since when, by the line's clock.
+    /// When the caller was registered, by the line's clock.
     pub since: UnixMs,
-    /// The operators' statements; none for those that the cluster was founded with.
+    /// The operators' signed approvals; empty for callers registered at bootstrap.
     pub approvals: approval::By,
-    /// That it is retired, if it is.
+    /// Set if the caller is retired.
     pub retired: Option<Retired>,
-    /// That its id is used up, if it is; it is retired too.
+    /// Set if the caller is permanently deleted. A deleted caller is also retired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted: Option<Deleted>,
 }
@@ -175,30 +175,29 @@ impl Record for Registration {
     }
 }
 
-/// What is asked about callers.
+/// Commands that manage registered callers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// An operator approves that somebody be registered, or get another key. It is carried out once
-    /// enough have approved the same.
+    /// Approves registering a caller or replacing its key. Takes effect once enough operators have
+    /// approved the same arguments.
     Register {
-        /// Who, and how.
+        /// The caller, its key and its portals.
         registering: Registering,
-        /// Why, for the record.
+        /// The reason, for the audit trail.
         reason: String,
     },
-    /// Takes a caller's access away, at once.
+    /// Removes a caller's access immediately.
     Retire {
-        /// Whose.
+        /// The caller to retire.
         holder: Holder,
-        /// Why.
+        /// The reason, for the audit trail.
         reason: String,
     },
-    /// An operator approves that a retired caller's id be used up. It is carried out once enough
-    /// have approved the same.
+    /// Approves the permanent deletion of a retired caller. Takes effect with enough approvals.
     Delete {
-        /// Whose.
+        /// The caller to delete.
         holder: Holder,
-        /// Why.
+        /// The reason, for the audit trail.
         reason: String,
     },
 }
@@ -220,7 +219,7 @@ impl Command {
     }
 }
 
-/// Those that the cluster is founded with.
+/// Registers the callers listed in the bootstrap configuration.
 pub(crate) fn found(state: &mut State, founding: &Founding, now: UnixMs) {
     let operators = founding.operators.iter().map(|operator| {
         let holder = Holder::Operator(operator.id.clone());
@@ -247,7 +246,7 @@ pub(crate) fn found(state: &mut State, founding: &Founding, now: UnixMs) {
     }
 }
 
-/// One of those that a cluster is to be founded with whose id was used up in what it begins with.
+/// Finds a caller in the bootstrap configuration whose id is deleted in the restored state.
 pub(crate) fn used_up(state: &State, founding: &Founding) -> Option<Holder> {
     let operators = founding
         .operators
@@ -267,7 +266,7 @@ pub(crate) fn used_up(state: &State, founding: &Founding) -> Option<Holder> {
     })
 }
 
-/// Forgets all callers but those whose ids are used up.
+/// Removes all registrations except deleted ones, whose ids must stay reserved.
 pub(crate) fn forget(state: &mut State) {
     let known = std::mem::take(&mut state.registrations);
     for gone in known.iter().filter(|known| known.deleted.is_some()) {
@@ -275,8 +274,8 @@ pub(crate) fn forget(state: &mut State) {
     }
 }
 
-/// Whether the actor may ask for anything like it: a retired caller for nothing, a script for what
-/// a grant can name alone.
+/// Checks that the actor may send this kind of command. A retired caller may send nothing, and a
+/// script only commands that a grant can cover.
 pub(crate) fn may_ask(state: &State, actor: &Actor, command: &AnyCommand) -> Result<(), Rejection> {
     let Some(holder) = Holder::of(actor) else {
         return Ok(());
@@ -300,12 +299,12 @@ pub(crate) fn may_ask(state: &State, actor: &Actor, command: &AnyCommand) -> Res
     }
 }
 
-/// Whether a script can be granted it at all.
+/// Whether a grant can ever cover this command.
 fn scripted(command: &AnyCommand) -> bool {
     match command {
         AnyCommand::Session(command) => match command {
             session::Command::Open { .. } | session::Command::Close { .. } => true,
-            // To answer for what is forgotten, or for a gap, is a person's.
+            // Only a person may resolve must-repeat items or accept a gap in the audit trail.
             session::Command::RollOver {
                 replies,
                 gap_accepted,
@@ -417,7 +416,8 @@ fn judge(state: &State, registering: &Registering) -> Result<(), Rejection> {
         return Err(Rejection::BadValues(problems));
     }
     let holder = &registering.holder;
-    // Two names with one key are one person, and a retired one's key is no other's either.
+    // A key identifies one caller: two ids with one key would be one person. This includes the keys
+    // of retired callers.
     let mut others = state.registrations.iter();
     let taken = others.find(|other| other.key == registering.key && other.holder != *holder);
     if let Some(other) = taken {
@@ -427,8 +427,8 @@ fn judge(state: &State, registering: &Registering) -> Result<(), Rejection> {
     }
     match state.registrations.get(holder) {
         Some(known) if known.deleted.is_some() => Err(Rejection::CallerIdUsed),
-        // Whether another key is the same person's, nobody could tell later. That a server or a
-        // program gets another one is nothing of that kind.
+        // A retired operator must return with the same key, because nobody could verify later that
+        // a new key belongs to the same person. Servers and scripts may change their keys.
         Some(known)
             if matches!(holder, Holder::Operator(_))
                 && known.retired.is_some()
@@ -449,7 +449,7 @@ fn judge(state: &State, registering: &Registering) -> Result<(), Rejection> {
     }
 }
 
-/// Takes access away. A fenced main line takes it too: whoever is retired calls on no line.
+/// Removes a caller's access on every line. A paused main line accepts this command too.
 fn retire(state: &mut State, context: &Context<'_>, holder: &Holder, reason: &str) -> Effect {
     let event = Event::new(Kind::CallerRetired).detail(format!("{holder}: {reason}"));
     let by = match may_retire(state, context, holder, reason) {

@@ -16,7 +16,7 @@ use crate::primitives::id::{FrontEndId, ProcedureId};
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// The procedure, if it is under way and this front end's.
+/// Returns the procedure, if it is in progress and belongs to this front end.
 pub(crate) fn own<'a>(
     state: &'a State,
     context: &Context<'_>,
@@ -28,7 +28,7 @@ pub(crate) fn own<'a>(
         .filter(|procedure| procedure.front_end == *front_end)
 }
 
-/// Counts a wrong code; the procedure ends with the last one that it takes.
+/// Counts a wrong code, and ends the procedure after `TRIES_MAX` of them.
 pub(crate) fn count_failure(state: &mut State, mut procedure: Procedure) {
     procedure.tries = procedure.tries.saturating_add(1);
     if procedure.tries >= TRIES_MAX {
@@ -38,7 +38,7 @@ pub(crate) fn count_failure(state: &mut State, mut procedure: Procedure) {
     }
 }
 
-/// Who changes something: the token that is shown, and its account.
+/// The person making a change: the presented token, its account, and the audit event.
 struct Person {
     token: Token,
     account: Account,
@@ -126,7 +126,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     }
 }
 
-/// Until when a changed address gets no codes.
+/// Returns when the hold on a recently changed e-mail address ends, if it is on hold.
 fn email_held(account: &Account, now: UnixMs) -> Option<UnixMs> {
     let email = account.email.as_ref()?;
     (!email.gets_codes(now)).then_some(email.codes_from)
@@ -149,7 +149,7 @@ fn person(state: &State, context: &Context<'_>, command: &Command) -> Result<Per
     })
 }
 
-/// The repeat that a change asks for: only what is forgotten and was not routine.
+/// Returns `repeat` if the change is a must-repeat item: made on a branch, and not routine.
 fn repeat(state: &State, reason: Reason, repeat: Repeat) -> Option<Repeat> {
     match (state.header.line.carry(), reason) {
         (Carry::DiscardedAtRollover, Reason::LostOrCompromised) => Some(repeat),
@@ -187,7 +187,7 @@ fn set_password(
     settle(state, person, repeat)
 }
 
-/// Checks the current password of the method; a failure is counted, a wait is not one.
+/// Checks the method's current password. Counts a wrong password, but not a throttled attempt.
 fn check_password(
     state: &mut State,
     person: &mut Person,
@@ -215,7 +215,7 @@ fn check_password(
     Err(Box::new(failed))
 }
 
-/// Puts the changed account; its other tokens end.
+/// Stores the changed account and ends its other tokens.
 fn settle(state: &mut State, person: Person, repeat: Option<Repeat>) -> Effect {
     let others: Vec<TokenId> = state
         .short
@@ -245,7 +245,7 @@ fn open(
     }
     let proves = person.account.otp.is_some()
         || match &kind {
-            // Who has not initiated has a card to prove.
+            // An administrator who has not set up 2FA can step up with a card.
             Kind::StepUp {
                 act: Act::ApproveChange(_) | Act::IssueActivation(_),
                 ..
@@ -260,7 +260,7 @@ fn open(
     if !proves {
         return Effect::rejected(Rejection::InitiationRequired, event);
     }
-    // One at a time: the former one of this token ends.
+    // A token has one procedure at a time, so end the previous one.
     if let Some(former) = state.short.tokens.set_procedure(&person.token.id, id) {
         state.short.procedures.remove(&former);
     }
@@ -328,7 +328,7 @@ fn verify_step_up(
     }
     match proof {
         StepUpProof::Code(_) => count_failure(state, procedure),
-        // A card's nonce counts once (S36).
+        // A card's nonce can be used only once (S36).
         StepUpProof::Card(_) | StepUpProof::RejectedCard(_) => {
             drop(state.short.procedures.remove(id))
         }
@@ -337,7 +337,7 @@ fn verify_step_up(
     Effect::failed(Answer::CredentialsRejected, event)
 }
 
-/// Whether this is a verified step-up of the token for the act.
+/// Whether `step_up` is a verified step-up for this token and operation.
 fn is_stepped_up(
     state: &State,
     context: &Context<'_>,
@@ -356,10 +356,10 @@ fn is_stepped_up(
     })
 }
 
-/// Uses up the step-up that the token has for the act.
+/// Consumes the token's step-up for the operation.
 ///
 /// # Errors
-/// `StepUpRequired` if it has none that was verified.
+/// `StepUpRequired` if the token has no verified step-up for it.
 pub(crate) fn use_step_up(
     state: &mut State,
     context: &Context<'_>,
@@ -390,7 +390,7 @@ fn begin_replacement(
         return *effect;
     }
     let ends_at = context.now.plus(state.policy.code_life_ms);
-    // What is opened takes the place of the step-up, which is used up.
+    // The new procedure replaces the step-up, which consumes it.
     open(state, &person, id, kind, ends_at).with_secret()
 }
 

@@ -15,89 +15,89 @@ use crate::primitives::id::{AccountId, ChangeRequestId, FrontEndId, ProcedureId}
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
 
-/// Most procedures under way on a line.
+/// Maximum number of procedures in progress on a line.
 pub const PROCEDURES_MAX: usize = 200_000;
-/// Wrong codes that a procedure takes.
+/// The number of wrong codes that ends a procedure.
 pub const TRIES_MAX: u8 = 5;
 
-/// Why somebody changes a factor or an address.
+/// The reason for changing a factor or an e-mail address.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reason {
-    /// Routine.
+    /// A routine change.
     Routine,
-    /// The former one is lost, or another may have it: must be repeated after a rollover. What does
-    /// not say why counts as this: to be asked in vain is better than a stolen factor that works
+    /// The old value is lost or compromised, so a change on a branch must be repeated after
+    /// rollover. This is the default: a needless prompt is better than a stolen factor working
     /// again.
     #[default]
     LostOrCompromised,
 }
 
 impl Reason {
-    /// Whether it is what counts where nothing is said.
+    /// Whether this is the reason assumed when none is given.
     pub(crate) fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// An act that needs a step-up, with what it is about.
+/// An operation that needs a step-up, with its target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Act {
     /// Replacing the OTP channel.
     ReplaceChannel,
-    /// A delegated administrator's approving of a change request.
+    /// A delegated administrator approves a change request.
     ApproveChange(ChangeRequestId),
-    /// A delegated administrator's issuing of an activation code for an account.
+    /// A delegated administrator issues an activation code for an account.
     IssueActivation(AccountId),
 }
 
-/// Something under way that takes two calls.
+/// A two-call operation in progress: a 2FA set-up, a step-up or a channel replacement.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Procedure {
-    /// Its id.
+    /// The procedure's id.
     pub id: ProcedureId,
-    /// Whose.
+    /// The account that the procedure belongs to.
     pub account: AccountId,
-    /// The front end; no other may go on with it.
+    /// The front end that started the procedure. No other may continue it.
     pub front_end: FrontEndId,
-    /// Wrong codes so far.
+    /// The number of wrong codes so far.
     pub tries: u8,
-    /// When it ends.
+    /// When the procedure expires.
     pub ends_at: UnixMs,
-    /// What it is.
+    /// The type of procedure, with its data.
     pub kind: Kind,
 }
 
-/// What is under way.
+/// The type of a procedure, with its data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
-    /// An initiation, or what follows a reset, whose codes were right.
+    /// An initiation, or a set-up after a reset, whose activation codes have been verified.
     SetUp {
-        /// What to confirm.
+        /// The factor to confirm.
         setting: Setting,
-        /// The account's count of passwords then: another since means another initiation.
+        /// The account's `passwords_set` at the start. If it changes, this procedure is stale.
         passwords_set: u64,
     },
-    /// A step-up for one act of one token.
+    /// A step-up that authorises one operation for one token.
     StepUp {
-        /// The token.
+        /// The token that requested the step-up.
         token: TokenId,
-        /// The act.
+        /// The operation to authorise.
         act: Act,
-        /// The sealed code that was sent, if the channel is e-mail.
+        /// The encrypted code that was sent, if the channel is e-mail.
         code: Option<Sealed>,
-        /// What a card must sign.
+        /// The challenge for a card to sign.
         #[serde(with = "serde_bytes")]
         nonce: [u8; 16],
-        /// Whether it was verified.
+        /// Whether the second factor has been verified.
         verified: bool,
     },
-    /// A channel replacement whose current factors were proved.
+    /// A channel replacement for which the current factors have been verified.
     Replacement {
-        /// The token.
+        /// The token that started the replacement.
         token: TokenId,
-        /// The channel to confirm.
+        /// The new channel, which is not confirmed yet.
         channel: NewChannel,
-        /// Why.
+        /// The reason for the replacement.
         reason: Reason,
     },
 }
@@ -116,77 +116,77 @@ impl Expires for Procedure {
     }
 }
 
-/// What people ask about their own factors.
+/// Commands with which people change their own factors, or step up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Sets another password of the token's method (S19).
+    /// Changes the password of the token's login method (S19).
     Password {
-        /// The token.
+        /// The caller's token.
         token: TokenId,
-        /// The verdict on the current password.
+        /// The result of checking the current password.
         verdict: Verdict,
-        /// The sealed verifier of the new one.
+        /// The encrypted verifier of the new password.
         password: Sealed,
-        /// Why.
+        /// The reason for the change.
         reason: Reason,
     },
-    /// Asks for a step-up.
+    /// Starts a step-up.
     BeginStepUp {
-        /// Its id.
+        /// The id for the new step-up.
         procedure: ProcedureId,
-        /// The token.
+        /// The caller's token.
         token: TokenId,
-        /// What for.
+        /// The operation to authorise.
         act: Act,
-        /// The sealed code to send, if the channel is e-mail.
+        /// The encrypted code to send, if the channel is e-mail.
         code: Option<Sealed>,
-        /// What a card must sign.
+        /// The challenge for a card to sign.
         #[serde(with = "serde_bytes")]
         nonce: [u8; 16],
     },
-    /// Proves the current channel or card.
+    /// Completes a step-up with a code from the current channel, or with the card.
     VerifyStepUp {
-        /// Which.
+        /// The step-up's id.
         procedure: ProcedureId,
-        /// The token.
+        /// The caller's token.
         token: TokenId,
-        /// What the edge found.
+        /// The result of the server's check of the second factor.
         proof: StepUpProof,
     },
-    /// Names the new channel.
+    /// Starts replacing the OTP channel.
     BeginReplacement {
-        /// The id of what is begun.
+        /// The id for the new procedure.
         procedure: ProcedureId,
-        /// The token.
+        /// The caller's token.
         token: TokenId,
-        /// The verified step-up; it is used up.
+        /// The verified step-up, which this command consumes.
         step_up: ProcedureId,
-        /// The verdict on the current OTP password.
+        /// The result of checking the current OTP password.
         verdict: Verdict,
         /// The channel to set up.
         channel: NewChannel,
-        /// Why.
+        /// The reason for the replacement.
         reason: Reason,
     },
-    /// Shows a code of the new channel, and sets it.
+    /// Confirms the new channel with one of its codes, and activates it.
     ConfirmReplacement {
-        /// What was begun.
+        /// The replacement procedure's id.
         procedure: ProcedureId,
-        /// The token.
+        /// The caller's token.
         token: TokenId,
-        /// The edge's verdict on the new channel's code.
+        /// The result of checking the new channel's code.
         proof: CodeProof,
     },
 }
 
-/// What the edge found at a step-up.
+/// The result of the server's check of the second factor in a step-up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StepUpProof {
-    /// A code of the current channel.
+    /// A code from the current channel.
     Code(CodeProof),
-    /// A card that signed the step-up's nonce; none when it did not hold.
+    /// A card that signed the step-up's nonce; `None` if verification failed.
     Card(Option<CardProof>),
-    /// A card that the edge rejected, with the reason for the audit (rules 2).
+    /// A card that the server rejected, with the reason for the audit trail (rules version 2).
     RejectedCard(CardRejection),
 }
 

@@ -11,7 +11,7 @@ use crate::directory::account::SetUp;
 use crate::primitives::id::{FrontEndId, ProcedureId};
 use crate::state::State;
 
-/// Sets what was begun, at once, after a code proved the channel.
+/// Verifies the channel's code, then stores the new factors atomically.
 pub(super) fn confirm(
     state: &mut State,
     context: &Context<'_>,
@@ -103,7 +103,7 @@ pub(super) fn confirm(
     let event = event.detail(format!("{:?}", otp.channel.kind()));
     account.attempts.remove(&Method::Otp);
     account.otp = Some(Box::new(otp));
-    // A mailed code was part of it, so that the mailbox is the holder's.
+    // The set-up needed a mailed code, which proves that the account's owner has the mailbox.
     if let Some(email) = &mut account.email {
         email.unproved = false;
     }

@@ -26,44 +26,44 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::calendar;
 use crate::state::State;
 
-/// Wrong activation codes that an activation takes.
+/// The number of failed attempts that invalidates an activation's codes.
 pub const TRIES_MAX: u8 = 5;
-/// The window in which activations are counted.
+/// The window of the rate limit on activation mails.
 pub const HOUR_MS: u64 = 3_600_000;
 
-/// The codes that an account can be initiated with.
+/// An account's outstanding activation codes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Activation {
-    /// Whose.
+    /// The account being activated.
     pub account: AccountId,
-    /// The sealed code that was mailed, if one was.
+    /// The encrypted code that was mailed, if any.
     pub mailed: Option<Sealed>,
-    /// When it ends.
+    /// When the mailed code expires.
     pub mailed_ends: UnixMs,
-    /// The sealed half that an administrator passes on, if one was issued.
+    /// The encrypted half of the code that an administrator issued, if any.
     pub issued: Option<Sealed>,
-    /// When it ends.
+    /// When the issued half expires.
     pub issued_ends: UnixMs,
-    /// Counts the codes: a verdict on an earlier one is known for one.
+    /// Increases with each new code, so that a check against an older code can be detected.
     pub serial: u32,
-    /// Wrong codes so far.
+    /// The number of failed attempts so far.
     pub tries: u8,
-    /// Codes mailed in this hour.
+    /// The number of codes mailed in the current one-hour window.
     pub mailed_count: u32,
-    /// When the hour began.
+    /// The start of that window.
     pub hour_began: UnixMs,
-    /// What a card may sign in place of its password, if a code was mailed.
+    /// The challenge that a card can sign instead of using its password. Set when a code is mailed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub challenge: Option<Challenge>,
 }
 
-/// What a card may sign to go with the mailed code; it ends with the code.
+/// A challenge that a card signs to accompany the mailed code. It expires with the code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Challenge {
-    /// What is signed, once.
+    /// The single-use nonce to sign.
     #[serde(with = "serde_bytes")]
     pub nonce: [u8; 16],
-    /// When it ends, as the card signs it.
+    /// The expiry time, which is part of the signed data.
     pub ends_at: UnixMs,
 }
 
@@ -99,7 +99,7 @@ impl Activation {
         }
     }
 
-    /// The mailed code, if it still counts.
+    /// Returns the mailed code, if it is still valid.
     #[must_use]
     pub fn mailed(&self, now: UnixMs) -> Option<&Sealed> {
         self.mailed
@@ -107,13 +107,13 @@ impl Activation {
             .filter(|_| now < self.mailed_ends && self.tries < TRIES_MAX)
     }
 
-    /// What a card signs to go with the mailed code, as long as that counts.
+    /// Returns the card's challenge, if the mailed code is still valid.
     #[must_use]
     pub fn challenge(&self, now: UnixMs) -> Option<Challenge> {
         self.mailed(now).and(self.challenge)
     }
 
-    /// The administrator's half, if it still counts.
+    /// Returns the administrator's half of the code, if it is still valid.
     #[must_use]
     pub fn issued(&self, now: UnixMs) -> Option<&Sealed> {
         self.issued
@@ -122,73 +122,73 @@ impl Activation {
     }
 }
 
-/// What is being set up, with what its confirming code is checked against.
+/// The factor being set up, with the secret that verifies the confirmation code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Setting {
-    /// A channel: with a password at an initiation, alone after the channel's reset.
+    /// An OTP channel: with a password at initiation, or alone after a channel reset.
     Channel(NewChannel),
-    /// The password alone: the channel that is there proves the person.
+    /// Only the password. The existing channel authenticates the person.
     Password {
-        /// The sealed code that was sent, if that channel is e-mail.
+        /// The encrypted code that was sent, if the existing channel is e-mail.
         code: Option<Sealed>,
     },
 }
 
-/// What goes with the mailed code.
+/// The proof that must accompany the mailed activation code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SecondProof {
     /// The card's password.
     CardPassword(Verdict),
-    /// The card's signature; none when it did not hold.
+    /// The card's signature; `None` if verification failed.
     CardSignature(Option<CardProof>),
-    /// A card that the edge rejected, with the reason for the audit (rules 2).
+    /// A card that the server rejected, with the reason for the audit trail (rules version 2).
     RejectedCard(CardRejection),
-    /// The half that an administrator issued.
+    /// The half of the code that an administrator issued.
     IssuedHalf {
-        /// Whether it is that half.
+        /// Whether the entered value matches the issued half.
         matched: bool,
     },
-    /// The OTP password, where only the channel was reset.
+    /// The OTP password, if only the channel was reset.
     CurrentPassword(Verdict),
 }
 
-/// What is asked about initiations.
+/// The steps of an initiation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Asks for a code by e-mail.
+    /// Requests an activation code by e-mail.
     Request {
-        /// For whom.
+        /// The claimed user id.
         subject: Subject,
-        /// The sealed code to send, if the account has an address.
+        /// The encrypted code to send, if the account has an e-mail address.
         code: Option<Sealed>,
-        /// What a card may sign to go with it.
+        /// The challenge that a card can sign to accompany the code.
         #[serde(default, with = "serde_bytes")]
         nonce: [u8; 16],
     },
-    /// Shows the codes, and names the channel.
+    /// Presents the mailed code and the second proof, and starts the set-up.
     Begin {
-        /// The id of what is begun.
+        /// The id for the new procedure.
         procedure: ProcedureId,
-        /// For whom.
+        /// The claimed user id.
         subject: Subject,
-        /// The person's address.
+        /// The person's IP address.
         address: Option<IpAddr>,
-        /// The serial of the activation that the edge looked at.
+        /// The serial of the activation that the server checked the codes against.
         serial: u32,
         /// Whether the mailed code is right.
         code_matched: bool,
-        /// What goes with it.
+        /// The proof that accompanies the mailed code.
         second: SecondProof,
-        /// What to set up.
+        /// The factor to set up.
         setting: Setting,
     },
-    /// Shows a code of the channel, and sets what was begun.
+    /// Presents a code from the channel, and completes the set-up.
     Confirm {
-        /// What was begun.
+        /// The procedure's id.
         procedure: ProcedureId,
-        /// The edge's verdict on the channel's code.
+        /// The result of checking the channel's code.
         proof: CodeProof,
-        /// The sealed verifier of the new password; none where only the channel was reset.
+        /// The encrypted verifier of the new password; `None` if only the channel was reset.
         password: Option<Sealed>,
     },
 }
@@ -271,8 +271,8 @@ fn may_initiate<'a>(state: &State, context: &Context<'a>) -> Result<&'a FrontEnd
     }
 }
 
-/// Notes a code for an account that can be set up at this front end. The answer is the same for
-/// everyone (R8).
+/// Stores an activation code if the account can be set up at this front end. The caller gets the
+/// same response either way (R8).
 fn request(
     state: &mut State,
     context: &Context<'_>,
@@ -320,7 +320,7 @@ fn request(
     Effect::done(Answer::ActivationNoted { send_code, ends_at }, event)
 }
 
-/// What the edge found about the codes.
+/// The results of the server's checks of the activation codes.
 struct Shown<'a> {
     address: Option<IpAddr>,
     serial: u32,
@@ -353,8 +353,8 @@ fn begin(
     let (Some(mut account), Some(mut activation)) = (account, activation) else {
         return Effect::failed(Answer::CredentialsRejected, event);
     };
-    // Told only to who has the mailed code: before it, a wait or a failure counted would say that
-    // there is such an account (S23).
+    // Check the mailed code first. Throttling or counting a password failure for someone without it
+    // would reveal that the account exists (S23).
     let code_right = shown.code_matched && activation.mailed(now).is_some();
     if !code_right {
         activation.tries = activation.tries.saturating_add(1);
@@ -385,7 +385,7 @@ fn begin(
 }
 
 impl SecondProof {
-    /// The method whose password it is a try at, if it is one.
+    /// Returns the login method whose password this proof tries, if it is a password.
     fn guessed(&self) -> Option<Method> {
         match self {
             Self::CardPassword(_) => Some(Method::Smartcard),
@@ -394,7 +394,7 @@ impl SecondProof {
         }
     }
 
-    /// Why the card was rejected, if this is a card's signature.
+    /// Returns why the card was rejected, if this proof is a card's signature.
     fn card_rejection(
         &self,
         state: &State,
@@ -409,7 +409,7 @@ impl SecondProof {
     }
 }
 
-/// Whether what is to be set up is what the account lacks.
+/// Whether the procedure sets up the factor that the account lacks.
 fn fits(account: &Account, kind: &change::Kind) -> bool {
     let change::Kind::SetUp { setting, .. } = kind else {
         return false;
@@ -421,7 +421,7 @@ fn fits(account: &Account, kind: &change::Kind) -> bool {
     }
 }
 
-/// Whether what goes with the mailed code is right; a wrong password is counted.
+/// Whether the second proof is valid. Counts a wrong password as a failure.
 fn second_right(
     state: &State,
     account: &mut Account,
@@ -434,7 +434,7 @@ fn second_right(
         SecondProof::CurrentPassword(verdict) if channel_alone => {
             password_right(account, Method::Otp, *verdict, shown.address, now)
         }
-        // The password that was not reset is what proves the person then, and nothing else.
+        // After a channel reset, only the remaining OTP password is accepted.
         SecondProof::CardPassword(_)
         | SecondProof::CardSignature(_)
         | SecondProof::IssuedHalf { .. }
@@ -449,14 +449,14 @@ fn second_right(
         SecondProof::CardSignature(proof) => {
             card::check(state, account, proof.as_ref(), now).is_ok()
         }
-        // Who has a card proves it: the half by voice is for those who have none.
+        // A card holder must use the card. The issued half is for accounts without one.
         SecondProof::IssuedHalf { matched } => {
             *matched && activation.issued(now).is_some() && account.card.is_none()
         }
     }
 }
 
-/// Whether the method's password is right; a failure is counted.
+/// Whether the method's password is right. Counts a wrong one as a failure.
 fn password_right(
     account: &mut Account,
     method: Method,

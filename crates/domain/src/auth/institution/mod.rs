@@ -64,7 +64,7 @@ impl Language {
 pub struct Application {
     /// The stable id.
     pub id: String,
-    /// Who logs in to it.
+    /// The class of accounts that logs in to it.
     #[serde(rename = "for")]
     pub audience: Audience,
     /// The permissions that its back ends check. No other application has them.
@@ -104,7 +104,7 @@ pub struct Scope {
 pub struct OptionDefinition {
     /// The stable id.
     pub id: OptionId,
-    /// How people prove who they are.
+    /// The login method.
     #[serde(with = "LowercaseMethod")]
     pub method: Method,
     /// The ids of the scopes that it grants.
@@ -161,7 +161,7 @@ impl Offer<'_> {
 }
 
 impl Institution {
-    /// CCMS and DMS, in English and Traditional Chinese: the settings of a cluster that has none.
+    /// Returns the default settings: CCMS and DMS, in English and Traditional Chinese.
     #[must_use]
     pub fn preset() -> &'static Self {
         // A test proves that the file parses.
@@ -234,7 +234,8 @@ pub(crate) fn check_offered(state: &State, option: LandingOption) -> Result<(), 
     Ok(())
 }
 
-/// Names the option in a login's audit record. The preset's records keep their released form.
+/// Adds the option to a login's audit event. Preset options are omitted, so that their records stay
+/// the same as in earlier releases.
 pub(crate) fn with_option(event: Event, option: LandingOption) -> Event {
     if matches!(option, LandingOption::Configured { .. }) {
         return event.detail(format!("option {}", option.id()));

@@ -9,7 +9,7 @@ use crate::primitives::text::misleads;
 /// The name is in an authenticator's URI twice, which must fit a QR code.
 const INSTITUTION_NAME_BYTES_MAX: usize = 64;
 const LABEL_BYTES_MAX: usize = 128;
-/// The most applications, scopes and options, each.
+/// The limit on applications, on scopes and on options, each counted separately.
 const IDS_MAX: usize = 64;
 /// A front end may keep a token's scopes in a cookie.
 const SCOPES_PER_OPTION_MAX: usize = 16;
@@ -23,7 +23,8 @@ pub(super) fn problems(institution: &Institution) -> Vec<String> {
     } = institution;
     let mut problems = Vec::new();
     for (key, name) in [("name", name), ("name_zh_hant", name_zh_hant)] {
-        // A colon ends an authenticator's issuer, and mail holds no link (S29).
+        // A colon would end the issuer in an authenticator's URI, and mail must have no links
+        // (S29).
         let is_link = name.contains(':') || name.to_ascii_lowercase().contains("www.");
         if !name.is_empty() && (is_link || !is_line(name, INSTITUTION_NAME_BYTES_MAX)) {
             problems.push(format!(
@@ -49,7 +50,8 @@ pub(super) fn problems(institution: &Institution) -> Vec<String> {
     if count(Audience::Users) == 0 {
         problems.push(r#"at least one application must have for = "users""#.to_owned());
     }
-    // Any token of an administrator manages users, so a second application could not be confined.
+    // Every administrator token can manage users, so a second such application could not be
+    // restricted.
     if count(Audience::Administrators) != 1 {
         problems.push(r#"exactly one application must have for = "administrators""#.to_owned());
     }

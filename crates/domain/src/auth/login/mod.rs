@@ -31,34 +31,36 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::session::Whose;
 use crate::state::State;
 
-/// Most logins under way on a line.
+/// Maximum number of logins in progress on a line.
 pub const LOGINS_MAX: usize = 200_000;
-/// Wrong one-time passwords that one login takes.
+/// The number of wrong one-time passwords that ends a login.
 pub const TRIES_MAX: u8 = 5;
-/// Codes that one login sends, the first included.
+/// Maximum number of codes sent for one login, including the first.
 pub const CODES_MAX: u8 = 3;
-/// Most unknown user ids whose failures are counted apart. The one that failed longest ago makes
-/// room, but none that failed in the last hour: else whoever names enough others would see that it
-/// waits no more, and a real one does (S23).
+/// Maximum number of unknown user ids with their own failure counter.
+///
+/// The oldest is evicted, but not if it failed in the last hour. Otherwise an attacker could try
+/// many other ids and see that an unknown id's throttling ends while a real one's does not (S23).
 pub const UNKNOWN_MAX: usize = 50_000;
-/// Most codes that are mailed to one account in an hour.
+/// Maximum number of codes mailed to one account per hour.
 pub const MAILS_AN_HOUR_MAX: u32 = 20;
-/// Most addresses of one record of attempts that were refused unheard.
+/// Maximum number of addresses in one `Command::Unheard`.
 pub const UNHEARD_MAX: usize = 64;
-/// The window in which they are counted.
+/// The window of the rate limit on mailed codes.
 const HOUR_MS: u64 = 3_600_000;
 
-/// Who somebody says to be.
+/// The user id that a person claims.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Subject {
     /// An account that exists.
     Known(AccountId),
-    /// A keyed digest of a user id that does not: often a mistyped password, so never in clear.
+    /// The keyed digest of an unknown user id. It is often a password, so it is never kept in
+    /// clear.
     Unknown(Digest),
 }
 
 impl Subject {
-    /// The account, if it exists.
+    /// Returns the account's id, if the account exists.
     #[must_use]
     pub fn account(&self) -> Option<&AccountId> {
         match self {
@@ -68,33 +70,33 @@ impl Subject {
     }
 }
 
-/// A login under way.
+/// A login in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {
-    /// Its id.
+    /// The login's id.
     pub id: LoginId,
-    /// Who.
+    /// The claimed user id.
     pub subject: Subject,
-    /// What was chosen.
+    /// The chosen landing option.
     pub option: LandingOption,
-    /// The front end; no other may go on with it.
+    /// The front end that started the login. No other may continue it.
     pub front_end: FrontEndId,
-    /// The person's address, as the front end states it.
+    /// The person's IP address, as reported by the front end.
     pub address: Option<IpAddr>,
-    /// The version of the password that was right. Nothing says so before the factor was checked.
+    /// The password's version, if it was right. Not revealed until the second factor is checked.
     pub password_right: Option<u64>,
-    /// The sealed code that was sent last, if the channel is e-mail.
+    /// The last encrypted code that was sent, if the channel is e-mail.
     pub code: Option<Sealed>,
-    /// When that code ends.
+    /// When that code expires.
     pub code_ends: UnixMs,
-    /// Codes sent, or said to be: the same for everybody.
+    /// The number of codes requested. It rises even if none was sent, so it reveals nothing.
     pub codes: u8,
-    /// Wrong codes so far.
+    /// The number of wrong codes so far.
     pub tries: u8,
-    /// What a card must sign, once.
+    /// The single-use challenge for a card to sign.
     #[serde(with = "serde_bytes")]
     pub nonce: [u8; 16],
-    /// When the login ends.
+    /// When the login expires.
     pub ends_at: UnixMs,
 }
 
@@ -112,14 +114,14 @@ impl Expires for Login {
     }
 }
 
-/// The codes that were mailed to an account lately.
+/// The rate-limit counter for codes mailed to an account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mailed {
-    /// Whose.
+    /// The recipient's account.
     pub account: AccountId,
-    /// How many.
+    /// The number of codes mailed in the current window.
     pub count: u32,
-    /// When counting begins anew.
+    /// When the window ends.
     pub ends_at: UnixMs,
 }
 
@@ -137,7 +139,7 @@ impl Expires for Mailed {
     }
 }
 
-/// Whether another code may be mailed to the account; counts it if so.
+/// Whether another code may be mailed to the account. If so, counts it.
 pub(crate) fn may_mail(state: &mut State, account: &AccountId, now: UnixMs) -> bool {
     let mailed = state.short.mailed.get(account, now).cloned();
     let mut mailed = mailed.unwrap_or_else(|| Mailed {
@@ -153,19 +155,19 @@ pub(crate) fn may_mail(state: &mut State, account: &AccountId, now: UnixMs) -> b
     may
 }
 
-/// A user id that does not exist, and the method that somebody tried.
+/// The digest of an unknown user id, and the login method that was tried.
 pub type UnknownId = (Digest, Method);
 
-/// The failures of a user id that does not exist, so that it is throttled like one that does.
+/// The failures of an unknown user id, so that it is throttled like an existing one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unknown {
     /// The keyed digest of the id.
     pub id: Digest,
-    /// The method.
+    /// The login method that was tried.
     pub method: Method,
-    /// Its failures.
+    /// The failure counters.
     pub attempts: Attempts,
-    /// When they are forgotten.
+    /// When the record expires.
     pub ends_at: UnixMs,
 }
 
@@ -183,74 +185,74 @@ impl Expires for Unknown {
     }
 }
 
-/// What is asked about logins.
+/// The steps of a login, and related commands.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Opens a login, whatever the verdict on the password.
+    /// Starts a login, whether or not the password is right.
     Begin {
         /// The login's id.
         login: LoginId,
-        /// Who.
+        /// The claimed user id.
         subject: Subject,
-        /// What was chosen.
+        /// The chosen landing option.
         option: LandingOption,
-        /// The person's address.
+        /// The person's IP address.
         address: Option<IpAddr>,
-        /// The verdict on the password of the option's method.
+        /// The result of checking the password for the option's login method.
         verdict: Verdict,
-        /// The sealed code that will be sent, if the password is right and the channel e-mail.
+        /// The encrypted code to send if the password is right and the channel is e-mail.
         code: Option<Sealed>,
-        /// What a card must sign.
+        /// The challenge for a card to sign.
         #[serde(with = "serde_bytes")]
         nonce: [u8; 16],
     },
     /// Sends another code.
     Resend {
-        /// The login.
+        /// The login's id.
         login: LoginId,
-        /// The new sealed code, if one is to be sent.
+        /// The new encrypted code, if one is to be sent.
         code: Option<Sealed>,
     },
-    /// Checks the factor and issues the token.
+    /// Checks the second factor and issues the token.
     Verify {
-        /// The login.
+        /// The login's id.
         login: LoginId,
-        /// What the edge found.
+        /// The result of the server's check of the second factor.
         proof: Proof,
-        /// How many codes the login had sent when the edge looked: a code counts until the next.
+        /// The login's `codes` count when the server checked. A newer code invalidates the check.
         codes: u8,
         /// The hash of the token to issue.
         token: TokenId,
     },
-    /// Counts attempts that a node refused without looking at anything of them, of about a minute:
-    /// whoever must wait leaves no record of each (accounts.md, "Audit").
+    /// Records about a minute's count of attempts that a node rejected without checking them.
+    /// Throttled attempts get no individual records (accounts.md, "Audit").
     Unheard {
-        /// How many, by the person's address as the front end stated it.
+        /// The number of attempts per IP address, as reported by the front end.
         counts: Vec<(Option<IpAddr>, u32)>,
     },
-    /// Keeps a password that was right under a verifier of today's cost (S21).
+    /// Rehashes a verified password with the current cost parameters (S21).
     Rehash {
-        /// Whose.
+        /// The account that owns the password.
         account: AccountId,
-        /// The method whose password it is.
+        /// The login method that uses the password.
         method: Method,
-        /// The verdict on the password that was typed.
+        /// The result of checking the entered password.
         verdict: Verdict,
-        /// The sealed verifier of the same password.
+        /// The new encrypted verifier of the same password.
         verifier: Sealed,
     },
 }
 
-/// What the edge found about the second factor.
+/// The result of the server's check of the second factor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proof {
     /// A one-time password.
     Code(CodeProof),
-    /// A card that signed this login's nonce; none when chain or signature did not hold.
+    /// A card that signed this login's nonce; `None` if its chain or signature was invalid.
     Card(Option<CardProof>),
-    /// A card that the edge rejected, with the reason for the audit (rules 2).
+    /// A card that the server rejected, with the reason for the audit trail (rules version 2).
     RejectedCard(CardRejection),
-    /// Nothing that fits the login.
+    /// No proof that suits the login's method.
     None,
 }
 
@@ -315,7 +317,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     }
 }
 
-/// A record an address; the last one, of a node that saw more addresses, is of all others.
+/// Writes one audit record per address. The entry without an address covers all the others.
 fn unheard(context: &Context<'_>, counts: &[(Option<IpAddr>, u32)]) -> Effect {
     let event = Event::new(Kind::AttemptsUnheard);
     match context.actor {
@@ -345,7 +347,7 @@ pub(crate) fn front_end<'a>(context: &Context<'a>) -> Result<&'a FrontEndId, Rej
     }
 }
 
-/// An event about somebody who says to be `subject`.
+/// Creates an audit event attributed to the claimed user id.
 pub(crate) fn event_about(state: &State, kind: Kind, subject: &Subject) -> Event {
     match subject {
         Subject::Known(id) => match state.account(id) {
@@ -372,9 +374,9 @@ fn serves(state: &State, front_end: &FrontEndId, portal: Portal) -> bool {
         .is_some_and(|known| known.portals.contains(&portal))
 }
 
-/// Until when somebody must wait before the password of `method` is looked at again.
+/// Returns when the method's password may be tried again, or `None` if it may be tried now.
 ///
-/// Unknown user ids wait like known ones, so that waiting tells nothing (S23).
+/// Unknown user ids are throttled like known ones, so that throttling reveals nothing (S23).
 #[must_use]
 pub fn wait_until(
     state: &State,
@@ -441,7 +443,7 @@ fn begin(
     }
 }
 
-/// The version of the password that is right; a failure is counted.
+/// Returns the password's version if it is right. Otherwise counts a failure.
 fn check_password(state: &mut State, now: UnixMs, login: &Login, verdict: Verdict) -> Option<u64> {
     let method = login.option.method();
     match &login.subject {
@@ -464,8 +466,8 @@ fn check_password(state: &mut State, now: UnixMs, login: &Login, verdict: Verdic
     }
 }
 
-/// What stands for an unknown user id for which there is no room of its own: it is shared by those
-/// that begin alike, 65,536 of them, so that their failures are counted nevertheless.
+/// Maps an unknown user id to one of 65,536 shared counters, by the first two bytes of its digest.
+/// Its failures are counted there when there is no room for its own counter.
 fn kin(id: &Digest) -> Digest {
     let [first, second, ..] = id.0;
     let mut shared = [0; 32];
@@ -475,7 +477,7 @@ fn kin(id: &Digest) -> Digest {
     Digest(shared)
 }
 
-/// Whether another unknown user id can be counted apart; makes room for it if it may.
+/// Whether another unknown user id can have its own counter. Evicts an old one if necessary.
 fn has_room(state: &mut State, now: UnixMs) -> bool {
     if state.unknown.len() < UNKNOWN_MAX {
         return true;
@@ -499,7 +501,7 @@ fn count_unknown(state: &mut State, now: UnixMs, id: UnknownId, address: Option<
     state.unknown.set(unknown);
 }
 
-/// Whether the code that the edge sealed for the login goes out; it is counted if so.
+/// Whether the login's code should be mailed. If so, counts it against the rate limit.
 fn sends_code(state: &mut State, login: &Login, now: UnixMs) -> bool {
     let Some(account) = login.subject.account() else {
         return false;
@@ -509,7 +511,7 @@ fn sends_code(state: &mut State, login: &Login, now: UnixMs) -> bool {
         && may_mail(state, account, now)
 }
 
-/// Whether a code goes to the person's mailbox at this login.
+/// Whether this account receives its one-time passwords by e-mail, and can receive one now.
 fn mails_codes(state: &State, subject: &Subject, method: Method, now: UnixMs) -> bool {
     let account = subject.account().and_then(|id| state.account(id));
     account.is_some_and(|account| {
@@ -525,15 +527,15 @@ fn mails_codes(state: &State, subject: &Subject, method: Method, now: UnixMs) ->
     })
 }
 
-/// Whether the account is neither suspended nor held nor gone. Whether its firm is suspended is told
-/// apart, after a factor was proved.
+/// Whether the account is not suspended, on hold or deleted. A participant's suspension is checked
+/// separately, because it is reported only after authentication.
 #[must_use]
 pub fn may_log_in(state: &State, account: &Account) -> bool {
     let hold = Whose::Account(account.id.clone());
     account.active() && !state.gone(account) && state.holds.get(&hold).is_none()
 }
 
-/// Whether the account may be set up: as `may_log_in`, and its firm lets its people in.
+/// Whether the account may set up 2FA: `may_log_in` holds, and its participant allows logins.
 pub(crate) fn may_set_up(state: &State, account: &Account) -> bool {
     may_log_in(state, account) && participant::lets_in(state, account)
 }
@@ -548,7 +550,7 @@ fn resend(state: &mut State, context: &Context<'_>, id: &LoginId, code: Option<&
         let until = login.ends_at;
         return Effect::rejected(Rejection::RateLimited { until }, event);
     }
-    // The count moves for everybody, so that it tells nothing; failures stay (S11).
+    // Count every resend, so that the count reveals nothing. Failures are not reset (S11).
     login.codes = login.codes.saturating_add(1);
     let send_code = code.is_some() && sends_code(state, &login, context.now);
     if send_code {

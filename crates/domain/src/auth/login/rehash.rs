@@ -31,7 +31,7 @@ pub(super) fn rehash(
     event.method = Some(method);
     let locked = account.locked(method);
     let password = password_mut(&mut account, method);
-    // Of another password since, or of none: its verifier stays as it is.
+    // The check did not match the current password, or the password is locked: keep the verifier.
     let Some(password) = password.filter(|password| verdict.fits(password) && !locked) else {
         return Effect::rejected(Rejection::ChangedSince, event);
     };

@@ -50,14 +50,14 @@ pub(super) fn verify(
         Ok(session) => session.into_owned(),
         Err(rejection) => return Effect::rejected(rejection, event),
     };
-    // A fact of the whole service again: its day may have begun since the login did.
+    // Check again: the method may have been disabled since the login started.
     if let Err(rejection) = canary::admit_method(state, context, method) {
         return Effect::rejected(rejection, event);
     }
     if state.short.tokens.live().len() >= TOKENS_MAX {
         return Effect::rejected(Rejection::TooMany, event);
     }
-    // A machine whose entropy repeats itself would let one person in as another.
+    // A duplicate token, from a faulty random source, would log one person in as another.
     if state.short.tokens.live().get(token, UnixMs(0)).is_some() {
         return Effect::rejected(Rejection::AlreadyDone, event);
     }
@@ -81,7 +81,7 @@ pub(super) fn verify(
             None => work_as_much(state, &login),
         }
         login.tries = login.tries.saturating_add(1);
-        // A card's nonce counts once, whatever came of it (S36).
+        // A card's nonce can be used only once, whatever the result (S36).
         if login.tries >= TRIES_MAX || method == Method::Smartcard {
             state.short.logins.remove(id);
         } else {
@@ -90,7 +90,7 @@ pub(super) fn verify(
         return Effect::failed(Answer::CredentialsRejected, event);
     };
     state.short.logins.remove(id);
-    // Facts of the account are told only now that its factors are proved. The code is used up.
+    // Reveal account-specific refusals only now, after authentication. The code is used up anyway.
     let told = if account.class != portal.class() {
         Some(Rejection::WrongPortal)
     } else {
@@ -109,8 +109,8 @@ pub(super) fn verify(
     }
 }
 
-/// Records why a card login failed. The card's reason does not depend on the password, so that a
-/// reader of the audit cannot test passwords without the card.
+/// Records why a card login failed. The card's reason does not depend on the password, so that
+/// someone who reads the audit trail cannot test passwords without the card.
 fn with_card_reason(state: &State, event: Event, login: &Login, proof: &Proof) -> Event {
     let account = login.subject.account().and_then(|id| state.account(id));
     let reason = match (proof, account) {
@@ -126,14 +126,14 @@ fn with_card_reason(state: &State, event: Event, login: &Login, proof: &Proof) -
     card::with_reason(state, event, reason)
 }
 
-/// Whether the password that the login began with is the account's still, and not locked since.
+/// Whether the login's password was right, and has not been changed or locked since.
 fn password_stands(account: &Account, login: &Login) -> bool {
     let method = login.option.method();
     let version = account.password(method).map(|password| password.version);
     login.password_right.is_some() && login.password_right == version && !account.locked(method)
 }
 
-/// Whether the factor of the login's method is proved.
+/// Whether `proof` is a valid second factor for the login's method.
 fn factor_proved(
     state: &State,
     account: &Account,
@@ -159,7 +159,8 @@ fn factor_proved(
     }
 }
 
-/// Why a card that was proved is not relied on: who issued it is known only now.
+/// Rejects a verified card whose revocation lists are overdue. Its issuer is known only at this
+/// step.
 fn overdue(state: &State, proof: &Proof, now: UnixMs) -> Option<Rejection> {
     match proof {
         Proof::Card(shown) => revocation::overdue(state, shown.as_ref(), now),
@@ -167,7 +168,7 @@ fn overdue(state: &State, proof: &Proof, now: UnixMs) -> Option<Rejection> {
     }
 }
 
-/// Whether a one-time password of the channel is proved, and was not accepted before (S5).
+/// Whether the one-time password is valid for the channel and has not been used before (S5).
 pub(crate) fn code_proved(otp: &Otp, proof: CodeProof, steps: Steps, mailed: bool) -> bool {
     match (&otp.channel, proof) {
         (Channel::Authenticator { last_step, .. }, CodeProof::Step(Some(step))) => {
@@ -180,7 +181,7 @@ pub(crate) fn code_proved(otp: &Otp, proof: CodeProof, steps: Steps, mailed: boo
     }
 }
 
-/// Notes that the step was accepted.
+/// Marks the TOTP step as used.
 pub(crate) fn use_step(channel: &mut Channel, proof: CodeProof) {
     if let (Channel::Authenticator { last_step, .. }, CodeProof::Step(Some(step))) =
         (channel, proof)
@@ -189,7 +190,7 @@ pub(crate) fn use_step(channel: &mut Channel, proof: CodeProof) {
     }
 }
 
-/// A one-time password's failure counts only if that login's password was right (S12).
+/// Counts a wrong one-time password. Call it only if the login's password was right (S12).
 fn count_code_failure(state: &mut State, mut account: Account, method: Method) {
     if method == Method::Otp
         && let Some(otp) = &mut account.otp
@@ -199,8 +200,8 @@ fn count_code_failure(state: &mut State, mut account: Account, method: Method) {
     }
 }
 
-/// Writes an account again just as it is, where no failure is counted: every node does it before the
-/// answer, whose time would tell otherwise that the password was right (S23).
+/// Rewrites an account unchanged, to take as long as counting a failure. Otherwise the response
+/// time would reveal whether the password was right (S23).
 fn work_as_much(state: &mut State, login: &Login) {
     let own = login.subject.account().and_then(|id| state.account(id));
     let account = own.or_else(|| state.accounts().next()).cloned();

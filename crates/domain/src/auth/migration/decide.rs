@@ -50,7 +50,7 @@ fn said(change: &Change, reason: &str, zone: &Zone) -> String {
     format!("{what}: {reason}")
 }
 
-/// Notes what an operator says; carries it out with the last one that it takes.
+/// Records an operator's approval, and applies the change once there are enough.
 fn say(state: &mut State, context: &Context<'_>, change: &Change, reason: &str) -> Effect {
     let mut event =
         Event::new(Kind::MigrationProposed).detail(said(change, reason, &state.calendar.zone));
@@ -78,7 +78,7 @@ fn say(state: &mut State, context: &Context<'_>, change: &Change, reason: &str) 
         Err(rejection) => return Effect::rejected(rejection, event),
     };
     let topic = change.topic();
-    // Somebody who says something else about it begins anew: nothing is carried out half-agreed.
+    // Approving a different change on the same topic restarts the count.
     let mut by = alike(state, &topic, change, now);
     by.insert(operator, approval);
     let have = u32::try_from(by.len()).unwrap_or(u32::MAX);
@@ -122,7 +122,7 @@ fn reason_fits(reason: &str) -> Result<(), Rejection> {
     Err(bad(format!("a reason has 1 to {REASON_BYTES_MAX} bytes")))
 }
 
-/// Who said the very same by a statement that counts now.
+/// Returns the still valid approvals of exactly this change.
 fn alike(state: &State, topic: &Topic, change: &Change, now: UnixMs) -> approval::By {
     let same = state
         .proposals
@@ -132,7 +132,7 @@ fn alike(state: &State, topic: &Topic, change: &Change, now: UnixMs) -> approval
         .unwrap_or_default()
 }
 
-/// Whether the change can be made as things stand.
+/// Checks that the change is valid in the current state.
 fn judge(state: &State, now: UnixMs, change: &Change) -> Result<(), Rejection> {
     let (planned, zone) = (state.migration.go_live.as_ref(), &state.calendar.zone);
     match (change, planned) {
@@ -161,7 +161,7 @@ fn judge(state: &State, now: UnixMs, change: &Change) -> Result<(), Rejection> {
     }
 }
 
-/// A go-live begins at midnight: none is planned for a day that has begun.
+/// Rejects a date that has already begun, because go-live starts at midnight.
 fn to_come(date: Day, now: UnixMs, zone: &Zone) -> Result<(), Rejection> {
     if zone.start_of(date).is_some_and(|start| now < start) {
         return Ok(());
@@ -172,7 +172,8 @@ fn to_come(date: Day, now: UnixMs, zone: &Zone) -> Result<(), Rejection> {
     )))
 }
 
-/// An approval is of one date. One that comes late switches nothing in the middle of a day.
+/// Validates the regulator's approval. It must be for the planned date and arrive before that day
+/// begins, so that cards are never disabled in the middle of a day.
 fn approvable(
     planned: &GoLive,
     date: Day,
@@ -193,7 +194,7 @@ fn approvable(
     to_come(date, now, zone)
 }
 
-/// The switch as it stands.
+/// Returns the method's current setting.
 fn kept(state: &State, of: &Subject, method: Method) -> Result<Switch, Rejection> {
     match (of, method) {
         (Subject::Service, Method::Otp) => Ok(state.migration.otp),
@@ -211,7 +212,7 @@ fn kept(state: &State, of: &Subject, method: Method) -> Result<Switch, Rejection
 fn carry_out(state: &mut State, now: UnixMs, change: &Change) {
     let mut migration = Migration::clone(&state.migration);
     match change {
-        // Another date was not approved.
+        // A new date needs a new approval from the regulator.
         Change::Schedule { date } | Change::Postpone { date } => {
             migration.go_live = Some(GoLive {
                 date: *date,
@@ -264,7 +265,7 @@ fn enrol(
     let mut terms = terms(state, participant);
     match wanted {
         Enrolment::Enrolled => {
-            // What the timetable does not name any more is not counted.
+            // At the limit, drop enrolments for sessions that are no longer in the timetable.
             let named = |id: &SessionId| planned(state, id).is_some();
             if terms.enrolled.len() >= ENROLMENTS_MAX {
                 terms.enrolled.retain(named);

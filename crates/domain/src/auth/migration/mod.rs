@@ -22,29 +22,29 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Day, Session, Zone};
 use crate::state::State;
 
-/// Most changes that wait for a second operator.
+/// Maximum number of changes that are waiting for more approvals.
 pub const PROPOSALS_MAX: usize = 10_000;
-/// Most sessions that a firm is enrolled for.
+/// Maximum number of sessions for which a participant is enrolled.
 pub const ENROLMENTS_MAX: usize = 200;
-/// Longest reference of the regulator's approval, in bytes.
+/// Maximum length of the regulator's approval reference.
 pub const REFERENCE_BYTES_MAX: usize = 256;
 
-/// Whether a method is on, and from when on that changes.
+/// Whether a login method is enabled, possibly with a time at which that changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Switch {
-    /// On.
+    /// Enabled.
     #[default]
     On,
-    /// Off at once. It is kept with the time at which it was carried out.
+    /// Disabled immediately. Stored as `OffFrom`, with the time at which it was applied.
     Off,
-    /// Off from this time on.
+    /// Disabled from this time.
     OffFrom(UnixMs),
-    /// On from this time on, and off before.
+    /// Disabled until this time, then enabled.
     OnFrom(UnixMs),
 }
 
 impl Switch {
-    /// That the method is off at `now`, if it is.
+    /// Returns `MethodOff` if the method is disabled at `now`.
     #[must_use]
     pub fn off(self, method: Method, now: UnixMs) -> Option<Rejection> {
         let off = |from, until| {
@@ -62,7 +62,7 @@ impl Switch {
         }
     }
 
-    /// The switch as it is kept.
+    /// Returns the form in which the setting is stored.
     pub(crate) fn carried_out(self, now: UnixMs) -> Self {
         match self {
             Self::Off => Self::OffFrom(now),
@@ -70,7 +70,7 @@ impl Switch {
         }
     }
 
-    /// Whether asking for `asked` at `now` would change nothing.
+    /// Whether applying `requested` at `now` would change nothing.
     pub(crate) fn is_so(self, asked: Self, now: UnixMs) -> bool {
         match (asked, self) {
             (Self::Off, Self::OffFrom(from)) => from <= now,
@@ -80,7 +80,7 @@ impl Switch {
     }
 }
 
-/// The switches of both methods.
+/// The settings of both login methods.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Methods {
     /// Smartcard and the card's password.
@@ -90,7 +90,7 @@ pub struct Methods {
 }
 
 impl Methods {
-    /// The method's switch.
+    /// Returns the method's setting.
     #[must_use]
     pub fn get(&self, method: Method) -> Switch {
         match method {
@@ -106,33 +106,34 @@ impl Methods {
         }
     }
 
-    /// Whether nothing was ever switched off.
+    /// Whether both methods have the default setting, `On`.
     #[must_use]
     pub fn untouched(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// The day from whose 00:00 on smartcards are refused, if the regulator has approved it by then.
+/// The go-live date. Smartcards are rejected from 00:00 on that day, if the regulator has approved
+/// it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GoLive {
     /// The day, in the cluster's time zone.
     pub date: Day,
-    /// The regulator's reference; none as long as it has not approved this day.
+    /// The regulator's approval reference; `None` until this date is approved.
     pub approval: Option<String>,
 }
 
-/// What holds for the whole service.
+/// The service-wide migration settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Migration {
     /// Go-live, if it is planned.
     pub go_live: Option<GoLive>,
-    /// Whether one-time passwords are on at all (R55: installed is not switched on).
+    /// Whether OTP logins are enabled. Installing a release does not change this (R55).
     pub otp: Switch,
 }
 
 impl Migration {
-    /// That the method is off for everybody at `now`, if it is.
+    /// Returns `MethodOff` if the method is disabled for the whole service at `now`.
     #[must_use]
     pub fn off(&self, method: Method, now: UnixMs, zone: &Zone) -> Option<Rejection> {
         match method {
@@ -145,7 +146,7 @@ impl Migration {
         }
     }
 
-    /// The day that has begun without the regulator's approval, if one has: nothing was switched.
+    /// Returns the go-live date if it has begun without approval. Smartcards then stay enabled.
     #[must_use]
     pub fn unapproved(&self, now: UnixMs, zone: &Zone) -> Option<Day> {
         let go_live = self.go_live.as_ref()?;
@@ -156,14 +157,14 @@ impl Migration {
     }
 }
 
-/// On which terms a firm's people log in.
+/// A participant's login method settings and session enrolments.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
-    /// The firm.
+    /// The participant's id.
     pub participant: ParticipantId,
-    /// Its methods.
+    /// The participant's login method settings.
     pub methods: Methods,
-    /// The sessions that it is enrolled for.
+    /// The sessions for which the participant is enrolled.
     pub enrolled: BTreeSet<SessionId>,
 }
 
@@ -176,7 +177,7 @@ impl Record for Terms {
 }
 
 impl Terms {
-    /// The terms of a firm about which nothing was said.
+    /// Returns the defaults: both methods enabled, and no enrolments.
     #[must_use]
     pub fn new(participant: ParticipantId) -> Self {
         Self {
@@ -187,51 +188,51 @@ impl Terms {
     }
 }
 
-/// Whose method two operators switch. One account's goes off by one person at once
-/// (`account::Command::DisableMethod`), and on by a change request.
+/// The scope of a login method change that two operators approve. For a single account, one person
+/// can disable a method (`account::Command::DisableMethod`), and a change request enables it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Subject {
-    /// Everybody's.
+    /// The whole service.
     Service,
-    /// A firm's people's.
+    /// All accounts of one participant.
     Participant(ParticipantId),
 }
 
-/// What two operators say alike before it is carried out (S34).
+/// A change to go-live or to a login method, which needs two operators' approval (S34).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Go-live gets its first date.
+    /// Sets the first go-live date.
     Schedule {
-        /// The day.
+        /// The go-live date.
         date: Day,
     },
-    /// The regulator has approved the date.
+    /// Records the regulator's approval of the date.
     Approve {
-        /// The day that it approved.
+        /// The approved date.
         date: Day,
-        /// Its reference.
+        /// The regulator's reference.
         reference: String,
     },
-    /// Go-live gets another date, which wants an approval of its own.
+    /// Moves go-live to another date, which needs a new approval from the regulator.
     Postpone {
-        /// The day.
+        /// The new date.
         date: Day,
     },
-    /// There will be no go-live, or none any more: cards are on again.
+    /// Cancels go-live, even after its date. Smartcards then work again.
     Withdraw,
-    /// A method is switched.
+    /// Enables or disables a login method.
     Switch {
-        /// Whose.
+        /// The accounts that are affected.
         of: Subject,
-        /// Which.
+        /// The login method.
         method: Method,
-        /// How.
+        /// The new setting.
         switch: Switch,
     },
 }
 
 impl Change {
-    /// What it is about.
+    /// Returns the setting that the change applies to.
     #[must_use]
     pub fn topic(&self) -> Topic {
         match self {
@@ -254,25 +255,25 @@ impl Change {
     }
 }
 
-/// What a change is about: one waits for a second operator at a time.
+/// The setting that a change applies to. Only one change per topic can wait for approvals.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Topic {
-    /// Go-live.
+    /// The go-live date.
     GoLive,
-    /// A method of somebody.
+    /// One login method, for the service or for a participant.
     Method(Subject, Method),
 }
 
-/// A change that too few operators have said yet.
+/// A change that is waiting for more approvals.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
-    /// What it is about.
+    /// The setting that the change applies to.
     pub topic: Topic,
-    /// What was said.
+    /// The proposed change.
     pub change: Change,
-    /// By whom, each with the signed statement.
+    /// The signed approvals so far.
     pub by: approval::By,
-    /// When it is forgotten.
+    /// When the proposal expires.
     pub ends_at: UnixMs,
 }
 
@@ -290,32 +291,32 @@ impl Expires for Proposal {
     }
 }
 
-/// Whether a firm is to be enrolled.
+/// The requested enrolment status of a participant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Enrolment {
-    /// It is, until the session's last day for it.
+    /// Enrol the participant. Allowed until the session's enrolment deadline.
     Enrolled,
-    /// It is not.
+    /// Withdraw the enrolment.
     Withdrawn,
 }
 
-/// What is asked about the migration. All of it is the main line's, by operators.
+/// Migration commands. Only operators may send them, and only on the main line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// An operator says a change. It is carried out once enough have said the same.
+    /// Approves a change. It is applied once enough operators have approved the same change.
     Say {
-        /// What.
+        /// The change to approve.
         change: Change,
-        /// Why, for the record.
+        /// The reason, for the audit trail.
         reason: String,
     },
-    /// Enrols a firm for a session, or takes that back.
+    /// Enrols a participant for a session, or withdraws it.
     Enrol {
-        /// The firm.
+        /// The participant's id.
         participant: ParticipantId,
-        /// The session.
+        /// The session's id.
         session: SessionId,
-        /// Which of the two.
+        /// Whether to enrol or withdraw.
         wanted: Enrolment,
     },
 }
@@ -336,8 +337,8 @@ impl Command {
     }
 }
 
-/// Whether a login by the method can be at `now` at all: a fact of the whole service, told to
-/// everybody before anything is asked of them (accounts.md).
+/// Checks that the login method is enabled for the service. This is public information, so it is
+/// checked before any credentials (accounts.md).
 ///
 /// # Errors
 /// `MethodOff`.
@@ -348,8 +349,8 @@ pub fn admit(state: &State, method: Method, now: UnixMs) -> Result<(), Rejection
     }
 }
 
-/// Why this account cannot log in by the method in the session, if it cannot: told only after one
-/// of its factors was proved.
+/// Returns why the account cannot use this method in this session, if it cannot. Reveal the result
+/// only after authentication.
 pub(crate) fn refusal(
     state: &State,
     account: &Account,

@@ -1,9 +1,9 @@
-//! Revocation lists of smartcards (S36), one for each issuer and partition. The edge has verified
-//! their signatures against the configured anchors.
+//! Smartcard revocation lists (S36), one per issuer and partition. The server has already verified
+//! their signatures against the configured trust anchors.
 //!
-//! Every list of an issuer revokes, whichever partition it covers. Partitions decide only which
-//! lists must be current for a certificate. A list stays after its authority has been removed from
-//! the anchors: otherwise its revoked cards would be valid again if the anchor came back.
+//! Any list from an issuer can revoke a certificate. Partitions decide only which lists must be
+//! current for it. A list is kept after its authority is removed from the anchors, so that its
+//! revoked cards stay revoked if the anchor is added again.
 
 mod partition;
 mod update;
@@ -31,20 +31,20 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::session::{self, Whose};
 use crate::state::State;
 
-/// Most lists on a line, those of former authorities included.
+/// Maximum number of lists on a line, including those of former authorities.
 pub const LISTS_MAX: usize = 4_096;
-/// Most entries of one list.
+/// Maximum number of entries in one list.
 pub const REVOKED_MAX: usize = 250_000;
-/// Most entries of all lists of a line. Every node keeps them in memory.
+/// Maximum number of entries in all of a line's lists. Every node keeps them in memory.
 pub const LINE_REVOKED_MAX: usize = 2_000_000;
-/// Most encoded bytes of one list, and of all lists set on a branch: those go into its evidence,
-/// which is one log entry.
+/// Maximum encoded size of one list, and of all lists set on a branch together. A branch's lists go
+/// into its evidence, which is a single log entry.
 pub const BRANCH_BYTES_MAX: usize = 6_000_000;
-/// Most lists on a line under rules 1.
+/// Maximum number of lists on a line under rules version 1.
 pub const LISTS_MAX_V1: usize = 64;
-/// Most entries of one list, and of all lists set on a branch, under rules 1.
+/// Maximum number of entries in one list, and in all of a branch's lists, under rules version 1.
 pub const REVOKED_MAX_V1: usize = 20_000;
-/// Most letters of an authority's name or a partition's label.
+/// Maximum number of characters in an authority's name or a partition's label.
 pub const NAME_LETTERS_MAX: usize = 120;
 
 /// A certificate's serial number, big endian, without leading zeros.
@@ -52,7 +52,7 @@ pub const NAME_LETTERS_MAX: usize = 120;
 pub struct Serial(#[serde(with = "serde_bytes")] pub Vec<u8>);
 
 impl Serial {
-    /// A serial number from its bytes, big endian; none if there are more than any has.
+    /// Creates a serial number from big-endian bytes. Returns `None` if it is too long.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
@@ -67,45 +67,46 @@ impl Serial {
     }
 }
 
-/// Names an authority: the digest of its subject and its key, as certificates have them. One that
-/// goes on with another key is another.
+/// Identifies a certificate authority by the digest of its subject and key. A new key gives a new
+/// id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IssuerId(pub Digest);
 
-/// An authority that issues cards, or certificates of such authorities.
+/// A certificate authority that issues cards or intermediate certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issuer {
-    /// Which.
+    /// The authority's id.
     pub id: IssuerId,
-    /// Its subject, for people.
+    /// The authority's subject name, for display.
     pub name: String,
 }
 
 impl fmt::Display for Issuer {
-    /// Two keys of one name differ: `CN=card CA (9f3c…88)`.
+    /// Includes the short id, to distinguish two keys with the same name: `CN=card CA (9f3c…88)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.name, self.id.0.short())
     }
 }
 
-/// A certificate that a card showed: its own, or that of an authority below the anchor.
+/// An X.509 certificate in a card's chain: the card's own, or an intermediate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
-    /// Who issued it.
+    /// The authority that issued the certificate.
     pub issuer: IssuerId,
     /// Its serial number.
     pub serial: Serial,
-    /// Selects the partitions that cover it. Absent under rules 1, which has no partitions.
+    /// Selects the partitions that cover it. Absent under rules version 1, which has no partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Coverage>,
 }
 
 impl Certificate {
-    /// Checks that current lists cover this certificate for every reason. `lists` are its issuer's.
+    /// Checks that current lists cover this certificate for every revocation reason. `lists` are
+    /// those of its issuer.
     ///
     /// # Errors
     /// `RevocationsOverdue` if they do not, and either a covering list is overdue beyond the
-    /// policy's grace or the policy requires lists.
+    /// policy's grace period or the policy requires lists.
     pub fn check_lists_current<'a>(
         &self,
         lists: impl Iterator<Item = &'a List>,
@@ -130,22 +131,22 @@ impl Certificate {
 /// A certificate revocation list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct List {
-    /// Whose certificates it is about.
+    /// The authority whose certificates the list covers.
     pub issuer: Issuer,
-    /// The anchor that vouched for the issuer: mostly the issuer itself.
+    /// The trust anchor of the issuer, which is usually the issuer itself.
     pub anchor: IssuerId,
     /// Its CRL number, or `u64::MAX` if that needs `long_number`.
     pub number: u64,
-    /// When it was made.
+    /// When the list was issued.
     pub this_update: UnixMs,
-    /// When the next one is due at the latest.
+    /// When the next list is due.
     pub next_update: UnixMs,
     /// The revoked serial numbers, sorted.
     pub serials: Vec<Serial>,
     /// Its CRL number, if that exceeds 64 bits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub long_number: Option<Serial>,
-    /// The certificates that it covers, unless it covers all of its issuer's.
+    /// The certificates that the list covers; `None` for all of its issuer's certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<Partition>,
 }
@@ -154,20 +155,20 @@ pub struct List {
 type ListKey = (IssuerId, Option<Digest>);
 
 impl List {
-    /// The time from which the certificates that it covers are refused without a newer list.
+    /// Returns the time from which covered certificates are rejected unless a newer list is set.
     #[must_use]
     pub fn usable_until(&self, policy: &Policy) -> UnixMs {
         self.next_update.plus(policy.revocation_grace_ms)
     }
 
-    /// Whether it lists the certificate.
+    /// Whether the list revokes the certificate.
     #[must_use]
     pub fn revokes(&self, certificate: &Certificate) -> bool {
         self.issuer.id == certificate.issuer
             && self.serials.binary_search(&certificate.serial).is_ok()
     }
 
-    /// Its issuer and partition, for operators.
+    /// Formats the issuer and partition for display.
     #[must_use]
     pub fn title(&self) -> String {
         match &self.partition {
@@ -199,8 +200,8 @@ impl List {
         digits.iter().rev().map(u32::to_string).collect()
     }
 
-    /// Whether it is overdue only because its authority has changed how it partitions its lists.
-    /// It still revokes, but operators cannot renew it and need no warning.
+    /// Whether the list is overdue only because its authority has changed its partitions. It still
+    /// revokes certificates, but operators cannot renew it and need no warning.
     #[must_use]
     pub fn is_superseded(&self, state: &State, now: UnixMs) -> bool {
         self.next_update <= now
@@ -212,7 +213,7 @@ impl List {
             })
     }
 
-    /// The line's list of the same issuer and partition.
+    /// Returns the stored list with the same issuer and partition, if any.
     #[must_use]
     pub fn counterpart<'a>(&self, state: &'a State) -> Option<&'a Self> {
         state.revocations.get(&self.key()).map(|kept| &kept.list)
@@ -257,13 +258,12 @@ impl List {
     }
 }
 
-/// A list as a line holds it.
+/// A revocation list as stored in a line's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
-    /// The list.
+    /// The revocation list.
     pub list: List,
-    /// A list that was set on a branch is discarded with it. One that the branch began with is the
-    /// main line's.
+    /// Whether the list survives rollover. Only a list that was set on a branch does not.
     pub carry: Carry,
 }
 
@@ -275,7 +275,7 @@ impl Record for Kept {
     }
 }
 
-/// The bytes of revocation lists in a command, by which it may exceed the usual size limit.
+/// Returns the size of the command's revocation lists, which may exceed the usual size limit.
 #[must_use]
 pub fn bytes_in(command: &Command) -> usize {
     let bytes = if let Command::Signed(signed) = command {
@@ -297,11 +297,11 @@ pub fn of_issuer(state: &State, issuer: IssuerId) -> impl Iterator<Item = &List>
         .take_while(move |list| list.issuer.id == issuer)
 }
 
-/// Checks that some certificates of this issuer can be accepted at `now`.
+/// Checks that the issuer's lists allow at least some of its certificates at `now`.
 ///
 /// # Errors
-/// `RevocationsOverdue` if none of its lists is current, and either its complete list is overdue
-/// or the policy requires lists.
+/// `RevocationsOverdue` if none of its lists is current, and either its complete list is overdue or
+/// the policy requires lists.
 pub fn admit(state: &State, issuer: &IssuerId, now: UnixMs) -> Result<(), Rejection> {
     let policy = state.policy();
     if of_issuer(state, *issuer).any(|list| now < list.usable_until(policy)) {
@@ -315,8 +315,8 @@ pub fn admit(state: &State, issuer: &IssuerId, now: UnixMs) -> Result<(), Reject
     Ok(())
 }
 
-/// Checks that no certificate of a card's chain is revoked: by a list of the line, or by a list of
-/// a discarded branch that still waits for an operator's answer.
+/// Checks that no certificate in a card's chain is revoked. This includes lists from a discarded
+/// branch that an operator has not yet repeated or waived.
 ///
 /// # Errors
 /// `Revoked` or `AuthorityRevoked`.
@@ -332,7 +332,7 @@ pub fn check_chain(state: &State, chain: &[Certificate]) -> Result<(), CardRejec
     }
 }
 
-/// The rejection for a card whose chain has a certificate without current lists.
+/// Returns a rejection if a certificate in the card's chain lacks current revocation lists.
 pub(crate) fn overdue(state: &State, shown: Option<&CardProof>, now: UnixMs) -> Option<Rejection> {
     let mut chain = shown.into_iter().flat_map(|shown| &shown.chain);
     chain.find_map(|shown| {
@@ -341,7 +341,7 @@ pub(crate) fn overdue(state: &State, shown: Option<&CardProof>, now: UnixMs) -> 
     })
 }
 
-/// The lists of branches that a rollover which ran by itself had to hold.
+/// Returns the lists from discarded branches that an automatic rollover put on hold.
 fn held(state: &State) -> impl Iterator<Item = &List> {
     let hold = state.holds.get(&Whose::Cards);
     let sessions = hold.into_iter().flat_map(|hold| &hold.items);
@@ -350,7 +350,7 @@ fn held(state: &State) -> impl Iterator<Item = &List> {
         .flat_map(|evidence| &evidence.revocations)
 }
 
-/// The lists that were set on this branch; none on the main line.
+/// Returns the lists that were set on this branch. Empty on the main line.
 pub fn of_branch(state: &State) -> impl Iterator<Item = &List> {
     let kept = state.revocations.iter();
     let own = kept.filter(|kept| kept.carry == Carry::DiscardedAtRollover);

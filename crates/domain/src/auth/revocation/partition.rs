@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 
-/// Most names of one distribution point, and most distribution point names of one certificate.
+/// Maximum number of names in a distribution point, and in a certificate's distribution points.
 pub const POINT_NAMES_MAX: usize = 32;
 
 /// A set of revocation reasons. Bit `n` is bit `n` of RFC 5280's `ReasonFlags`.
@@ -60,12 +60,12 @@ pub struct DistributionPoint {
     pub reasons: ReasonSet,
 }
 
-/// The facts of a certificate that decide which partitions cover it.
+/// The certificate's attributes that decide which partitions cover it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
     /// Whether it is a CA certificate.
     pub is_authority: bool,
-    /// Its distribution points, including the implicit one that its issuer's name denotes.
+    /// Its distribution points, including the implicit one derived from its issuer's name.
     pub points: Vec<DistributionPoint>,
 }
 
@@ -95,8 +95,9 @@ impl Partition {
         ReasonSet(referred.0 & self.reasons.0)
     }
 
-    /// Whether this partition continues `other`, or all certificates if that is `None`: the
-    /// authority has added a name to a distribution point, or has split its complete list.
+    /// Whether this partition is the successor of `other`, where `None` means the complete list.
+    /// That happens when the authority adds a name to a distribution point, or splits its complete
+    /// list.
     pub(super) fn continues(&self, other: Option<&Self>) -> bool {
         let Some(other) = other else {
             return self.scope != CertificateScope::Authorities && self.reasons == ReasonSet::ALL;

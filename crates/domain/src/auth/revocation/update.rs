@@ -13,9 +13,8 @@ use crate::line::Carry;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// Sets a list. It takes access away, as a suspension does, so a paused main line accepts it too.
-/// So does a branch, whose lists are discarded with it and must be repeated (accounts.md,
-/// "Administration").
+/// Stores a revocation list. It only removes access, so a paused main line accepts it too. On a
+/// branch, it becomes a must-repeat item (accounts.md, "Administration").
 pub(crate) fn set(state: &mut State, context: &Context<'_>, list: &List) -> Effect {
     let detail = format!(
         "number {} of {}, {} revoked, next update {}",
@@ -71,7 +70,8 @@ pub fn check_update(state: &State, now: UnixMs, list: &List) -> Result<(), Rejec
     Err(Rejection::BadValues(problems))
 }
 
-/// Request records store these texts, so those that rules 1 can produce must not change.
+/// Describes what is invalid in the list. Request records store these messages, so those that rules
+/// version 1 can produce must not change.
 fn problems(state: &State, now: UnixMs, list: &List) -> Vec<String> {
     let v2 = state.has_rules(rules::V2);
     let mut problems = Vec::new();

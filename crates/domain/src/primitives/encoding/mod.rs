@@ -11,10 +11,10 @@ use serde::de::DeserializeOwned;
 
 use deserializer::Deserializer;
 
-/// What most values take at most: their bytes are written without being moved.
+/// The initial buffer capacity, large enough to encode most values without reallocating.
 const USUAL_BYTES: usize = 1024;
 
-/// The bytes are not what was expected.
+/// The error for bytes that do not decode as the expected type.
 #[derive(Debug, thiserror::Error)]
 #[error("not a valid {what}: {source}")]
 pub struct Undecodable {
@@ -22,10 +22,10 @@ pub struct Undecodable {
     source: deserializer::Error,
 }
 
-/// Encodes a value; equal values give equal bytes, on every node.
+/// Encodes a value. Equal values give equal bytes on every node.
 ///
-/// Our own types hold nothing that MessagePack cannot express, so that this cannot fail; a type
-/// that could would be a bug, and shows itself as the empty encoding, which never decodes.
+/// MessagePack can express all of this workspace's types, so encoding cannot fail. A type that did
+/// fail would be a bug, and would give an empty result, which never decodes.
 #[must_use]
 #[inline(never)] // See `decode`.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
@@ -36,10 +36,10 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     }
 }
 
-/// Decodes what `encode` wrote.
+/// Decodes the output of `encode`.
 ///
 /// # Errors
-/// `Undecodable`, naming the type, when the bytes are damaged or of another version.
+/// `Undecodable`, with the type's name, if the bytes are damaged or from another version.
 // Optimised builds share a generic function's instances with dependent crates only if it is never
 // inlined.
 #[inline(never)]
