@@ -1,4 +1,4 @@
-//! What a node keeps on its disk after very many changes of few accounts.
+//! Measures a node's disk usage after many changes to a few accounts.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -14,23 +14,23 @@ fn inside(folder: &Path) -> impl Iterator<Item = PathBuf> {
     entries.map(|entry| entry.path())
 }
 
-/// Bytes that a file takes on the disk, or all that is in a folder.
+/// The disk usage of a file or a whole folder, in bytes.
 fn taken(path: &Path) -> u64 {
     match path.symlink_metadata() {
         Ok(about) if about.is_dir() => inside(path).map(|path| taken(&path)).sum(),
         Ok(about) => about.blocks() * 512,
-        // What is removed meanwhile takes nothing.
+        // The file was deleted while the folder was being measured.
         Err(_) => 0,
     }
 }
 
-/// The same for all that a node keeps but its audit.
+/// The disk usage of a data folder without its audit trails, in bytes.
 fn taken_beside_audit(data: &Path) -> u64 {
     let others = inside(data).filter(|path| !path.ends_with("audit"));
     others.map(|path| taken(&path)).sum()
 }
 
-/// Measures and prints: one node in each centre, of which the primary's is looked at.
+/// Runs one node in each centre, and prints the disk usage of the primary's node.
 pub(crate) async fn measured(accounts: u32, wanted: u64) {
     println!("one node in each centre, {accounts} accounts, {wanted} changes by 64 writers");
     let world = World::with(1, accounts).await;

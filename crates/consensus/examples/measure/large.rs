@@ -1,4 +1,4 @@
-//! One node in each centre and very many accounts: what grows with them, and what does not.
+//! Measures how performance scales with the number of accounts, on one node per centre.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -12,10 +12,10 @@ use crate::resident;
 use crate::world::{World, account, proposal};
 
 const WRITERS: u32 = 64;
-/// Each change is another one than all before.
+/// A counter that makes every change unique.
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// Changes of titles until they are told to stop: how long each took, sorted.
+/// Changes account titles until `stop` is set, and returns the sorted latencies.
 pub(crate) async fn changes(world: &World, accounts: u32, stop: Arc<AtomicBool>) -> Vec<Duration> {
     let line = world.cluster.main(1);
     let writers = (0..WRITERS).map(|_| {
@@ -25,7 +25,7 @@ pub(crate) async fn changes(world: &World, accounts: u32, stop: Arc<AtomicBool>)
             while !stop.load(Ordering::Relaxed) {
                 let number = NEXT.fetch_add(1, Ordering::Relaxed);
                 let command = domain::Command::Account(account::Command::SetTitle {
-                    // Spread over all of them, as people are.
+                    // Spread the changes over all accounts, as real traffic does.
                     account: account(number.wrapping_mul(7_919) % accounts).id,
                     token: None,
                     title: format!("Person {number} anew"),
@@ -77,7 +77,7 @@ async fn for_a_while(world: &World, accounts: u32, lasts: Duration, what: &str) 
     told(what, &took, began.elapsed());
 }
 
-/// How many changes a second there are with more and more accounts.
+/// Prints the write throughput for each number of accounts in `sizes`.
 pub(crate) async fn flat(sizes: &[u32], lasts: Duration) {
     println!("one node in each centre, changes by {WRITERS} writers");
     for accounts in sizes {
@@ -86,12 +86,12 @@ pub(crate) async fn flat(sizes: &[u32], lasts: Duration) {
     }
 }
 
-/// Begins to look for the most that this process holds in memory (`proc(5)`, `clear_refs`).
+/// Resets this process's peak memory counter (`clear_refs` in `proc(5)`).
 fn forget_peak() {
     std::fs::write("/proc/self/clear_refs", "5").unwrap();
 }
 
-/// The most since then, in bytes.
+/// The peak resident memory since the last reset, in bytes.
 fn peak() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -99,7 +99,7 @@ fn peak() -> u64 {
     kibibytes << 10
 }
 
-/// Changes for as long as a snapshot takes.
+/// Measures write latency and memory while a snapshot is taken.
 async fn during_a_snapshot(world: &World, accounts: u32) {
     let line = world.cluster.main(1);
     let applied = line.applied().borrow().map_or(0, |at| at.index);
@@ -129,7 +129,7 @@ async fn during_a_snapshot(world: &World, accounts: u32) {
     );
 }
 
-/// Measures and prints, with so long for each figure of changes.
+/// Runs all measurements. Each throughput measurement runs for `duration`.
 pub(crate) async fn measured(accounts: u32, lasts: Duration) {
     println!("one node in each centre, {accounts} accounts with a card and its password");
     let began = Instant::now();

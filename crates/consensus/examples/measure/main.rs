@@ -40,7 +40,7 @@ use domain::{Actor, LineId, LogId, OperatorId, Row, Sealed, State};
 use harness::{Cluster, signed};
 use world::{TWENTY, World, account, imports, proposal};
 
-/// As in the binary.
+/// The same allocator as in the `tidemark` binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -101,20 +101,19 @@ async fn syncs() {
     );
 }
 
-/// What this process holds in memory, in bytes.
+/// This process's resident memory, in bytes.
 fn resident() -> u64 {
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
     let pages: u64 = statm.split(' ').nth(1).unwrap().parse().unwrap();
     pages * 4_096
 }
 
-/// What it holds more than before for each of so many accounts; memory that is given back meanwhile
-/// can make it nothing.
+/// The growth of resident memory per account, in bytes. Zero if the memory has shrunk.
 fn more_than(before: u64, accounts: u32) -> u64 {
     resident().saturating_sub(before) / u64::from(accounts)
 }
 
-/// Gives a person an authenticator app in place of the card, and leaves other rows as they are.
+/// Replaces an account's card with an authenticator app. Other rows are returned unchanged.
 fn set_up(mut row: Row) -> Row {
     if let Row::Account(person) = &mut row {
         person.otp = person.card.take().map(|card| {
@@ -137,7 +136,7 @@ fn set_up(mut row: Row) -> Row {
     row
 }
 
-/// What one more account takes in memory, and what a branch adds on which a tenth was touched.
+/// Prints the memory per account, and the extra cost of a branch that changes a tenth of them.
 fn memory(accounts: u32) {
     let mut state = State::unfounded();
     let mut at = LogId::default();
@@ -212,7 +211,7 @@ fn main() {
         Some("memory") => memory(number(1, 1_000_000)),
         Some("large") => {
             let accounts = number(1, 1_000_000);
-            // On its own: what it leaves behind would count with what comes after it.
+            // Use a separate process, so that leftover memory does not distort later measurements.
             let itself = std::env::current_exe().unwrap();
             let alone = std::process::Command::new(itself)
                 .args(["memory", &accounts.to_string()])

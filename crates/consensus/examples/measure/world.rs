@@ -1,4 +1,4 @@
-//! Nodes of two centres, with as many accounts as wanted.
+//! A two-centre test cluster with a given number of accounts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -39,7 +39,7 @@ purpose = "drill"
 pub(crate) const TWENTY: UnixMs = UnixMs(1_686_398_400_000);
 const HOUR_MS: u64 = 3_600_000;
 const ROWS_AN_ENTRY: u32 = 400;
-/// What operators approve in one go.
+/// The most rows that one approved import contains.
 const ROWS_AN_IMPORT: u32 = 500_000;
 
 fn s2() -> SessionId {
@@ -54,7 +54,7 @@ pub(crate) fn account(number: u32) -> Imported {
         class: Class::User,
         title: format!("Person {number}"),
         email: Some(format!("{name}@example.com")),
-        // As long as a sealed argon2id verifier is.
+        // The length of an encrypted argon2id verifier.
         card: Some((
             CardNumber::parse(&format!("CARD{number:08}")).unwrap(),
             Sealed {
@@ -66,7 +66,7 @@ pub(crate) fn account(number: u32) -> Imported {
     }
 }
 
-/// Each with what two operators approve, and its entries.
+/// The imports that create the accounts. Each has an approval command and its data commands.
 pub(crate) fn imports(accounts: u32) -> Vec<(domain::Command, Vec<domain::Command>)> {
     let firm = || Participant::new(ParticipantId::parse("A").unwrap(), "A".to_owned());
     let numbers: Vec<u32> = (0..accounts).collect();
@@ -83,7 +83,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// So many nodes in each centre, and so many accounts at all of them.
+    /// Starts `nodes` nodes in each centre, imports the accounts, and waits until all have them.
     pub(crate) async fn with(nodes: u64, accounts: u32) -> Self {
         let mut cluster = Cluster::of(nodes, nodes).await;
         cluster.founding.calendar =
@@ -106,7 +106,7 @@ impl World {
         world
     }
 
-    /// The nodes of the secondary.
+    /// The ids of the secondary's nodes.
     fn secondary(&self) -> impl Iterator<Item = u64> + use<> {
         let all = self.cluster.running.len() as u64;
         all / 2 + 1..=all
@@ -142,10 +142,11 @@ impl World {
         .await;
     }
 
-    /// Time of the boundary's entry, and until the branch runs on all nodes of the secondary.
+    /// Opens the session. Returns the time until the boundary entry is committed, and until the
+    /// branch runs on all of the secondary's nodes.
     pub(crate) async fn open(&self) -> (Duration, Duration) {
         self.set_clocks(TWENTY);
-        // What operators approve is approved for a while from the line's own time on.
+        // Approvals expire by the line's clock, so wait until that clock has advanced.
         until("the line's clock is there", async || {
             let line = self.cluster.main(1);
             line.state().header().clock >= TWENTY
@@ -177,7 +178,8 @@ impl World {
         (entry, runs)
     }
 
-    /// Time of the rollover's entry, and until no node has the branch any more.
+    /// Rolls over. Returns the time until the entry is committed, and until all nodes have dropped
+    /// the branch.
     pub(crate) async fn roll_over(&self) -> (Duration, Duration) {
         self.set_clocks(TWENTY.plus(3 * HOUR_MS));
         self.phase(Phase::Closed).await;

@@ -10,56 +10,56 @@ use crate::replication::transport::peers::BadAddress;
 use crate::replication::{line, machine};
 use crate::storage::{identity, image, store};
 
-/// Why a node cannot start, or cannot do what was asked of it.
+/// The reason why a node failed to start, or an operation on it failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// What is no place for a node.
+    /// The configured node number is not a valid slot.
     #[error("{0} is not a valid node number: check the node's configuration")]
     NoPlace(NodeId),
-    /// No cluster can be founded from the founding record.
+    /// The bootstrap record is invalid.
     #[error("the cluster's bootstrap record is invalid: {0}")]
     Founding(String),
-    /// The data folder is another node's or cluster's.
+    /// The data folder belongs to another node or cluster.
     #[error(transparent)]
     Identity(#[from] identity::Error),
     /// The data folder is an older copy.
     #[error(transparent)]
     RolledBack(#[from] RolledBack),
-    /// The store is damaged, or in use.
+    /// The store is damaged, or another process uses it.
     #[error(transparent)]
     Store(#[from] store::Error),
-    /// A snapshot or genesis is damaged, or another one.
+    /// A snapshot or genesis is damaged, or is not the expected one.
     #[error(transparent)]
     Image(#[from] image::Error),
     /// A line's state, snapshots or audit trail are damaged.
     #[error(transparent)]
     Machine(#[from] machine::Error),
-    /// A peer's address is none.
+    /// A peer's address is invalid.
     #[error(transparent)]
     Address(#[from] BadAddress),
-    /// A line.
+    /// An operation on a line failed.
     #[error(transparent)]
     Line(#[from] line::Error),
-    /// A promise or a certificate cannot be taken.
+    /// A step of a promotion failed, such as a freeze or the acceptance of an order.
     #[error("{0}")]
     Promotion(String),
-    /// A node has accepted another certificate for the same epoch before.
+    /// A node has already accepted a different promotion order for the same epoch.
     #[error("node {node} has accepted another promotion order for epoch {epoch}")]
     OtherCertificate {
-        /// The node.
+        /// The node that accepted the other order.
         node: NodeId,
-        /// The epoch.
+        /// The epoch of both orders.
         epoch: u64,
     },
-    /// A branch cannot be started, fetched or summed up.
+    /// An operation on a branch, its evidence or an audit trail failed.
     #[error("{0}")]
     Branch(String),
-    /// The file system.
+    /// A file system operation failed.
     #[error(transparent)]
     File(#[from] std::io::Error),
 }
 
-/// Runs something that blocks, off the threads that must not.
+/// Runs blocking work outside the async worker threads.
 pub(crate) async fn blocking<T, F>(work: F) -> Result<T, Error>
 where
     T: Send + 'static,
@@ -68,7 +68,7 @@ where
     crate::runtime::blocking::run(work).await?
 }
 
-/// What a node's answer comes to within this time.
+/// Awaits a peer's response for at most `limit`. `to_error` wraps a failure or a timeout.
 pub(crate) async fn answered<T>(
     node: NodeId,
     limit: Duration,

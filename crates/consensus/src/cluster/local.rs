@@ -41,25 +41,25 @@ pub struct LocalNode {
 }
 
 impl LocalNode {
-    /// This node.
+    /// This node's id.
     #[must_use]
     pub fn id(&self) -> NodeId {
         self.id
     }
 
-    /// What this node's program understands.
+    /// The protocol and rules versions that this binary supports.
     #[must_use]
     pub fn versions(&self) -> &Versions {
         &self.versions
     }
 
-    /// The cluster.
+    /// The cluster's id.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
         self.founding.cluster
     }
 
-    /// The record that the cluster is founded from.
+    /// The cluster's bootstrap record.
     #[must_use]
     pub fn founding(&self) -> &Founding {
         &self.founding
@@ -71,64 +71,64 @@ impl LocalNode {
         self.disk.data()
     }
 
-    /// How many times the log was synced since the node was opened.
+    /// How many times the log was fsynced since the node was opened.
     #[must_use]
     pub fn syncs(&self) -> u64 {
         self.disk.syncs()
     }
 
-    /// The directory of nodes.
+    /// The directory of nodes and their addresses.
     #[must_use]
     pub fn peers(&self) -> &Peers {
         &self.peers
     }
 
-    /// What comparing clocks found last.
+    /// The result of the latest clock check.
     #[must_use]
     pub fn clock_verdict(&self) -> ClockVerdict {
         *self.verdict.borrow()
     }
 
-    /// The clock that stamps this node's proposals, a simulated offset included.
+    /// The clock that timestamps this node's proposals. It includes any simulated offset.
     #[must_use]
     pub fn clock(&self) -> Arc<dyn Clock> {
         Arc::new(self.clock.clone())
     }
 
-    /// The size of a forward step of the machine's clock that this node ignores for now.
+    /// The size of a forward step of the machine's clock that this node currently ignores.
     #[must_use]
     pub fn clock_step_held_ms(&self) -> Option<u64> {
         self.clock.base().held_step_ms()
     }
 
-    /// The time by `clock`.
+    /// The current time, including any simulated offset.
     #[must_use]
     pub fn time(&self) -> UnixMs {
         self.clock.now()
     }
 
-    /// The machine's own time.
+    /// The machine's time, without a simulated offset.
     #[must_use]
     pub fn base_time(&self) -> UnixMs {
         self.clock.base().now()
     }
 
-    /// The main line.
+    /// The current main line.
     #[must_use]
     pub fn main(&self) -> Line {
         self.main.borrow().clone()
     }
 
-    /// Resolves once another main line runs here than this one.
+    /// Resolves once another line has replaced `current` as the main line.
     #[crate::boxed]
     pub async fn another_main(&self, than: &Line) {
         let mut main = self.main.subscribe();
-        // The sender lives as long as this handle does.
+        // Cannot fail, because `self` owns the sender.
         let _closed = main.wait_for(|main| !main.is(than)).await;
     }
 
-    /// Opens the main line of this reference on the state that it begins with, and puts it in the
-    /// place of the former one, which must have stopped.
+    /// Opens the main line `reference` from its initial state `base`, and makes it the current main
+    /// line. The previous one must have stopped.
     pub(crate) async fn replace_main(
         &self,
         reference: LineRef,
@@ -156,10 +156,10 @@ impl LocalNode {
             .clone()
     }
 
-    /// The line of this reference, if it runs here.
+    /// Returns the local line that `named` refers to.
     ///
     /// # Errors
-    /// `WrongLine`, saying which was meant and which is here.
+    /// `WrongLine`, with the requested line and the local one.
     pub fn line(&self, named: &LineRef) -> Result<Line, line::Error> {
         let wrong = |detail: String| line::Error::WrongLine { detail };
         let mine = self.main().reference();
@@ -180,7 +180,7 @@ impl LocalNode {
             {
                 Ok(self.main())
             }
-            // A branch keeps the epoch of its boundary, whatever becomes of the main line.
+            // A branch keeps its boundary's epoch, even after a promotion.
             LineId::Branch { .. } => match self.branch() {
                 Some(branch) if branch.reference() == *named => Ok(branch),
                 Some(branch) => Err(wrong(format!(
@@ -195,7 +195,7 @@ impl LocalNode {
         }
     }
 
-    /// The centres as they are now; before the cluster is founded, as it will be.
+    /// The current centres. Before bootstrap, those of the bootstrap record.
     #[must_use]
     pub fn centres(&self) -> Centres {
         let state = self.main().state();
@@ -203,13 +203,14 @@ impl LocalNode {
         centres.unwrap_or_else(|| Centres::founded(self.founding()))
     }
 
-    /// The centre that this node belongs to; none once it is gone from both.
+    /// This node's centre, or `None` if the node was removed from the cluster.
     #[must_use]
     pub fn centre(&self) -> Option<Centre> {
         self.centres().of_node(self.id()).cloned()
     }
 
-    /// Whether this node belongs to the centre; each call of a person asks it.
+    /// Whether this node belongs to the centre. Avoids cloning, because every user request calls
+    /// it.
     #[must_use]
     pub fn is_at(&self, centre: &CentreName) -> bool {
         let is_here = |centres: &Centres| {
@@ -222,8 +223,8 @@ impl LocalNode {
             .map_or_else(|| is_here(&self.centres()), is_here)
     }
 
-    /// How far the line's clock is ahead of this node's, if that affects logins. A node whose own
-    /// clock disagrees with its peers' reports nothing: the line is probably right.
+    /// How far the line's clock is ahead of this node's, if that affects logins. `None` if this
+    /// node's clock disagrees with its peers', because the line is then probably right.
     #[must_use]
     pub fn line_clock_ahead_ms(&self, line: &Line) -> Option<u64> {
         let state = line.state();
@@ -233,14 +234,15 @@ impl LocalNode {
         state.clock_ahead_ms(self.time())
     }
 
-    /// What names this node's main line among others of its epoch; none in the first.
+    /// The digest that distinguishes this main line from others of its epoch. `None` in the first
+    /// epoch.
     #[must_use]
     pub fn main_named(&self) -> Option<Digest> {
         self.main().inner.beginning
     }
 
-    /// Whether this node forms the group of the first main line, and has not. Where that line is all the
-    /// same, this node formed it with a disk that is lost.
+    /// Whether this is the bootstrap node, and its log is still empty. If the main line exists
+    /// elsewhere, this node has lost the disk on which it bootstrapped the cluster.
     pub(crate) fn has_yet_to_begin(&self) -> bool {
         let main = self.main();
         join::first(self.founding()) == Some(self.id())
@@ -273,8 +275,8 @@ impl LocalNode {
     }
 }
 
-/// The clock that stamps a node's proposals: the machine's, and in a cluster with a simulated clock
-/// the offset that the main line's state gives.
+/// The clock that timestamps a node's proposals: the machine's clock, plus the simulated offset
+/// from the main line's state.
 #[derive(Clone)]
 pub(crate) struct NodeClock {
     base: Arc<dyn Clock>,
@@ -283,7 +285,7 @@ pub(crate) struct NodeClock {
 }
 
 impl NodeClock {
-    /// The machine's clock with the offset of the founding record, until there is a main line.
+    /// Creates a clock that uses the bootstrap record's offset until the cluster is bootstrapped.
     pub(crate) fn new(base: Arc<dyn Clock>, founded_offset_ms: i64) -> Self {
         Self {
             base,
@@ -297,7 +299,7 @@ impl NodeClock {
         &self.base
     }
 
-    /// From now on the offset is this main line's.
+    /// Takes the offset from this main line's state from here on.
     pub(crate) fn follow(&self, main: Arc<Shared>) {
         *self.main.write().unwrap_or_else(PoisonError::into_inner) = Some(main);
     }

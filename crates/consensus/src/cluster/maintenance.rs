@@ -16,17 +16,17 @@ use crate::replication::{Line, Proposal};
 use crate::runtime::clock::ClockVerdict;
 use crate::storage::FIRST_EPOCH;
 
-/// How often a node looks whether something is left to do, when nothing told it.
+/// How often the tasks check for work when no event wakes them.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// Tells the lines what became of the clock, for as long as it is watched.
+/// Passes each clock check result to the running lines, until the clock check stops.
 pub(crate) async fn follow_clock(node: Node, mut verdict: watch::Receiver<ClockVerdict>) {
     while verdict.changed().await.is_ok() {
         let ok = verdict.borrow_and_update().is_good();
-        // The first good verdict allows elections. The same poll shows a rollback, which must win.
+        // A good clock enables elections, so first check the same poll's results for a rollback.
         let ok = ok && rollback::detect(&node).is_none();
         for line in node.running_lines() {
-            // Repeated with every comparison: a leader that found nobody tries again.
+            // Repeat after every bad result, so that a leader retries a failed handover.
             if !ok || !line.clock_was_ok() {
                 line.set_clock_ok(ok);
             }
@@ -34,8 +34,8 @@ pub(crate) async fn follow_clock(node: Node, mut verdict: watch::Receiver<ClockV
     }
 }
 
-/// Keeps the directory of nodes and the list of those that were seen true, sends canaries, and
-/// gives this node's disk up when its place has got another id; for as long as the node runs.
+/// Background task that updates the peer directory and the seen nodes, and sends lag canaries. If
+/// this node's slot has a new id, it marks the data folder for wiping and ends.
 pub(crate) async fn see_to_place(node: Node) {
     let mut heard = node.monitor().heard().watch();
     loop {
@@ -58,7 +58,7 @@ pub(crate) async fn see_to_place(node: Node) {
     }
 }
 
-/// Sees to the main line, for as long as the node runs.
+/// Background task that runs the upkeep steps of the main line.
 pub(crate) async fn see_to_main(node: Node) {
     loop {
         let main = node.main();
@@ -90,7 +90,8 @@ async fn round(node: &Node, main: &Line) -> Result<(), Error> {
         return Ok(());
     }
     if main.state().founding().is_none() {
-        // The founding is answered once the secondary has it.
+        // The bootstrap entry is acknowledged only once the secondary has it, so add learners
+        // first.
         add_learners(node, main).await?;
         found(node, main).await?;
     }
@@ -102,7 +103,7 @@ async fn round(node: &Node, main: &Line) -> Result<(), Error> {
     upgrade::raise(node, main).await
 }
 
-/// Lets every node of the centres receive the log.
+/// Adds every registered node that is not in the Raft group as a learner.
 async fn add_learners(node: &Node, main: &Line) -> Result<(), Error> {
     let members = main.group().membership();
     if members.joint {
@@ -117,8 +118,8 @@ async fn add_learners(node: &Node, main: &Line) -> Result<(), Error> {
     Ok(())
 }
 
-/// The nodes that form the line's group, if this node may form it. In the first epoch exactly one
-/// does, the primary centre's first; later any that the certificate names, all with the same set.
+/// The initial voters, if this node may initialise the Raft group. In the first epoch only the
+/// primary's first node may. Later, any voter in the promotion order may, with the same set.
 fn founders(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
     if main.reference().epoch > FIRST_EPOCH {
         return promotion::founders(node, main);
@@ -133,8 +134,8 @@ fn founders(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
     Some(node.founding().primary.nodes.iter().map(|n| n.id).collect())
 }
 
-/// Whether another node already has a log: then this node lost its folder, and must not form a
-/// second group under the same name.
+/// Whether another node already has a log. If so, this node has lost its data folder, and must not
+/// initialise a second Raft group for the same line.
 fn heard_of_a_group(node: &Node) -> bool {
     let others = node.peers().others().into_iter();
     others
@@ -143,12 +144,12 @@ fn heard_of_a_group(node: &Node) -> bool {
         .any(|line| line.term > 0 || line.applied.is_some())
 }
 
-/// The first entry of all, by whichever node leads first.
+/// Proposes the cluster's bootstrap entry. The line's first leader does this.
 async fn found(node: &Node, main: &Line) -> Result<(), Error> {
     if main.state().founding().is_some() {
         return Ok(());
     }
-    // A state that lags behind the log may only look unfounded.
+    // Apply the committed log first: it may already contain that entry.
     main.read_index().await?;
     if main.state().founding().is_some() {
         return Ok(());

@@ -38,30 +38,30 @@ use crate::storage::base;
 pub use super::error::Error;
 pub use crate::storage::FIRST_EPOCH;
 
-/// What a node is opened with.
+/// The settings with which a node is opened.
 #[derive(Clone)]
 pub struct Config {
     /// The node's data folder.
     pub data: PathBuf,
-    /// This node's place: what its configuration and its certificate name.
+    /// This node's slot, as named in its configuration and its certificate.
     pub node: NodeId,
-    /// Where nodes are that came after the founding, for one that joins.
+    /// Extra peers to contact when joining: nodes that were added after bootstrap.
     pub others: Vec<Peer>,
-    /// The record that the cluster is founded from, the same on all nodes.
+    /// The cluster's bootstrap record, which is the same on all nodes.
     pub founding: Founding,
-    /// The state before the first entry of the main line: an unfounded one, or what the cluster was
-    /// restored from (`base::read`).
+    /// The state before the main line's first entry: empty, or restored from a backup
+    /// (`base::read`).
     pub base: State,
-    /// How peers are connected to.
+    /// Opens connections to peers.
     pub dialer: Dialer,
     /// The machine's clock, without a simulated offset.
     pub base_clock: Arc<dyn Clock>,
-    /// Who checks the signatures of certificates.
+    /// Verifies the signatures of promotion orders.
     pub judge: OrderVerifier,
-    /// Whether somebody mails notices here, and says when a branch's have left (`note_mailed`).
-    /// Where nobody does, no branch is kept for them.
+    /// Whether this node mails notices, and calls `mark_mailed` when a branch's notices are sent.
+    /// If false, ended branches are not kept for their notices.
     pub mails_notices: bool,
-    /// What this node's program understands.
+    /// The protocol and rules versions that this binary supports.
     pub versions: Versions,
 }
 
@@ -117,14 +117,14 @@ impl fmt::Debug for Node {
 }
 
 impl Node {
-    /// Opens the data folder and starts the main line. Elections begin once the node's clock was
-    /// compared with its peers'; for that, the peer service must be served.
+    /// Opens the data folder and starts the main line. Elections begin after the first clock check,
+    /// so the caller must serve the peer service.
     ///
     /// # Errors
-    /// When the folder is in use, damaged, or another node's.
+    /// When the folder is in use, damaged, or belongs to another node.
     #[crate::boxed]
     pub async fn open(config: Config) -> Result<Self, Error> {
-        // On the heap: what opens a node holds states across many awaits.
+        // Boxed, because the future holds large states across awaits.
         Box::pin(Self::open_whole(config)).await
     }
 
@@ -183,7 +183,8 @@ impl Node {
         };
         let main = Line::start_as(start, named).await?;
         if stands_still {
-            // Nobody was heard yet: what was promised is kept from the first moment.
+            // Stop before any peer can make contact, so that the stored promises hold from the
+            // start.
             main.stop().await;
         }
         let local = LocalNode {
@@ -250,7 +251,7 @@ impl Node {
         &self.inner.tasks
     }
 
-    /// Hands over what this node leads, before a planned stop.
+    /// Hands over the leadership of this node's lines before a planned stop.
     #[crate::boxed]
     pub async fn leave(&self) {
         for line in self.running_lines() {
@@ -258,7 +259,7 @@ impl Node {
         }
     }
 
-    /// Stops the lines and all that the node does. What is on its disk stays.
+    /// Stops the lines and the background tasks. The data on disk is kept.
     #[crate::boxed]
     pub async fn stop(&self) {
         self.tasks().abort();
@@ -326,7 +327,7 @@ impl Node {
         &self.inner.dropped
     }
 
-    /// Tracks which nodes belong to the cluster, and answers nodes that join.
+    /// Tracks which nodes belong to the cluster, and handles join requests.
     #[must_use]
     pub fn membership(&self) -> &Membership {
         &self.inner.membership

@@ -31,8 +31,8 @@ use crate::replication::{Line, wire};
 use crate::storage::files::FileExt as _;
 use crate::storage::raft::TypeConfig;
 
-/// The node that calls, by its place, as its certificate names it: whoever knows puts it among the request's
-/// extensions. Where nobody does, callers are believed.
+/// The calling node's slot, from its certificate. The server puts it in the request's extensions.
+/// If it is absent, the caller is trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Caller(pub NodeId);
 
@@ -42,13 +42,13 @@ pub struct Service {
     node: Node,
 }
 
-/// The peer service, behind what it understands.
+/// The peer service, wrapped in the protocol version check.
 pub type Server = InterceptedService<PeerServiceServer<Service>, Understands>;
 
 type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send + 'static>>;
 
 impl Service {
-    /// The service of this node, ready for a listener.
+    /// Creates the node's peer service, ready for a listener.
     #[must_use]
     pub fn server(node: Node) -> Server {
         let understands = Understands(node.versions().clone());
@@ -69,7 +69,7 @@ impl Service {
         )))
     }
 
-    /// The line that a message speaks of, if it runs here.
+    /// Returns the line that a message addresses, after checking its node id, epoch and digest.
     fn line(&self, named: Option<peer::LineRef>) -> Result<Line, Status> {
         let meant = named.as_ref().map_or(0, |named| named.node);
         if meant != 0 && NodeId(meant) != self.node.id() {
@@ -99,7 +99,7 @@ impl Service {
     }
 }
 
-/// A stopped engine cannot answer now; the caller backs off and tries again.
+/// Maps a stopped Raft engine to `UNAVAILABLE`, so that the caller backs off and retries.
 fn stopped(fatal: Fatal<TypeConfig>) -> Status {
     Status::unavailable(Error::from(fatal).to_string())
 }
@@ -108,7 +108,7 @@ fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Status> {
     encoding::decode(bytes).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
-/// What a node says of itself, another cannot say for it: that it holds a key, for one.
+/// Rejects a proposal made in another node's name, such as a claim that it holds a key.
 fn in_own_name(caller: Option<Caller>, actor: &Actor) -> Result<(), Status> {
     match (caller, actor) {
         (Some(Caller(caller)), Actor::Node(named)) if caller.place() != named.place() => {
@@ -133,10 +133,10 @@ impl PeerService for Service {
         request: Request<Streaming<peer::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let service = self.clone();
-        // The answer begins before the first request is read: the sender waits for it.
+        // Return the response stream before reading a request, because the sender waits for it.
         let answers = stream::once(async move {
             let mut inbound = request.into_inner();
-            // A sender may open a stream long before it has something to send.
+            // A sender may open a stream long before it sends the first request.
             let first = tokio::select! {
                 biased;
                 first = inbound.message() => first?,
@@ -522,8 +522,8 @@ impl PeerService for Service {
     }
 }
 
-/// Resolves once no line runs here that could be meant. A branch goes on where the main line stands
-/// still for a promotion.
+/// Resolves once both the main line and any branch have stopped. A branch keeps running while the
+/// main line is frozen for a promotion.
 async fn nothing_runs(node: &Node) {
     node.main().stopped().await;
     if let Some(branch) = node.branch() {
@@ -542,7 +542,7 @@ fn not_taken(error: &node::Error) -> Status {
     Status::failed_precondition(error.to_string())
 }
 
-/// Feeds a stream of appends to the engine, and gives its answers in their order.
+/// Feeds a stream of append requests to Raft, and returns its responses in order.
 fn append(
     line: &Line,
     first: peer::AppendRequest,
@@ -553,7 +553,7 @@ fn append(
     let refusal = Arc::clone(&refused);
     let requests = stream::once(async { Ok(first) })
         .chain(inbound)
-        // The engine reads on as long as there may be requests, even when it has stopped.
+        // Raft keeps reading until the stream ends, even after it has stopped.
         .take_until(line.clone().stopped())
         .map(move |message| {
             let message = message?;
@@ -569,7 +569,7 @@ fn append(
             }
             Ok(request)
         })
-        // The first message that is no good ends the stream; its answer is the refusal.
+        // The first invalid message ends the stream, and its error is the last response.
         .scan((), move |(), request| {
             let request = request
                 .inspect_err(|status| {

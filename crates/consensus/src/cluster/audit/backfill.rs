@@ -1,8 +1,8 @@
 //! Copies the audit trails that this node lacks: earlier epochs of the main line, finished
 //! branches, and dropped records. Raft replicates none of them to a node that joins or returns.
 //!
-//! Earlier epochs and sealed branches are verified against heads in the replicated state. For the
-//! other trails the state has no head, so the source's word is taken.
+//! Earlier epochs and finalised branches are verified against heads in the replicated state. The
+//! state has no head for the other trails, so their source is trusted.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// The facts whose change starts a pass at once.
+/// The values that trigger an immediate pass when they change.
 #[derive(PartialEq, Eq)]
 struct PassTrigger {
     epoch: u64,
@@ -34,7 +34,7 @@ struct PassTrigger {
 }
 
 impl PassTrigger {
-    /// None until the node has caught up with the start of its epoch, and after it has stopped.
+    /// Returns `None` if the main line has stopped, or has not applied its epoch's first entry.
     fn read(node: &Node) -> Option<Self> {
         let main = node.main();
         let (epoch, state) = (main.reference().epoch, main.state());
@@ -79,12 +79,12 @@ pub(crate) async fn run(node: Node) {
 struct BackfillPass<'n> {
     node: &'n Node,
     catalog: TrailCatalog<'n>,
-    /// Nearest first.
+    /// The sources to try, nearest first.
     sources: Vec<TrailSource>,
 }
 
 impl<'n> BackfillPass<'n> {
-    /// A trail that cannot be copied does not hold up the others. The first error is returned.
+    /// Tries every trail even if one fails, and returns the first error.
     async fn run(node: &'n Node, reachable: &[NodeId]) -> Result<(), Error> {
         let data = node.data().to_owned();
         let former = blocking(move || Ok(layout::former_lives(&data)?)).await?;
@@ -119,7 +119,7 @@ impl<'n> BackfillPass<'n> {
         loop {
             let history = self.catalog.main_history().await?;
             if let Some(damage) = history.damage {
-                // Overwriting it would destroy the evidence of the damage.
+                // Overwriting a damaged trail would destroy the evidence of the damage.
                 return Err(Error::Branch(damage));
             }
             if history.missing_prefix().is_none() {
@@ -153,7 +153,7 @@ impl<'n> BackfillPass<'n> {
         )))
     }
 
-    /// Copies the source's finished trails, except those that the state has a head for.
+    /// Copies the source's finished trails, except those whose head is in the replicated state.
     async fn unsealed_trails(
         &self,
         source: TrailSource,
@@ -203,7 +203,7 @@ impl<'n> BackfillPass<'n> {
     }
 }
 
-/// The longest chain among the rows that ends in `head`.
+/// Returns the longest run of rows that is hash-chained to `head`.
 fn leading_to(mut rows: Vec<Row>, mut head: Head) -> Vec<Row> {
     rows.retain(|row| row.sequence < head.sequence);
     let mut start = rows.len();
@@ -227,7 +227,7 @@ mod tests {
     use crate::storage::audit::tests::rows;
 
     #[test]
-    fn only_rows_that_chain_to_the_known_head_are_taken() {
+    fn only_rows_that_chain_to_the_known_head_are_accepted() {
         let all = rows(8);
         assert_eq!(leading_to(all.clone(), all[5].head()), all[..6]);
         assert_eq!(leading_to(all[..5].to_vec(), all[5].head()), []);

@@ -16,13 +16,13 @@ use crate::storage::{files, layout};
 /// A branch's trail whose head the main line has recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SealedTrail {
-    /// The branch.
+    /// The branch that wrote the trail.
     pub line: LineRef,
     /// The sequence number of its first row.
     pub first: u64,
     /// The head after its last row.
     pub head: Head,
-    /// Whether operators rolled the session over without the rows in both centres.
+    /// Whether operators rolled the session over before both centres had the rows.
     pub gap_accepted: bool,
 }
 
@@ -90,7 +90,7 @@ pub struct TrailCatalog<'n> {
 }
 
 impl<'n> TrailCatalog<'n> {
-    /// The catalog of this node.
+    /// Creates a catalog of the node's trails.
     #[must_use]
     pub fn new(audit: &'n AuditTrails) -> Self {
         Self { audit }
@@ -117,7 +117,7 @@ impl<'n> TrailCatalog<'n> {
         blocking(move || MainHistory::trace(&trails, origin, current, start).map_err(foreign)).await
     }
 
-    /// At most `rows_max` rows of that history from a sequence number on. Missing rows are skipped.
+    /// Reads at most `rows_max` rows of `history`, starting at `from`. Skips missing rows.
     ///
     /// # Errors
     /// `Branch` when a trail is damaged.
@@ -147,8 +147,8 @@ impl<'n> TrailCatalog<'n> {
         blocking(move || history.search(from, &selector, limit).map_err(foreign)).await
     }
 
-    /// The branches whose evidence the main line holds. A restored cluster has the evidence of the
-    /// old cluster's sessions but never their trails, so these are left out.
+    /// The branch trails whose evidence is on the main line. Sessions from before a restore are
+    /// left out, because a restored cluster has their evidence but never their trails.
     #[must_use]
     pub fn sealed(self) -> Vec<SealedTrail> {
         let origin = self.origin().sequence;
@@ -179,7 +179,7 @@ impl<'n> TrailCatalog<'n> {
         blocking(move || Ok(StoredTrail::inspect(&trails, &root, name))).await
     }
 
-    /// At most `rows_max` rows of such a trail, from a sequence number on.
+    /// Reads at most `rows_max` rows of the named trail, starting at `from`.
     ///
     /// # Errors
     /// `Branch` when this node has no such trail, or it is damaged.
@@ -194,7 +194,7 @@ impl<'n> TrailCatalog<'n> {
         self.rows_under(root, name.to_owned(), from, rows_max).await
     }
 
-    /// Searches such a trail from a sequence number on; see [`Trail::search`].
+    /// Searches the named trail, starting at `from`; see [`Trail::search`].
     ///
     /// # Errors
     /// As `stored_rows`.
@@ -232,7 +232,7 @@ impl<'n> TrailCatalog<'n> {
         .await
     }
 
-    /// Names come from callers and peers, and become paths.
+    /// Returns the audit root folder. Validates `name`, which is untrusted and becomes a path.
     fn root_for(self, name: &str) -> Result<PathBuf, Error> {
         match is_copied(name) {
             true => Ok(layout::audit_root(self.audit.local.data())),
@@ -259,7 +259,7 @@ impl<'n> TrailCatalog<'n> {
         blocking(move || Ok(names.into_iter().map(inspect).collect())).await
     }
 
-    /// Whether the name is that of dropped records, or of a branch that is over.
+    /// Whether the named trail holds dropped records, or belongs to a branch that has ended.
     pub(super) fn is_finished(self, name: &str) -> bool {
         let Some(session) = layout::branch_session(name) else {
             return layout::is_dropped(name);
@@ -280,7 +280,8 @@ impl<'n> TrailCatalog<'n> {
         )
     }
 
-    /// The folder of a session's branch, for sessions so old that the state has no plan of them.
+    /// Finds a branch's audit folder by session id, for old sessions whose plan is no longer
+    /// stored.
     ///
     /// # Errors
     /// When the audit folder cannot be listed.

@@ -51,8 +51,7 @@ impl AuditTrails {
         }
     }
 
-    /// Audit rows of a line as a peer has them, from a sequence number on, at most `rows_max`.
-    /// They are not checked against anything yet.
+    /// Fetches at most `rows_max` audit rows of a line from a peer, without verifying them.
     ///
     /// # Errors
     /// `Branch` when the peer does not have the line's trail or cannot be reached.
@@ -70,11 +69,11 @@ impl AuditTrails {
             .await
     }
 
-    /// Copies the trail of a branch from a peer, from `audit_from` up to the head that its
-    /// evidence names; durable here when this returns. May be repeated and goes on where it was.
+    /// Copies a branch's trail from a peer, from `audit_from` up to `head`, and fsyncs it. An
+    /// interrupted copy resumes when it is called again.
     ///
     /// # Errors
-    /// `Branch` when rows are missing at the peer or are not of that chain.
+    /// `Branch` when the peer lacks rows, or its rows belong to another hash chain.
     #[crate::boxed]
     pub async fn copy_audit(
         &self,
@@ -89,8 +88,8 @@ impl AuditTrails {
             .await
     }
 
-    /// A page of a closed branch's rows that starts at `from`. This node may not have copied them
-    /// yet, so it falls back to its peers.
+    /// Reads a page of a closed branch's rows, starting at `from`. Falls back to the peers if this
+    /// node has not copied the rows yet.
     ///
     /// # Errors
     /// `Branch` when no reachable node has that row.
@@ -125,10 +124,10 @@ impl AuditTrails {
         )))
     }
 
-    /// Whether the trail of a line is durable here, from `audit_from` up to this head.
+    /// Whether this node durably stores the line's trail from `audit_from` up to `head`.
     ///
     /// # Errors
-    /// `Branch` when the trail here is damaged.
+    /// `Branch` when the local trail is damaged.
     #[crate::boxed]
     pub async fn has_audit(
         &self,
@@ -139,10 +138,10 @@ impl AuditTrails {
         Ok(self.trail(line).await?.holds(audit_from, head))
     }
 
-    /// Fetches the rows that the trail of a line misses here, since a snapshot was installed.
+    /// Fetches the rows that a line's local trail lacks after a snapshot was installed.
     ///
     /// # Errors
-    /// `Branch` when no peer has them.
+    /// `Branch` when no peer has the rows.
     pub(crate) async fn fill_audit(&self, line: &Line) -> Result<(), Error> {
         let trail = line.inner.shared.audit().clone();
         for gap in trail.missing().into_iter().rev() {
@@ -153,7 +152,7 @@ impl AuditTrails {
 
     async fn fill_gap(&self, line: &LineRef, trail: &Trail, gap: Range<u64>) -> Result<(), Error> {
         let mut end = gap.end;
-        // From the end to the beginning: each page proves itself by the row after it.
+        // Fill backwards, so that each page is verified by the hash in the following row.
         while end > gap.start {
             let start = end.saturating_sub(u64::from(PAGE)).max(gap.start);
             let wanted = u32::try_from(end.saturating_sub(start)).unwrap_or(PAGE);
@@ -183,7 +182,7 @@ impl AuditTrails {
         Ok(())
     }
 
-    /// The trail of a line, running here or not.
+    /// Opens a line's trail, whether or not the line is running.
     async fn trail(&self, line: &LineRef) -> Result<Trail, Error> {
         let (trails, line) = (self.local.trails.clone(), line.clone());
         blocking(move || trails.of(&line).map_err(foreign)).await
@@ -199,7 +198,7 @@ impl AuditTrails {
         self.trail(line).await
     }
 
-    /// Audit rows of a line as this node has them, of one that no longer runs too.
+    /// Reads a line's audit rows from the local trail. The line does not have to be running.
     ///
     /// # Errors
     /// `Branch` when this node has no trail of the line, or it is damaged.
@@ -236,10 +235,10 @@ impl AuditTrails {
         blocking(move || search().map_err(foreign)).await
     }
 
-    /// Opens the trail of reads at this node. Blocks.
+    /// Opens the audit trail that records reads at this node. Blocks.
     ///
     /// # Errors
-    /// `Damaged`, naming file and row.
+    /// `Damaged`, with the file and the row.
     pub fn read_log(&self) -> Result<Trail, audit::Error> {
         let name = format!("{}.{}", layout::READS, self.local.id());
         self.local.trails.at(layout::reads(self.local.data()), name)
@@ -251,16 +250,16 @@ impl AuditTrails {
         line.inner.shared.audit().damage()
     }
 
-    /// What the main line's audit knows of backups.
+    /// The backups that the main line's audit trail has recorded.
     #[must_use]
     pub fn backups(&self) -> Backups {
         self.local.main().inner.shared.audit().backups()
     }
 
-    /// Writes the log of a line that runs here to a file, up to the last entry applied here.
+    /// Exports a running line's log to a file, up to the last entry that this node applied.
     ///
     /// # Errors
-    /// `Branch` when the log no longer holds what is asked for, or the file cannot be written.
+    /// `Branch` when the log no longer has the entries, or the file cannot be written.
     #[crate::boxed]
     pub async fn export_log(&self, line: &Line, path: &Path) -> Result<export::Header, Error> {
         let last = line.applied().borrow().unwrap_or_default();
@@ -272,11 +271,11 @@ impl AuditTrails {
         .await
     }
 
-    /// What a closed branch leaves behind, from its state and its audit trail here, which is
-    /// durable when this returns.
+    /// Builds a closed branch's evidence from its local state and audit trail, and fsyncs the
+    /// trail.
     ///
     /// # Errors
-    /// `Branch` when the branch is not closed, or this node has not all of its rows.
+    /// `Branch` when the branch is not closed, or this node lacks some of its rows.
     #[crate::boxed]
     pub async fn branch_evidence(&self, branch: &Line) -> Result<Evidence, Error> {
         let missing = |what: &str| {
@@ -298,7 +297,7 @@ impl AuditTrails {
             .ok_or_else(|| missing("the plan has no boundary"))?;
         let trail = branch.inner.shared.audit().clone();
         let rows = blocking(move || {
-            // What is sealed must not be lost with the log that could write it again.
+            // Fsync first: the rollover deletes the log from which these rows could be rebuilt.
             trail.sync().map_err(foreign)?;
             match trail.missing().first() {
                 None => own_rows(&trail),
@@ -319,7 +318,7 @@ impl AuditTrails {
             .ok_or_else(|| missing("this node lacks the audit record of the session's close"))?;
         let digests = match branch.digests_at(closed.log) {
             Some(digests) => digests,
-            // The latest digests are in memory alone, and this node was restarted.
+            // Recent digests are kept only in memory, so recompute them after a restart.
             None => {
                 let (shared, at) = (Arc::clone(&branch.inner.shared), closed.log);
                 shared.log().barrier().await?;
@@ -346,7 +345,7 @@ impl AuditTrails {
         Ok(evidence)
     }
 
-    /// The end of a line's trail here; its rows up to there are durable when this returns.
+    /// Fsyncs a line's local trail, and returns its head.
     ///
     /// # Errors
     /// `Branch` when this node has no trail of the line, rows are missing, or the disk fails.
@@ -367,10 +366,10 @@ impl AuditTrails {
         .await
     }
 
-    /// Asks a peer for the evidence of a closed branch.
+    /// Fetches a closed branch's evidence from a peer.
     ///
     /// # Errors
-    /// `Branch` when it does not have it, or cannot be reached.
+    /// `Branch` when the peer does not have the evidence, or cannot be reached.
     #[crate::boxed]
     pub async fn fetch_evidence(&self, branch: &LineRef, from: NodeId) -> Result<Evidence, Error> {
         let failed =
@@ -392,7 +391,7 @@ impl AuditTrails {
     }
 }
 
-/// The branch's own rows: from the one that it begins with.
+/// Reads the branch's own rows, starting at its `BranchStarted` row.
 fn own_rows(trail: &Trail) -> Result<Vec<Row>, Error> {
     let mut rows: Vec<Row> = Vec::new();
     let mut from = 0;

@@ -15,21 +15,21 @@ use crate::cluster::{AuditTrails, Error, blocking};
 use crate::replication::wire;
 use crate::storage::layout;
 
-/// Rows that are read or fetched at once.
+/// The number of rows that are read or fetched at once.
 pub(crate) const PAGE: u32 = 4096;
-/// How long one request to a peer may take.
+/// The timeout for one request to a peer.
 pub(crate) const FETCH_MAX: Duration = Duration::from_secs(30);
-/// Most rows in one message.
+/// The maximum number of rows in one stream message.
 const ROWS_EACH: usize = 256;
-/// Most rows in one response.
+/// The maximum number of rows in one response.
 const ROWS_MAX: u32 = 100_000;
 
 /// Identifies a trail.
 #[derive(Debug, Clone)]
 pub(crate) enum TrailId {
-    /// By its line. Nodes of every version understand this.
+    /// A line's trail. Nodes of every version understand this form.
     Line(LineRef),
-    /// By the folder name in a [`FinishedTrail`].
+    /// The folder name from a [`FinishedTrail`].
     Folder(String),
 }
 
@@ -106,7 +106,7 @@ impl TrailSource {
         Error::Branch(format!("cannot read audit records from {self}: {why}"))
     }
 
-    /// At most `rows_max` rows from a sequence number on, not yet checked against anything.
+    /// Reads at most `rows_max` rows, starting at `from`, without verifying them.
     pub(crate) async fn read(
         self,
         audit: &AuditTrails,
@@ -235,7 +235,7 @@ impl TrailSource {
     }
 }
 
-/// Answers a peer's `FetchAudit`.
+/// Handles a peer's `FetchAudit` request.
 pub(crate) async fn serve(
     audit: &AuditTrails,
     request: peer::FetchAuditRequest,
@@ -262,7 +262,7 @@ pub(crate) async fn serve(
     Ok(rows.chunks(ROWS_EACH).map(part).collect())
 }
 
-/// Answers a peer's `ListFinishedTrails`.
+/// Handles a peer's `ListFinishedTrails` request.
 pub(crate) async fn list(audit: &AuditTrails) -> Result<peer::ListFinishedTrailsResponse, Status> {
     let stored = TrailCatalog::new(audit).finished().await;
     let stored = stored.map_err(|error| Status::failed_precondition(error.to_string()))?;

@@ -9,36 +9,35 @@ use crate::storage::identity::{self, Error};
 
 const CONTEXT: &[u8] = b"standing";
 
-/// A promise to take part in no main line of an epoch below this one.
+/// A node's promise not to take part in any main line older than `epoch`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Freeze {
-    /// The epoch.
+    /// The epoch that the promotion will start.
     pub epoch: u64,
-    /// Names this promise.
+    /// The id by which a promotion order refers to this freeze.
     pub id: SealId,
 }
 
-/// All that a node has promised.
+/// A node's durable promises about epochs, stored in the `standing` file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
-    /// The promise that no certificate has followed yet.
+    /// The node's freeze, if any. It remains set after a promotion order is accepted.
     pub sealed: Option<Freeze>,
-    /// The last certificate that was accepted.
+    /// The last promotion order that the node accepted.
     pub accepted: Option<Certificate>,
-    /// Another certificate for the same epoch, which stops the node: a person must look. The next
-    /// certificate that is accepted settles it.
+    /// A different order for the same epoch. It stops the node until operators issue a new order.
     pub conflicting: Option<Certificate>,
-    /// The epoch of a certificate of this node's centre that goes on from another line than its
-    /// own: up to it the node stops for good.
+    /// The epoch of an order for this node's centre that continues a different line from the node's
+    /// own. Orders up to this epoch fence the node.
     #[serde(default)]
     pub apart: u64,
-    /// The epoch in which the node came to the cluster: certificates up to it do not stop it.
+    /// The epoch in which the node joined the cluster. Orders up to this epoch do not fence it.
     #[serde(default)]
     pub joined: u64,
 }
 
 impl Standing {
-    /// The epoch below which this node takes part in nothing.
+    /// The lowest epoch in which this node may take part.
     #[must_use]
     pub fn epoch(&self) -> u64 {
         let sealed = self.sealed.map_or(0, |seal| seal.epoch);
@@ -46,13 +45,13 @@ impl Standing {
         sealed.max(accepted.map_or(0, |certificate| certificate.terms.epoch))
     }
 
-    /// Whether a main line of this epoch must stand still here.
+    /// Whether this node must keep a main line of `epoch` stopped.
     #[must_use]
     pub fn stops(&self, epoch: u64) -> bool {
         epoch < self.epoch() || self.is_contested(epoch)
     }
 
-    /// Whether two certificates are known for this epoch or a later one.
+    /// Whether two conflicting promotion orders are known for `epoch` or a later epoch.
     #[must_use]
     pub fn is_contested(&self, epoch: u64) -> bool {
         let other = self.conflicting.as_ref();
@@ -64,18 +63,18 @@ fn path(data: &Path) -> PathBuf {
     data.join("standing")
 }
 
-/// What the node has promised; nothing where it never did. Blocks.
+/// Reads the node's promises, or returns the default if it has made none. Blocks.
 ///
 /// # Errors
-/// `Damaged`: such a node must not start, since it may have promised anything.
+/// `Damaged`. The node must not start then, because its promises are unknown.
 pub fn read(data: &Path) -> Result<Standing, Error> {
     Ok(identity::read_record(&path(data), CONTEXT)?.unwrap_or_default())
 }
 
-/// Makes it durable. Blocks.
+/// Writes the node's promises durably. Blocks.
 ///
 /// # Errors
-/// The file system's; the former promise stands then.
+/// File system errors. The previous promises then remain in force.
 pub fn write(data: &Path, standing: &Standing) -> Result<(), Error> {
     identity::write_record(&path(data), CONTEXT, standing)
 }

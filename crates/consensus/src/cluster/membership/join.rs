@@ -1,8 +1,8 @@
-//! Determines a node's id when it starts, and answers other nodes that join.
+//! Determines a node's id when it starts, and handles other nodes' join requests.
 //!
-//! A node's slot is configured; its id comes from the main line. A node with an empty disk asks its
-//! peers before it takes part. A node that learns it was replaced wipes everything except its audit
-//! trails, and rejoins under the new id.
+//! A node's slot (`place`) is configured; its id comes from the main line. A node with an empty
+//! disk requests its id from its peers before it takes part. A node that learns it was replaced
+//! wipes everything except its audit trails, and rejoins under the new id.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -27,13 +27,13 @@ use crate::replication::transport::versions::Versions;
 use crate::storage::{FIRST_EPOCH, files, identity, layout, store};
 
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// How often a node asks that nobody knows yet.
+/// How often a node without an id repeats its join request.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// What a node without anything on its disk is told.
+/// A peer's response to a join request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct JoinAnswer {
-    /// Its id; none where the centres have no node at its place.
+    /// The joining node's id. `None` if no node is registered in its slot.
     node: Option<NodeId>,
     epoch: u64,
     certificate: Option<Certificate>,
@@ -41,13 +41,12 @@ struct JoinAnswer {
     had_log: bool,
 }
 
-/// The directory that the founding record gives, and who is asked first: where other machines came
-/// since, those that the configuration names.
+/// The nodes in the bootstrap record. A joining node contacts these and any configured peers.
 pub(crate) fn founders(founding: &Founding) -> Vec<Peer> {
     peers_of(&Centres::founded(founding))
 }
 
-/// The node that forms the group of the first main line, and no other does: the primary's first.
+/// The only node that may bootstrap the cluster: the primary's node with the lowest id.
 pub(crate) fn first(founding: &Founding) -> Option<NodeId> {
     founding.primary.nodes.iter().map(|node| node.id).min()
 }
@@ -64,9 +63,9 @@ fn peers_of(centres: &Centres) -> Vec<Peer> {
     nodes.collect()
 }
 
-/// The node that the folder belongs to, or that it is to belong to, with the nodes that it begins
-/// to talk to. Waits until somebody says who that is. Where nobody can be asked, only the first node of
-/// all begins: else no cluster would.
+/// Returns this node's id and its initial peer directory. With an empty folder, waits until a peer
+/// reports the id. Only the bootstrap node proceeds without a response, so that a new cluster can
+/// start.
 pub(crate) async fn settle(
     data: &Path,
     place: NodeId,
@@ -102,11 +101,10 @@ pub(crate) async fn settle(
         let data = data.clone();
         blocking(move || Ok(layout::former_lives(&data)?)).await?
     };
-    // Whose disk was given up has promised what it does not know any more: it begins as nobody
-    // that it was, and not by itself.
+    // A wiped node has lost its promises, so it must not reuse a former id or bootstrap.
     let is_first = former.is_empty() && first(founding) == Some(place);
     if let Some(owner) = owner {
-        // Another cluster's or machine's folder is refused when it is claimed.
+        // A folder of another cluster or slot is rejected later, when it is claimed.
         let same_place = owner.place() == place;
         return Ok((if same_place { owner } else { place }, directory));
     }
@@ -117,17 +115,17 @@ pub(crate) async fn settle(
         let mut told = ask(&peers, place).await;
         let named = told.iter().filter_map(|told| told.node).max();
         if let Some(node) = named.filter(|node| former.contains(node)) {
-            // A promotion may have dropped its replacement.
+            // A promotion may have dropped the entry that replaced this node.
             tracing::warn!(
                 "peers still list this node's former id; if this persists, {}",
                 lost_disk(node)
             );
         }
-        // Who says that has not heard yet.
+        // A peer that reports a former id has not seen the replacement yet.
         told.retain(|told| told.node.is_none_or(|node| !former.contains(&node)));
         let lost = told.iter().find(|told| told.had_log);
         if let Some(node) = lost.and_then(|told| told.node) {
-            // As if it had never promised anything, it could vote twice.
+            // This id's votes were lost with the disk, so rejoining could cause a double vote.
             tracing::error!("{}", lost_disk(node));
             continue;
         }
@@ -140,7 +138,7 @@ pub(crate) async fn settle(
                 }
                 return Ok((node, told.nodes));
             }
-            // The cluster begins, or this disk was lost, which the first message shows (`service`).
+            // Either the cluster is new, or this disk was lost. `service` detects the second case.
             (None, _) if is_first => return Ok((place, directory)),
             (None, _) => {
                 tracing::warn!(slot = %place, "waiting for a peer to report this node's id; if the original nodes have moved, list current ones under [[peer]] in node.toml");
@@ -159,7 +157,7 @@ pub fn needs_id(data: &Path) -> bool {
     matches!(identity::of(data), Ok(None)) || matches!(wiping, Ok(Some(_)))
 }
 
-/// Wipes a folder that was found to be an older copy, once operators have replaced its node.
+/// Wipes a rolled-back folder if operators have replaced its node, and fails otherwise.
 async fn wipe_if_replaced(data: &Path, found: RolledBack, peers: &Peers) -> Result<(), Error> {
     let answers = ask(peers, found.node.place()).await;
     if !answers.iter().any(|answer| answer.node > Some(found.node)) {
@@ -173,7 +171,7 @@ async fn wipe_if_replaced(data: &Path, found: RolledBack, peers: &Peers) -> Resu
     .await
 }
 
-/// What is told of a node that has forgotten what it promised.
+/// The message for the operator when a node has lost its disk.
 pub(crate) fn lost_disk(node: NodeId) -> String {
     format!(
         "the disk of node {node} is lost, so it cannot rejoin under this id; run \
@@ -181,7 +179,7 @@ pub(crate) fn lost_disk(node: NodeId) -> String {
     )
 }
 
-/// Keeps what was told: the node belongs to the main line of that epoch.
+/// Stores the epoch and the promotion order from a join response.
 async fn take(data: &Path, told: &JoinAnswer) -> Result<(), Error> {
     let standing = Standing {
         accepted: told.certificate.clone(),
@@ -196,7 +194,7 @@ async fn take(data: &Path, told: &JoinAnswer) -> Result<(), Error> {
     .await
 }
 
-/// What the founded nodes say that answer.
+/// Sends a join request to every peer, and returns the responses.
 async fn ask(peers: &Peers, place: NodeId) -> Vec<JoinAnswer> {
     let asked = peers.others().into_iter().map(|peer| async move {
         let mut client = peers.client(peer.node)?;
@@ -206,7 +204,7 @@ async fn ask(peers: &Peers, place: NodeId) -> Vec<JoinAnswer> {
         };
         let answer = tokio::time::timeout(ANSWER_MAX, client.join(request)).await;
         let answer = match answer.ok()? {
-            // Nobody is let in whom the centres do not have. Whoever knows more is believed.
+            // The slot is not registered. A response from a peer with a later epoch overrides this.
             Err(status) if status.code() == Code::PermissionDenied => {
                 return Some(JoinAnswer::default());
             }
@@ -246,14 +244,14 @@ fn read(answer: peer::JoinResponse) -> Result<JoinAnswer, Status> {
 }
 
 impl Membership {
-    /// What a node at this place is told that has nothing on its disk.
+    /// Builds the response to a join request for this slot.
     pub(crate) fn told(&self, place: NodeId) -> Result<peer::JoinResponse, Status> {
         let main = self.local.main();
         let state = main.state();
         let epoch = main.reference().epoch;
         let centres = match state.centres() {
             Some(centres) => Some(centres.clone()).filter(|_| state.header().epoch == epoch),
-            // Nothing is founded here yet: it will be as the record says.
+            // Before bootstrap, use the centres in the bootstrap record.
             None => (epoch == FIRST_EPOCH).then(|| Centres::founded(self.local.founding())),
         };
         let (Some(centres), false) = (centres, self.failover.stands_still()) else {
@@ -275,7 +273,7 @@ impl Membership {
         Ok(peer::JoinResponse {
             node: node.map_or(0, |node| node.0),
             had_log: node.is_some_and(|node| self.has_seen(node)),
-            // Whoever knows of a main line is believed before one that knows of none.
+            // Report 0 before bootstrap, so that the response of a bootstrapped peer wins.
             epoch: state.centres().map_or(0, |_| epoch),
             certificate: certificate
                 .map(|one| encoding::encode(&one).into())
@@ -284,13 +282,13 @@ impl Membership {
         })
     }
 
-    /// Keeps the directory that of the centres as the main line has them.
+    /// Updates the peer directory from the main line's state.
     pub(crate) fn follow_centres(&self) {
         let state = self.local.main().state();
         let Some(centres) = state.centres() else {
             return;
         };
-        // Who has its place now is not the node that is gone.
+        // Skip a retired id whose slot is in use again: that machine is another node.
         let gone = centres.retired.iter().filter_map(|(node, was)| {
             let left = centres.at_place(*node).is_none();
             left.then(|| Peer {
@@ -299,15 +297,15 @@ impl Membership {
                 address: was.address.clone(),
             })
         });
-        // Of two lives at one place the last is there, if any.
+        // Keep only the latest retired id of each slot.
         let gone: BTreeMap<NodeId, Peer> = gone.map(|peer| (peer.node.place(), peer)).collect();
         self.local
             .peers()
             .follow(peers_of(centres), gone.into_values().collect());
     }
 
-    /// The id that the main line has for this node's place, if it is another than its own: by the
-    /// word of a node that runs the main line of this node's epoch or a later one.
+    /// The id that has replaced this node's, as reported by a peer that runs a main line of this
+    /// node's epoch or a later one.
     pub(crate) fn another_life_heard(&self) -> Option<NodeId> {
         let epoch = self
             .failover
@@ -318,8 +316,8 @@ impl Membership {
         lives.filter(|node| *node > self.local.id()).max()
     }
 
-    /// Begins to give up what is on this node's disk: whichever process opens the folder next
-    /// finishes it, and the node comes back under its new id.
+    /// Marks the data folder for wiping. The next process that opens the folder wipes it, and
+    /// rejoins under the new id.
     pub(crate) async fn begin_wipe(&self) -> Result<(), Error> {
         let (data, own) = (self.local.data().to_owned(), self.local.id());
         blocking(move || {
@@ -336,13 +334,13 @@ impl Membership {
 const WIPING: &str = "wiping";
 const WIPING_CONTEXT: &[u8] = b"wiping";
 
-/// Ends what `begin_wipe` began, if it did. The audit trails stay, under the former id. Blocks.
+/// Wipes the folder if `begin_wipe` marked it. Keeps the audit trails under the former id. Blocks.
 fn finish_wipe(data: &Path) -> Result<(), Error> {
     let marker = data.join(WIPING);
     let Some(former) = identity::read_record::<NodeId>(&marker, WIPING_CONTEXT)? else {
         return Ok(());
     };
-    // Another process may still have it open.
+    // Another process may still have the folder open.
     let _lock = store::take_lock(data)?;
     layout::remove_folder(&layout::audit_index(data))?;
     let audit = data.join("audit");
@@ -350,7 +348,7 @@ fn finish_wipe(data: &Path) -> Result<(), Error> {
     if files::is_dir(&audit) {
         layout::rename(&audit, &kept)?;
     } else {
-        // It also says whose the folder was.
+        // Even when empty, this folder records the former id.
         layout::create_folder(&kept)?;
     }
     for folder in ["store", "migration", "wal", "snapshots", "genesis"] {

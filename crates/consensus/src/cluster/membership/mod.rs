@@ -21,7 +21,7 @@ use crate::cluster::{Failover, LocalNode, Node, PeerMonitor};
 use crate::replication::line::Error;
 use crate::replication::{Line, PATIENCE};
 
-/// Tracks which nodes belong to the cluster, and answers nodes that join.
+/// Tracks which nodes belong to the cluster, and handles join requests.
 pub struct Membership {
     local: Arc<LocalNode>,
     monitor: Arc<PeerMonitor>,
@@ -47,10 +47,9 @@ impl Membership {
         }
     }
 
-    /// Whether the voters of now can go on through a change of the centres' nodes. Who is replaced
-    /// gives its disk up at once, who is removed may be off for good, and both are voters until
-    /// those that come have what the others have: with two of three gone that way, the third could
-    /// decide nothing any more. So more than half must stay, and answer, unless nobody is waited for.
+    /// Whether the main line keeps its quorum during a membership change. Replaced and removed
+    /// nodes may stop at once, but remain voters until the new nodes catch up. So if any new voter
+    /// must catch up, more than half of the current voters must stay and be reachable.
     #[must_use]
     pub fn goes_on_through(&self, change: &Change) -> bool {
         let main = self.local.main();
@@ -70,8 +69,8 @@ impl Membership {
         !is_waited_for || 2 * stay > voters.len()
     }
 
-    /// Resolves once the main line has another id for this node's place, and what is on its disk is
-    /// given up: the node must be opened again.
+    /// Resolves with the new id once this node was replaced and its data is marked for wiping. The
+    /// caller must then reopen the node.
     #[crate::boxed]
     pub async fn another_life(&self) -> NodeId {
         let mut life = self.another_life.subscribe();
@@ -79,14 +78,15 @@ impl Membership {
             if let Some(id) = *life.borrow_and_update() {
                 return id;
             }
-            // The sender lives as long as this handle does.
+            // Cannot fail, because `self` owns the sender.
             let _closed = life.changed().await;
         }
     }
 }
 
-/// After the centres' nodes changed: says so once both sets that protect have the entry, and takes
-/// nodes out of the group that belong to no centre. For the leader, again and again.
+/// Completes a membership change; the leader calls this repeatedly. Proposes `NodesSettled` once
+/// the secondary's old and new majorities have the change. Then removes learners that belong to no
+/// centre.
 pub(crate) async fn settle(node: &Node, main: &Line) -> Result<(), Error> {
     let state = main.state();
     let Some(centres) = state.centres() else {
@@ -110,7 +110,7 @@ pub(crate) async fn settle(node: &Node, main: &Line) -> Result<(), Error> {
     if strangers.is_empty() {
         return Ok(());
     }
-    // What this node has applied may be old; whom it takes out must be decided by what stands.
+    // The applied state may be stale, so confirm it before removing any node.
     main.lead_and_apply(Instant::now() + PATIENCE).await?;
     if main.state().centres() != Some(centres) {
         return Ok(());

@@ -49,12 +49,12 @@ const ADMIT_WITHIN: Duration = Duration::from_secs(2);
 pub struct RolledBack {
     /// The node with the older copy.
     pub node: NodeId,
-    /// The peer whose report showed it.
+    /// The peer whose report revealed the rollback.
     pub witness: NodeId,
 }
 
 impl RolledBack {
-    /// Reads the finding of an earlier run. Blocks.
+    /// Reads the marker that an earlier run wrote when it detected a rollback. Blocks.
     pub(crate) fn read(data: &Path) -> Result<Option<Self>, identity::Error> {
         identity::read_record(&data.join(MARKER), MARKER.as_bytes())
     }
@@ -199,8 +199,8 @@ fn lacks_acknowledged_entry(line: &Line, me: NodeId, report: &peer::GetNodeStatu
     let log = line.inner.shared.log();
     let (purged, last) = log.bounds();
     let last = last.max(purged).max(*line.applied().borrow());
-    // A later leader may rightly have removed the entry. Its vote is stored before it removes
-    // anything, so the vote is read second. A branch that was just dropped has no log either.
+    // A later leader may have removed the entry legitimately. Its vote is stored before any
+    // removal, so read the vote after the log. A branch that was just dropped also has no log.
     last < Some(entry)
         && log.voted_for() <= Some((entry.term, entry.node))
         && line.running().is_ok()
@@ -211,7 +211,7 @@ pub(crate) async fn watch(node: Node) {
     let guard = &node.rollback();
     let mut heard = node.monitor().heard().watch();
     if !node.disk.opened_empty() {
-        // The first sender may know nothing, so every reachable peer is asked before it is admitted.
+        // The first sender may not know of the rollback, so poll all peers before admitting it.
         node.monitor().hear().await;
     }
     let (mut unsaved, mut save_at) = (false, Instant::now());
@@ -236,13 +236,13 @@ pub(crate) async fn watch(node: Node) {
         let _elapsed = tokio::time::timeout(SAVE_EVERY, heard.changed()).await;
     };
     tracing::error!("{found}");
-    // The peers that know may be down at the next start.
+    // Save a marker, because the peers that know of the rollback may be down at the next start.
     save(&node, MARKER, found).await;
     guard.check.send_modify(|check| check.found = Some(found));
     for line in node.running_lines() {
         line.stop().await;
     }
-    // The node's owner sees the finding and stops the node, which ends this task.
+    // The node's owner sees the rollback and stops the node, which ends this task.
     std::future::pending::<()>().await;
 }
 

@@ -16,8 +16,8 @@ use crate::storage::identity;
 const FILE: &str = "seen";
 const CONTEXT: &[u8] = b"seen";
 
-/// The nodes that were seen. An id never comes back, so that none is ever forgotten; a change of
-/// nodes by two operators is what makes one more.
+/// The ids of the nodes that have held log entries. Ids are never reused, so none is removed. The
+/// set grows only through membership changes, which need two operators.
 #[derive(Debug)]
 pub(crate) struct SeenNodes {
     file: PathBuf,
@@ -25,10 +25,10 @@ pub(crate) struct SeenNodes {
 }
 
 impl SeenNodes {
-    /// Reads what is on the disk. Blocks.
+    /// Reads the set from disk. Blocks.
     ///
     /// # Errors
-    /// The disk's, and `Damaged`.
+    /// Disk errors, and `Damaged`.
     pub(crate) fn read(data: &Path) -> Result<Self, Error> {
         let file = data.join(FILE);
         let nodes = identity::read_record(&file, CONTEXT)?.unwrap_or_default();
@@ -44,23 +44,23 @@ impl SeenNodes {
 }
 
 impl Membership {
-    /// Whether this node knows that `node` has had entries: by what it saw before, or because it
-    /// replicates to it now.
+    /// Whether `node` is known to have held entries, from the stored set or from current
+    /// replication.
     #[must_use]
     pub fn has_seen(&self, node: NodeId) -> bool {
         self.seen.nodes().contains(&node) || self.reached().any(|reached| reached == node)
     }
 
-    /// The nodes that this one, as the leader, knows to have entries of the main line.
+    /// The nodes that have acknowledged main-line entries to this node as the leader.
     fn reached(&self) -> impl Iterator<Item = NodeId> {
         let replication = self.local.main().group().replication().into_iter();
         replication.filter_map(|(node, upto)| upto.map(|_| node))
     }
 
-    /// Keeps which nodes said lately that they have entries.
+    /// Stores the ids of the nodes that have reported or acknowledged entries.
     ///
     /// # Errors
-    /// The disk's; nothing is kept then.
+    /// Disk errors. The set is then unchanged.
     pub(crate) async fn note_seen(&self) -> Result<(), Error> {
         let mut nodes = self.seen.nodes().clone();
         let known = nodes.len();

@@ -14,15 +14,14 @@ use crate::cluster::Node;
 use crate::replication::line::{Error, propose};
 use crate::replication::{Line, PATIENCE, Proposal};
 
-/// How long the other centre may take to have all that is in the log, before the switchover is
-/// given up. Nobody serves in that time.
+/// How long the target centre has to catch up before the switchover is cancelled. Neither centre
+/// serves during that time.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
-/// Entries that a node may lack and still count as having caught up: the joint change makes it
-/// wait for the rest.
+/// The lag in entries that still counts as caught up. The joint change waits for the rest.
 const LAG_MAX: u64 = 64;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Brings the voters to where the state wants them, and the role after them.
+/// Changes the Raft voters to match the state, then completes any switchover.
 pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
     let members = main.group().membership();
     let state = main.state();
@@ -32,13 +31,13 @@ pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
     let wanted: BTreeSet<NodeId> = centres.voting().nodes.iter().map(|node| node.id).collect();
     let there = !members.joint && members.voters == wanted;
     if there && centres.switch.is_none() {
-        // Kept as one that only receives, who led until now would lead on from the other centre.
+        // A leader that has become a learner would keep leading from the other centre.
         if !members.voters.contains(&node.id()) {
             main.group().hand_over().await;
         }
         return Ok(());
     }
-    // What this node has applied may be old; what it decides now must not be.
+    // The applied state may be stale, so confirm it before changing the voters.
     main.lead_and_apply(Instant::now() + PATIENCE).await?;
     if main.state().centres() != Some(centres) {
         return Ok(());
@@ -50,13 +49,14 @@ pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
                     let to = switch.to.clone();
                     return propose(node, main, Command::SwitchGivenUp { to }).await;
                 }
-                // A node votes once it has what is in the log, and not before.
+                // A new node becomes a voter only after it has caught up.
                 None if !near(main, wanted.difference(&members.voters)) => return Ok(()),
                 Some(_) | None => {}
             }
         }
         tracing::info!(to = %centres.voting().name, "changing the voters of the main line");
-        // It waits for both majorities for as long as this takes; the next round looks again.
+        // The change waits indefinitely for both majorities. After a timeout, the next round
+        // retries.
         let changed = tokio::time::timeout(PATIENCE, main.group().change_voters(&wanted)).await;
         changed.map_err(|_| Error::OutcomeUnknown)??;
     }
@@ -69,8 +69,8 @@ pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
     }
 }
 
-/// Waits until enough of the nodes that are to vote have what is in the log; false when they do
-/// not come to it.
+/// Waits until a majority of the new voters has caught up. Returns false on timeout, or if this
+/// node stops leading.
 async fn caught_up(main: &Line, centres: &Centres, wanted: &BTreeSet<NodeId>) -> bool {
     let deadline = Instant::now() + CATCH_UP_MAX;
     let needed = wanted.len() / 2 + 1;
@@ -92,7 +92,7 @@ async fn caught_up(main: &Line, centres: &Centres, wanted: &BTreeSet<NodeId>) ->
     }
 }
 
-/// Whether all of these have nearly all that is in the log.
+/// Whether each of the nodes is within `LAG_MAX` entries of the end of the log.
 fn near<'a>(main: &Line, nodes: impl Iterator<Item = &'a NodeId>) -> bool {
     let last = main.last_log_index().unwrap_or(0);
     let replication = main.group().replication();
@@ -100,7 +100,7 @@ fn near<'a>(main: &Line, nodes: impl Iterator<Item = &'a NodeId>) -> bool {
     reached.all(|reached| reached.is_some_and(|at| at.index.saturating_add(LAG_MAX) >= last))
 }
 
-/// Proposes here alone: what a former leader still has to say must not reach the next one.
+/// Proposes without forwarding, so that a former leader's stale step cannot reach the new leader.
 pub(crate) async fn propose(node: &Node, main: &Line, command: Command) -> Result<(), Error> {
     let proposal = Proposal::by_node(node.id(), domain::Command::Centre(command.clone()));
     let attempt = main.write(proposal, Instant::now() + PATIENCE).await;

@@ -8,7 +8,7 @@ use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
 use crate::replication::line::Error;
 use crate::replication::{Line, Proposal};
 
-/// Raises the rules to the latest that every node of both centres knows, as the leader.
+/// Raises the rules version to the highest that all nodes support. Runs on the leader.
 pub(crate) async fn raise(node: &Node, main: &Line) -> Result<(), Error> {
     let state = main.state();
     let (now, own) = (state.header().rules_version, node.versions().rules);
@@ -18,7 +18,7 @@ pub(crate) async fn raise(node: &Node, main: &Line) -> Result<(), Error> {
     let centres = node.centres();
     let others = centres.all().flat_map(|centre| &centre.nodes);
     let others = others.map(|one| one.id).filter(|id| *id != node.id());
-    // A node that was not heard lately may be the one that is not upgraded.
+    // A node with no recent status may not have been upgraded.
     let known = others
         .map(|id| rules_of(node, id))
         .collect::<Option<Vec<u32>>>();

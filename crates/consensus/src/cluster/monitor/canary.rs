@@ -1,8 +1,8 @@
 //! Measures each node's replication lag in time.
 //!
-//! Lag in entries means nothing on an idle line. So the leader periodically notes the time and its
-//! applied index: a canary. It has arrived once a node acknowledges a later message and has persisted
-//! that index. One canary per node is in flight, and no log entries are written for it.
+//! Lag in entries means nothing on an idle line. So the leader periodically records the time and
+//! its applied index: a canary. It has arrived once a node acknowledges a later message and has
+//! persisted that index. One canary per node is in flight, and no log entries are written for it.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,29 +17,29 @@ use crate::cluster::PeerMonitor;
 use crate::replication::Line;
 use crate::storage::raft;
 
-/// How far the line was when it left.
+/// A send time, with the leader's applied index at that time.
 #[derive(Debug, Clone, Copy)]
 struct Canary {
-    /// By the clock that messages are noted by.
+    /// The send time on Raft's clock, which also timestamps its messages.
     left: raft::Instant,
-    /// The same moment.
+    /// The same time on the runtime's clock.
     at: Instant,
     index: u64,
 }
 
-/// What a member's answers show.
+/// The latest acknowledgement from a member.
 #[derive(Debug, Clone, Copy)]
 struct Answered {
-    /// When the latest message left that it answered.
+    /// The send time of the latest message that the member acknowledged.
     sent: raft::Instant,
-    /// How far it has persisted the line.
+    /// The last index that the member has persisted.
     upto: u64,
 }
 
-/// The canaries of one member.
+/// The canary state of one member.
 #[derive(Debug, Clone, Copy, Default)]
 struct Flight {
-    /// When the latest left that has arrived.
+    /// The send time of the latest canary that has arrived.
     arrived: Option<Instant>,
     under_way: Option<Canary>,
 }
@@ -64,13 +64,13 @@ impl Flight {
     }
 }
 
-/// The canaries of the main line, at the node that leads it.
+/// The main line's canaries, tracked by its leader.
 #[derive(Debug, Default)]
 pub(crate) struct Canaries(Mutex<LeaderCanaries>);
 
 #[derive(Debug, Default)]
 struct LeaderCanaries {
-    /// The epoch and the term; none while this node does not lead.
+    /// The epoch and term of this node's leadership. `None` if it is not the leader.
     since: Option<(u64, u64)>,
     flights: BTreeMap<NodeId, Flight>,
 }
@@ -81,7 +81,7 @@ impl Canaries {
     }
 }
 
-/// What each member has answered; empty unless this node leads.
+/// Each member's latest acknowledgement. Empty unless this node is the leader.
 fn answered(line: &Line) -> BTreeMap<NodeId, Option<Answered>> {
     let metrics = line.inner.raft.data_metrics();
     let metrics = metrics.borrow_watched();
@@ -100,7 +100,7 @@ fn answered(line: &Line) -> BTreeMap<NodeId, Option<Answered>> {
 }
 
 impl PeerMonitor {
-    /// Sees which canaries have arrived, and sends the next; for a node that leads the main line.
+    /// Records the canaries that have arrived, and sends the next ones. Only the leader does this.
     pub(crate) fn look_for_canaries(&self) {
         let main = self.local.main();
         if !main.is_leader() {
@@ -109,7 +109,7 @@ impl PeerMonitor {
         }
         let since = Some((main.reference().epoch, main.term()));
         if self.canaries.led().since != since {
-            // What the last leader knew goes on: a node that is away stays away.
+            // Inherit the previous leader's ages, so that an absent node's lag is not reset.
             let flights = self.canaries_heard().into_iter().map(|(node, age)| {
                 let flight = Flight {
                     arrived: Instant::now().checked_sub(age),
@@ -120,7 +120,7 @@ impl PeerMonitor {
             let flights = flights.collect();
             *self.canaries.led() = LeaderCanaries { since, flights };
         }
-        // In this order: what was answered before it left is in it.
+        // Read the time first, so that the index covers every write acknowledged before that time.
         let (at, left) = (Instant::now(), raft::now());
         let applied: Option<LogId> = *main.applied().borrow();
         let next = Canary {
@@ -138,8 +138,8 @@ impl PeerMonitor {
         led.flights = flights;
     }
 
-    /// How old the latest canary is that has arrived at each node, by the node that leads the main
-    /// line, or led it when it was last heard. A node that none has arrived at is not there.
+    /// The age of each node's latest arrived canary, as measured by the most recently known leader.
+    /// A node at which none has arrived is omitted.
     #[must_use]
     pub fn canaries(&self) -> BTreeMap<NodeId, Duration> {
         let own = self.canaries_sent();
@@ -150,7 +150,7 @@ impl PeerMonitor {
         }
     }
 
-    /// What this node says of them to the others: nothing, unless it leads.
+    /// The canary ages for this node's status report. Empty unless it is the leader.
     pub(crate) fn canaries_told(&self) -> Vec<peer::CanaryAge> {
         let told = self.canaries_sent().into_iter();
         told.map(|(node, age)| peer::CanaryAge {
@@ -170,7 +170,7 @@ impl PeerMonitor {
             .iter()
             .filter(|(node, _)| **node != self.local.id());
         let others = others.filter_map(|(node, flight)| Some((*node, flight.arrived?.elapsed())));
-        // What the line has is what its leader has.
+        // The leader has no lag by definition.
         others.chain([(self.local.id(), Duration::ZERO)]).collect()
     }
 
@@ -178,7 +178,7 @@ impl PeerMonitor {
         let others = self.local.peers().others().into_iter();
         let words = others.filter_map(|peer| self.heard().from(peer.node));
         let leaders = words.filter(|(_, said)| !said.canaries.is_empty());
-        // One that was cut off may still think that it leads.
+        // An isolated node may still consider itself the leader, so take the latest epoch and term.
         let latest = leaders.max_by_key(|(_, said)| {
             let main = said.lines.first();
             main.map(|main| {
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_canary_arrives_with_an_answer_to_what_was_sent_later_and_the_entries_before_it() {
+    fn canary_arrives_once_a_later_message_and_its_index_are_acknowledged() {
         let (start, began) = (Instant::now(), raft::now());
         let at = |ms| start + Duration::from_millis(ms);
         let left = |ms| began + Duration::from_millis(ms);
@@ -217,11 +217,11 @@ mod tests {
         };
         let away = Flight::default().look(None, canary(0, 7));
         assert_eq!(away.arrived, None);
-        // It has every entry, and answers nothing any more.
+        // A member that has every entry, but has stopped responding.
         let silent = away.look(answered(0, 7), canary(1, 7));
         let silent = silent.look(answered(0, 7), canary(9_000, 7));
         assert_eq!(silent.arrived, Some(at(0)));
-        // It answers, and lacks an entry.
+        // A member that responds, but lacks an entry.
         let behind = away.look(answered(500, 6), canary(600, 9));
         assert_eq!(behind.arrived, None);
         let there = behind.look(answered(700, 7), canary(800, 9));

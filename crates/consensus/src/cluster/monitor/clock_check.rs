@@ -1,10 +1,9 @@
-//! Compares this node's clock with its peers' (replication.md, Time): a node that is more than two
-//! seconds from them does not lead, propose or serve.
+//! Compares this node's clock with its peers' (replication.md, Time). A node that differs by more
+//! than two seconds does not lead, propose or serve.
 //!
-//! The clocks that are compared are the machines' own, before the offset of a simulated clock:
-//! that one is part of the state, and nodes apply its jumps one after the other. The comparison
-//! itself runs on the monotonic clock. Between two comparisons, a clock that steps is found out by
-//! the monotonic clock too.
+//! The machines' clocks are compared without the simulated offset, because nodes apply changes to
+//! that offset at different times. The monotonic clock times the comparison, and detects clock
+//! steps between two comparisons.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::iter::repeat_n;
@@ -23,16 +22,16 @@ use crate::replication::Peers;
 use crate::runtime::clock::{Clock, ClockVerdict, LastGood, Reading, signed};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
-/// While nothing is known yet, so that a start is quick.
+/// The poll interval until the first result, short for a quick start.
 const POLL_EVERY_AT_FIRST: Duration = Duration::from_millis(100);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// How many calls to each peer the reported round trip is taken from.
+/// The number of recent calls from which a peer's round trip is taken.
 const ROUND_TRIPS_KEPT: usize = 5;
 
-/// How old a node's last word may be to be acted on.
+/// The maximum age of a peer's status report that still counts as current.
 pub const WORD_AGE_MAX: Duration = Duration::from_secs(5);
 
-/// The latest word of each other node, with the time it came.
+/// The latest status report from each peer, with its arrival time.
 #[derive(Debug, Clone, Default)]
 pub struct PeerStatuses {
     latest: Arc<RwLock<BTreeMap<NodeId, (Instant, GetNodeStatusResponse)>>>,
@@ -42,7 +41,7 @@ pub struct PeerStatuses {
 }
 
 impl PeerStatuses {
-    /// The latest status of a node, and how long ago it came; none if it was never heard.
+    /// A node's latest status and its age. `None` if the node has never responded.
     #[must_use]
     pub fn from(&self, node: NodeId) -> Option<(Duration, GetNodeStatusResponse)> {
         self.latest
@@ -69,7 +68,7 @@ impl PeerStatuses {
         recent.truncate(ROUND_TRIPS_KEPT);
     }
 
-    /// Why a node that can be reached does not talk to this one, as it said last.
+    /// The latest reason that a reachable node gave for rejecting this node's requests.
     #[must_use]
     pub fn refusal(&self, node: NodeId) -> Option<String> {
         self.refusals
@@ -85,7 +84,7 @@ impl PeerStatuses {
             .write()
             .unwrap_or_else(PoisonError::into_inner);
         if refused.code() != Code::FailedPrecondition {
-            // It cannot be reached, or is about to start or end.
+            // The peer is unreachable, starting or stopping.
             refusals.remove(&node);
             return;
         }
@@ -109,13 +108,13 @@ impl PeerStatuses {
             .send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    /// Moves with every word that comes.
+    /// Returns a receiver that changes whenever a status arrives.
     pub(crate) fn watch(&self) -> watch::Receiver<u64> {
         self.count.subscribe()
     }
 }
 
-/// Compares for as long as anybody looks at the verdict.
+/// Compares the clocks periodically, until `verdict` has no receivers.
 pub(crate) async fn watch(
     peers: Peers,
     last_good: LastGood,
@@ -134,7 +133,7 @@ pub(crate) async fn watch(
         } else {
             steady.tick().await;
         }
-        // From before the answers: a step that they may not have seen is not taken for good.
+        // Read before polling, so that a step during the poll is not recorded as good.
         let reading = last_good.read();
         let ahead = poll(&peers, last_good.base.as_ref(), &heard).await;
         let enough = enough(&peers, &founders(&promised.borrow()), &ahead);
@@ -142,7 +141,7 @@ pub(crate) async fn watch(
             let nodes = peers.all().len();
             judge(&ahead, nodes, reading, &last_good, &course, &heard)
         } else {
-            // Peers that have gone do not move this clock; only its own jump does.
+            // Too few peers responded, so only a step of the local clock can change the verdict.
             let own = last_good.ahead_ms().map(ClockVerdict::of);
             own.unwrap_or(*verdict.borrow())
         };
@@ -157,7 +156,7 @@ pub(crate) async fn watch(
     }
 }
 
-/// Asks every other node for its time; gives how far this clock is ahead of each that answered.
+/// Polls every peer's status. Returns how many ms this clock is ahead of each that responded.
 pub(crate) async fn poll(
     peers: &Peers,
     base: &dyn Clock,
@@ -178,7 +177,7 @@ pub(crate) async fn poll(
             }
         };
         heard.note_round_trip(peer.node, before.elapsed());
-        // The answer was written about half a round trip ago.
+        // The response was written about half a round trip ago.
         let age_ms = u64::try_from(before.elapsed().as_millis() / 2).unwrap_or(u64::MAX);
         let theirs = signed(status.clock_base_ms.saturating_add(age_ms));
         let ahead = signed(base.now().0).saturating_sub(theirs);
@@ -188,8 +187,8 @@ pub(crate) async fn poll(
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// The nodes that are to go on with the next main line, and know of no other yet. Two operators have
-/// said of the others that they are lost.
+/// The voters in the accepted promotion order. They may be all that is left of their centre, if two
+/// operators declared the other nodes dead.
 fn founders(promised: &Standing) -> Vec<NodeId> {
     let terms = promised.accepted.iter().map(|accepted| &accepted.terms);
     terms
@@ -197,8 +196,8 @@ fn founders(promised: &Standing) -> Vec<NodeId> {
         .collect()
 }
 
-/// Whether those who answered, and this node, are a majority of the cluster, of this node's centre
-/// or of the founders that it is one of: a centre that is cut off must be able to go on.
+/// Whether this node and the responders are a majority of the cluster, of this node's centre, or of
+/// the promotion's voters including this node. An isolated centre must be able to continue.
 fn enough(peers: &Peers, founders: &[NodeId], answered: &BTreeMap<NodeId, i64>) -> bool {
     let majority = |nodes: &[NodeId]| {
         let present = nodes
@@ -213,10 +212,11 @@ fn enough(peers: &Peers, founders: &[NodeId], answered: &BTreeMap<NodeId, i64>) 
     majority(&all) || founds || centre.is_some_and(|centre| majority(&centre))
 }
 
-/// The verdict by the differences to those who answered, which are enough, of so many nodes. Where
-/// they agree, the reading is noted as the last good one; and as that of the clock's course, which
-/// tells the half that has stepped from the one that has not. A clock that has stepped is good once
-/// most of all nodes are near it, or nobody is heard that is not.
+/// Derives the verdict from the clock differences to a quorum. `nodes` is the cluster's size.
+///
+/// If the clocks agree, updates `last_good`. `baseline` is a more strictly confirmed reading, which
+/// shows which of two disagreeing halves has stepped. A clock that has stepped is good again once
+/// most of the cluster agrees with it, or no responder disagrees.
 fn judge(
     ahead: &BTreeMap<NodeId, i64>,
     nodes: usize,
@@ -227,27 +227,28 @@ fn judge(
 ) -> ClockVerdict {
     let mut told: Vec<i64> = ahead.values().copied().collect();
     if course.ahead_ms().is_some() && !course.holds() {
-        // Who is silent may stand with those that this clock has left, if any are heard.
+        // Assume that silent nodes agree with the responder that differs most.
         let farthest = ahead.values().max_by_key(|ahead| ahead.unsigned_abs());
         let silent = nodes.saturating_sub(ahead.len() + 1);
         told.extend(repeat_n(farthest.copied().unwrap_or(0), silent));
     }
-    // Who has just started cannot know which half has stepped, and takes the others' word.
+    // A node that has just started cannot know which half stepped, so it uses its peers' verdicts.
     let is_vouched_for = course.ahead_ms().is_none() && vouched_for(ahead, heard);
     let found = compared(told.iter().copied(), course.holds() || is_vouched_for);
     if is_vouched_for && found.is_good() {
         last_good.note(reading);
         course.note(reading);
     }
-    // Of a half that nobody confirms, what it went on from stays what it is.
+    // Keep the old readings unless a majority agrees with this clock.
     if !compared(told.iter().copied(), false).is_good() {
         return found;
     }
     last_good.note(reading);
     let near = ahead.values().map(|ahead| ClockVerdict::of(*ahead));
     let near = near.filter(|near| near.is_good()).count();
-    // Clocks that stepped together agree as well, as soon as one of the others is silent: so those
-    // near this one must be most of all nodes, unless it went on. To begin with, none may differ.
+    // Clocks that stepped together look like a majority when one other node is silent. So move the
+    // baseline only if most of the cluster agrees, or this clock has not stepped. For a first
+    // baseline, it is also enough that all responders agree.
     let are_most = near >= nodes / 2;
     let begins = course.ahead_ms().is_none() && near == ahead.len();
     if are_most || begins || course.holds() {
@@ -256,7 +257,7 @@ fn judge(
     found
 }
 
-/// Whether there are nodes that say that their clocks are good, and all of them are near this one.
+/// Whether some peers report a good clock, and all of those agree with this clock.
 fn vouched_for(ahead: &BTreeMap<NodeId, i64>, heard: &PeerStatuses) -> bool {
     let says_good = |node: NodeId| {
         let said = heard.from(node);
@@ -267,9 +268,8 @@ fn vouched_for(ahead: &BTreeMap<NodeId, i64>, heard: &PeerStatuses) -> bool {
     !good.is_empty() && good.iter().all(|near| near.is_good())
 }
 
-/// What the differences say of this clock, its own (none) among them: whether it is near their
-/// middle. Where the clocks are two halves that differ, as when the time of a whole centre is wrong,
-/// there are two middles: then the half is off whose clocks have not gone on as time does.
+/// Compares this clock with the median of all clocks, including its own. Two equal halves that
+/// disagree, such as two centres, give two medians. The half whose clocks stepped is then wrong.
 fn compared(ahead: impl Iterator<Item = i64>, has_gone_on: bool) -> ClockVerdict {
     let [near, far] = middles(ahead).map(ClockVerdict::of);
     if near.is_good() && has_gone_on {
@@ -279,7 +279,7 @@ fn compared(ahead: impl Iterator<Item = i64>, has_gone_on: bool) -> ClockVerdict
     }
 }
 
-/// The two in the middle, or the one twice; the smaller difference first.
+/// The two middle values (equal for an odd count), with the smaller difference first.
 fn middles(ahead: impl Iterator<Item = i64>) -> [i64; 2] {
     let mut all: Vec<i64> = ahead.chain([0]).collect();
     all.sort_unstable();
@@ -302,14 +302,14 @@ mod tests {
 
     #[test]
     fn one_clock_a_year_ahead_is_off_and_the_others_are_good() {
-        // Ahead of its two peers by a year.
+        // This clock is a year ahead of both peers.
         assert!(!is_good(&[YEAR, YEAR], true));
-        // One of the others: behind the bad one, level with the good one.
+        // The view from a good node: a year behind the bad clock, and level with the other.
         assert!(is_good(&[-YEAR, 3], false));
     }
 
     #[test]
-    fn of_two_clocks_that_differ_neither_is_good_unless_it_has_gone_on() {
+    fn of_two_differing_clocks_only_one_that_has_not_stepped_is_good() {
         for ahead in [YEAR, -YEAR] {
             assert!(!is_good(&[ahead], false));
             assert!(is_good(&[ahead], true));
@@ -318,18 +318,18 @@ mod tests {
     }
 
     #[test]
-    fn a_centre_whose_clocks_step_does_not_stop_the_other_one() {
-        // Three stepped ahead, as one of the others sees it, and as one of them does.
+    fn clock_step_in_one_centre_does_not_stop_the_other_centre() {
+        // Three clocks stepped ahead. First the view from a steady node, then from a stepped one.
         assert!(is_good(&[1, -2, -30_000, -30_001, -30_002], true));
         assert!(!is_good(&[30_001, 30_002, 30_000, 1, -2], false));
     }
 
     #[test]
-    fn a_half_that_stepped_stays_off_though_some_of_the_other_one_are_silent() {
+    fn stepped_half_stays_off_when_nodes_of_the_other_half_are_silent() {
         let clock = OffsetClock::default();
         let last_good = LastGood::none_yet(Arc::new(clock.clone()));
         let course = LastGood::none_yet(Arc::new(clock.clone()));
-        // Of six nodes, these others answer.
+        // `others` has the differences to the responding peers, in a cluster of six.
         let found_good = |others: &[i64]| {
             let others = others.iter().copied();
             let ahead: BTreeMap<NodeId, i64> = (2..).map(NodeId).zip(others).collect();
@@ -337,7 +337,7 @@ mod tests {
             judge(&ahead, 6, last_good.read(), &last_good, &course, &heard).is_good()
         };
         assert!(found_good(&[1, -2, 0, 2, -1]));
-        // Two others step with it, and three do not.
+        // This clock steps together with two peers. The other three do not.
         clock.set_offset_ms(30_000);
         let halves = [1, -2, 30_000, 30_001, 30_002];
         assert!(!found_good(&halves));
@@ -345,16 +345,16 @@ mod tests {
         assert!(!found_good(&[1, -2, 30_000]), "two are");
         assert!(found_good(&[1, -2]), "a centre that is cut off goes on");
         assert!(!found_good(&halves));
-        // Its time is put right; then the others step.
+        // This clock is corrected, and then the other three step.
         clock.set_offset_ms(0);
         assert!(found_good(&[1, -2, 0, 2, -1]));
         assert!(found_good(&[1, -2, -30_000, -30_001, -30_002]));
     }
 
     #[test]
-    fn who_starts_while_halves_differ_is_of_those_that_say_that_they_are_good() {
+    fn starting_node_trusts_the_half_that_reports_good_clocks() {
         let clock = OffsetClock::default();
-        // Of six nodes, two others are near this one and three are not.
+        // In a cluster of six, two peers agree with this clock and three do not.
         let ahead = (2..).map(NodeId).zip([1, -2, 30_000, 30_001, 30_002]);
         let ahead: BTreeMap<NodeId, i64> = ahead.collect();
         let found_good = |good: &[u64]| {
@@ -387,12 +387,12 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_alone_is_good() {
+    fn clock_without_peers_is_good() {
         assert!(is_good(&[], false));
     }
 
     #[test]
-    fn a_clock_that_steps_no_longer_goes_on_from_its_last_good_reading() {
+    fn clock_step_invalidates_the_last_good_reading() {
         let clock = OffsetClock::default();
         let last_good = LastGood::none_yet(Arc::new(clock.clone()));
         assert!(!last_good.holds());
@@ -402,13 +402,13 @@ mod tests {
             clock.set_offset_ms(step);
             assert!(!last_good.holds(), "{step}");
         }
-        // Its peers stepped with it.
+        // The peers stepped too, so the new reading is recorded as good.
         last_good.note(last_good.read());
         assert!(last_good.holds());
     }
 
     #[test]
-    fn two_seconds_are_the_limit() {
+    fn difference_above_two_seconds_is_off() {
         let limit = signed(AHEAD_MS_MAX);
         assert!(ClockVerdict::of(limit).is_good());
         assert!(!ClockVerdict::of(limit + 1).is_good());

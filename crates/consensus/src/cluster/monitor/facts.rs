@@ -4,56 +4,56 @@
 use domain::UnixMs;
 use proto::peer::v1 as peer;
 
-/// The version of this program, as nodes tell it.
+/// This binary's version, as reported to peers.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// Most certificates that are taken from a peer's word.
+/// The maximum number of certificates that are read from a peer's report.
 const CERTIFICATES_MAX: usize = 64;
 
-/// Room on the file system with the data folder.
+/// The space on the file system that holds the data folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskSpace {
     /// Bytes that the node may still write.
     pub free_bytes: u64,
-    /// Bytes in all.
+    /// The file system's size.
     pub total_bytes: u64,
 }
 
-/// A certificate in use.
+/// The expiry of an X.509 certificate that the node uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate {
-    /// What it is for: `node`, or `anchor/` with whose.
+    /// The certificate's purpose: `node`, or `anchor/` followed by the trust anchor's name.
     pub name: String,
-    /// When it expires.
+    /// The expiry time.
     pub not_after: UnixMs,
 }
 
-/// The program that stops the other centre in a promotion, as the node finds it.
+/// The state of the node's fence hook, the program that stops the other centre in a promotion.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum FenceHook {
-    /// It has none.
+    /// No hook is configured.
     #[default]
     None,
-    /// It can be run.
+    /// The hook is executable.
     Ok,
-    /// It cannot, and why.
+    /// The hook cannot be run, for this reason.
     Problem(String),
 }
 
-/// What a node says of itself beside its lines.
+/// The facts that a node reports about its host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Facts {
-    /// Room on its disk, if that could be found out.
+    /// The disk space, if it could be read.
     pub room: Option<DiskSpace>,
-    /// The certificates that it uses.
+    /// The certificates that the node uses.
     pub certificates: Vec<Certificate>,
-    /// What is wrong with its key file.
+    /// The problem with the node's key file, if any.
     pub key_problem: Option<String>,
-    /// Its fence hook.
+    /// The state of the fence hook.
     pub fence_hook: FenceHook,
 }
 
 impl Facts {
-    /// As a peer sent them.
+    /// Converts from the wire form.
     #[must_use]
     pub fn read(said: peer::NodeFacts) -> Self {
         let certificates = said.certificates.into_iter().take(CERTIFICATES_MAX);
@@ -77,7 +77,7 @@ impl Facts {
         }
     }
 
-    /// As peers are sent them.
+    /// Converts to the wire form.
     #[must_use]
     pub fn message(self) -> peer::NodeFacts {
         let (fence_hook, fence_hook_problem) = self.fence_hook.told();
@@ -100,7 +100,7 @@ impl Facts {
 }
 
 impl FenceHook {
-    /// Whether there is one, and what is wrong with it: empty if nothing.
+    /// The wire fields: whether a hook is configured, and its problem or an empty string.
     #[must_use]
     pub fn told(&self) -> (bool, String) {
         match self {
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn facts_are_read_as_they_were_told() {
+    fn host_facts_round_trip_through_the_wire_form() {
         let facts = Facts {
             room: Some(DiskSpace {
                 free_bytes: 1,

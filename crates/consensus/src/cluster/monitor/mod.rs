@@ -18,10 +18,10 @@ use self::facts::Facts;
 use crate::cluster::LocalNode;
 use crate::replication::wire;
 
-/// A centre answers if a majority of its nodes was heard so lately. They are asked every second.
+/// A node of the primary is reachable if its status is at most this old. Polls run every second.
 const HEARD_MAX: Duration = Duration::from_secs(5);
 
-/// A main line that a node said lately it has.
+/// A main line from a peer's recent status report.
 pub(crate) struct MainLineStatus {
     pub(crate) epoch: u64,
     pub(crate) runs: bool,
@@ -46,7 +46,7 @@ impl PeerMonitor {
         }
     }
 
-    /// Asks every other node how it is, now; gives those that answered.
+    /// Polls every peer's status at once, and returns the peers that responded.
     #[crate::boxed]
     pub async fn hear(&self) -> BTreeSet<NodeId> {
         let base = self.local.clock.base().as_ref();
@@ -54,20 +54,20 @@ impl PeerMonitor {
         answered.into_keys().collect()
     }
 
-    /// What the other nodes last said of themselves.
+    /// The latest status report from each peer.
     #[must_use]
     pub fn heard(&self) -> &PeerStatuses {
         &self.heard
     }
 
-    /// Whether this is the node itself, or one of which there was word a moment ago.
+    /// Whether `node` is this node, or has recently reported its status.
     #[must_use]
     pub fn hears(&self, node: NodeId) -> bool {
         let heard = self.heard().from(node);
         node == self.local.id() || heard.is_some_and(|(ago, _)| ago <= WORD_AGE_MAX)
     }
 
-    /// The longest round trip to a reachable peer. Limits on calls that may cross to the other
+    /// The longest round trip to a reachable peer. Timeouts of calls that may cross to the other
     /// centre are extended by multiples of it.
     #[must_use]
     pub fn longest_round_trip(&self) -> Duration {
@@ -77,21 +77,20 @@ impl PeerMonitor {
         round_trips.max().unwrap_or_default()
     }
 
-    /// Notes what the node says of itself from now on.
+    /// Sets the host facts that this node reports.
     pub fn note_facts(&self, facts: Facts) {
         let noted = self.facts.write();
         *noted.unwrap_or_else(PoisonError::into_inner) = facts;
     }
 
-    /// What was noted last; nothing before.
+    /// The host facts that this node reports. Empty until `set_facts` is called.
     #[must_use]
     pub fn facts(&self) -> Facts {
         let noted = self.facts.read();
         noted.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The ids that this node's place has, by the word of those that run the main line of this epoch
-    /// or a later one.
+    /// The ids in this node's slot, as reported by peers that run a main line of `epoch` or later.
     pub(crate) fn lives_heard(&self, epoch: u64) -> BTreeSet<NodeId> {
         let others = self.local.peers().others().into_iter();
         let words = others.filter_map(|peer| self.heard().from(peer.node));
@@ -104,8 +103,7 @@ impl PeerMonitor {
             .collect()
     }
 
-    /// The nodes of the primary that were heard in the last seconds, and whether they are a
-    /// majority of it.
+    /// The primary's reachable nodes, and whether they are a majority of that centre.
     #[must_use]
     pub fn primary_heard(&self) -> (Vec<NodeId>, bool) {
         let primary = self.local.centres().primary;
@@ -122,7 +120,7 @@ impl PeerMonitor {
         (heard, answers)
     }
 
-    /// Whether another node runs the main line of this epoch, or a later one.
+    /// Whether a peer runs a main line of this epoch or later.
     pub(crate) fn hears_of(&self, epoch: u64) -> bool {
         let others = self.local.peers().others();
         let mut lines = others
@@ -149,7 +147,7 @@ impl PeerMonitor {
     }
 }
 
-/// Whether what a node says of itself is the word of the main line of this epoch or a later one.
+/// Whether the peer reports a running main line of this epoch or later.
 fn leads_to(said: &peer::GetNodeStatusResponse, cluster: ClusterId, epoch: u64) -> bool {
     said.lines.iter().any(|line| {
         let of = line.line.clone();

@@ -11,7 +11,7 @@ use crate::replication::line::Role;
 use crate::replication::{Line, wire};
 use crate::runtime::clock::ClockVerdict;
 
-/// The node's status now.
+/// Builds the node's current status report.
 pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
     let verdict = match node.clock_verdict() {
         ClockVerdict::Unknown => peer::ClockVerdict::Unknown,

@@ -15,30 +15,30 @@ use crate::cluster::{Error, Node, blocking};
 use crate::replication::Shared;
 use crate::replication::machine::Hook;
 
-/// How often the plan is looked at while a genesis waits to be written.
+/// How often the plan is checked while a genesis waits to be written.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// What a branch's first election takes.
+/// The time allowed for a branch's first election.
 const SETTLES_IN: Duration = Duration::from_millis(500);
-/// No genesis waits longer: a node that is away must not keep the others from being safe.
+/// The longest delay before a genesis is written, so that an absent node cannot block the write.
 const WRITE_AFTER_MAX: Duration = Duration::from_secs(5);
 
-/// A state at a boundary, as it was applied.
+/// The state right after a boundary entry was applied.
 pub(crate) struct AppliedBoundary {
     session: SessionId,
     at: LogId,
     state: State,
 }
 
-/// Where the state machine of a main line says which boundaries it passed.
+/// Sends applied boundaries from the main line's state machine to the genesis writer.
 pub(crate) type Sender = mpsc::UnboundedSender<AppliedBoundary>;
 
-/// The way from the state machine, which must not wait, to the task that writes. Its length is
-/// bounded by the sessions that are opened.
+/// Creates the channel to the genesis writer. It is unbounded because the state machine must not
+/// wait, and it gets only one message per opened session.
 pub(crate) fn channel() -> (Sender, mpsc::UnboundedReceiver<AppliedBoundary>) {
     mpsc::unbounded_channel()
 }
 
-/// Sees each entry of the main line right after it was applied.
+/// Returns an apply hook that keeps the digests at session entries, and captures each boundary.
 pub(crate) fn hook(boundaries: Sender, line: Arc<OnceLock<Arc<Shared>>>) -> Hook {
     Arc::new(move |at, envelope, outcome, state| {
         let (Command::Session(command), Some(line)) = (&envelope.command, line.get()) else {
@@ -56,10 +56,10 @@ pub(crate) fn hook(boundaries: Sender, line: Arc<OnceLock<Arc<Shared>>>) -> Hook
             .and_then(|plan| plan.boundary)
             .is_some_and(|boundary| boundary.at == at);
         if is_boundary {
-            // Before anybody can ask for a snapshot or a purge that would take it away; both wait
-            // until it is durable.
+            // Pin before a snapshot or a purge can remove the boundary. Both wait until the pin is
+            // durable.
             drop(line.pin(at));
-            // The task is gone only when the node stops, and then the log brings it back.
+            // Fails only while the node stops. The next start rebuilds the state from the log.
             let _gone = boundaries.send(AppliedBoundary {
                 session: session.clone(),
                 at,
@@ -69,7 +69,7 @@ pub(crate) fn hook(boundaries: Sender, line: Arc<OnceLock<Arc<Shared>>>) -> Hook
     })
 }
 
-/// Writes geneses, for as long as the node runs.
+/// Background task that writes the genesis files.
 pub(crate) async fn keep(node: Node, mut passed: mpsc::UnboundedReceiver<AppliedBoundary>) {
     node.branches().find_geneses().await;
     if let Err(error) = make_up(&node).await {
@@ -79,17 +79,18 @@ pub(crate) async fn keep(node: Node, mut passed: mpsc::UnboundedReceiver<Applied
         if is_wanted(&node, &boundary.session) {
             node.branches()
                 .note_fork(&boundary.session, boundary.at, boundary.state.clone());
-            // Behind the opening: the branch starts from memory, and the pin holds meanwhile.
+            // Write after the opening. The branch starts from memory, and the pin protects the
+            // state.
             wait_for_the_branch(&node, &boundary.session).await;
         }
         if let Err(error) = write(&node, &boundary).await {
-            // The pin stays, and the next start tries again.
+            // The pin stays, so the next start retries.
             tracing::error!(session = %boundary.session, %error, "cannot write a genesis");
         }
     }
 }
 
-/// Waits until the branch is open, or long enough.
+/// Waits until the branch is open, for at most `WRITE_AFTER_MAX`.
 async fn wait_for_the_branch(node: &Node, session: &SessionId) {
     let opening = || {
         let state = node.main().state();
@@ -99,7 +100,7 @@ async fn wait_for_the_branch(node: &Node, session: &SessionId) {
         while opening() {
             tokio::time::sleep(LOOK_EVERY).await;
         }
-        // The branch's own first entries come right after its confirmation.
+        // Leave time for the branch's first entries, which follow its confirmation.
         tokio::time::sleep(SETTLES_IN).await;
     };
     let _late = tokio::time::timeout(WRITE_AFTER_MAX, begun).await;
@@ -114,7 +115,7 @@ async fn write(node: &Node, boundary: &AppliedBoundary) -> Result<(), Error> {
     release(node, boundary.at).await
 }
 
-/// What a crash left: boundaries that are pinned and whose genesis was not durable.
+/// Crash recovery: writes the genesis of each pinned boundary that has no file yet.
 async fn make_up(node: &Node) -> Result<(), Error> {
     let shared = Arc::clone(&node.main().inner.shared);
     for pin in shared.log().pins() {
@@ -122,7 +123,7 @@ async fn make_up(node: &Node) -> Result<(), Error> {
         let plan = state
             .plans()
             .find(|plan| plan.boundary.is_some_and(|b| b.at == pin.boundary));
-        // Without a plan, the entry comes again with the log, and is seen then.
+        // Without a plan, the entry has not been reapplied yet. The hook will see it then.
         let Some(session) = plan.map(|plan| plan.session.id.clone()) else {
             continue;
         };
@@ -142,10 +143,9 @@ async fn release(node: &Node, at: LogId) -> Result<(), Error> {
     Ok(node.main().inner.shared.release(at).await?)
 }
 
-/// Whether the session's branch may still be started. An entry that is applied again at a
-/// restart may open one that was over long ago; one that was dropped or given up still has to be asked
-/// what it did; and what was opened without the primary goes on
-/// from its own boundary.
+/// Whether this boundary's genesis is still needed. It is not for a session that has ended (a
+/// restart reapplies old entries), unless its evidence is outstanding. An unplanned session has its
+/// own boundary.
 fn is_wanted(node: &Node, session: &SessionId) -> bool {
     if node.order_store().order(session).is_some() {
         return false;

@@ -18,14 +18,14 @@ use crate::storage::{files, layout};
 
 const REFUSED: &str = "refused";
 
-/// The state at a boundary, as this node applied it: an O(1) clone.
+/// The state at a boundary, kept in memory as an O(1) clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Fork {
-    /// The boundary.
+    /// The boundary entry.
     pub(crate) at: LogId,
-    /// The state right after it.
+    /// The state right after that entry.
     pub(crate) state: State,
-    /// Its full digest.
+    /// The state's full digest.
     pub(crate) digest: Digest,
 }
 
@@ -53,8 +53,8 @@ impl Branches {
         }
     }
 
-    /// The reference of a session's branch that starts from the state with this full digest. Its
-    /// epoch is that of its boundary: a promotion that comes later does not rename it.
+    /// The reference of the session's branch with this genesis digest. It has the boundary's epoch,
+    /// so a later promotion does not change it.
     #[must_use]
     pub fn branch_reference(&self, session: &SessionId, genesis: Digest) -> LineRef {
         LineRef {
@@ -78,7 +78,7 @@ impl Branches {
             .unwrap_or_else(|| main.reference().epoch)
     }
 
-    /// The genesis files that were found whole here, with their full digests.
+    /// The verified genesis files on this node, with their full digests.
     #[must_use]
     pub fn geneses(&self) -> Vec<(SessionId, Digest)> {
         self.genesis_files()
@@ -92,8 +92,8 @@ impl Branches {
         known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps the state at a boundary that was applied here, so that the branch need not wait for
-    /// the disk: what is pinned brings it back (replication.md, Opening).
+    /// Keeps a boundary's state in memory, so that the branch can start without waiting for the
+    /// disk. After a crash, the pinned log rebuilds it (replication.md, Opening).
     pub(crate) fn note_fork(&self, session: &SessionId, at: LogId, state: State) {
         let digest = state.digests().full;
         let mut forks = self.forks();
@@ -105,7 +105,7 @@ impl Branches {
         forks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The sessions whose state at the boundary this node has verified, in memory or on its disk.
+    /// The sessions whose genesis this node has verified, in memory or on disk.
     #[must_use]
     pub fn verified(&self) -> BTreeMap<SessionId, Verified> {
         let mut verified = self.genesis_files().clone();
@@ -116,14 +116,14 @@ impl Branches {
         verified
     }
 
-    /// The full digest of the session's genesis that this node has verified, if it is of this boundary.
+    /// The full digest of the session's verified genesis, if it belongs to this boundary.
     #[must_use]
     pub fn verified_at(&self, session: &SessionId, boundary: LogId) -> Option<Digest> {
         let verified = self.verified().remove(session)?;
         (verified.boundary == boundary).then_some(verified.digest)
     }
 
-    /// Whether the session's genesis file is here, and is of this boundary.
+    /// Whether this node has the session's genesis file for this boundary.
     pub(crate) fn has_written(&self, session: &SessionId, boundary: LogId) -> bool {
         let files = self.genesis_files();
         files
@@ -136,11 +136,11 @@ impl Branches {
             .insert(session.clone(), Verified { boundary, digest });
     }
 
-    /// Writes the state at a boundary as the genesis of the session's branch, durably, and gives
-    /// its full digest. A genesis of that boundary that is there already is only checked.
+    /// Durably writes a boundary's state as the session's genesis, and returns its full digest. An
+    /// existing file for the same boundary is only verified.
     ///
     /// # Errors
-    /// `Image` and `File`: the disk's.
+    /// `Image` and `File` for disk errors.
     #[crate::boxed]
     pub async fn fork(
         &self,
@@ -164,11 +164,11 @@ impl Branches {
         Ok(full)
     }
 
-    /// The verified genesis of a session's branch: the state, its boundary, and its full digest.
-    /// None when it is not here.
+    /// Loads the session's verified genesis: its state, boundary and full digest. `None` if this
+    /// node does not have it.
     ///
     /// # Errors
-    /// `Image` when the file is damaged; it may be fetched from a peer then.
+    /// `Image` when the file is damaged. It can then be fetched from a peer.
     #[crate::boxed]
     pub async fn genesis(
         &self,
@@ -194,7 +194,7 @@ impl Branches {
         Ok(Some((image.state, boundary, image.digests.full)))
     }
 
-    /// Looks for the genesis files that are here, so that peers can be told.
+    /// Finds and verifies the local genesis files, so that the status report can list them.
     pub(crate) async fn find_geneses(&self) {
         let sessions: Vec<SessionId> = files::read_dir(self.local.data().join("genesis"))
             .into_iter()
@@ -215,12 +215,12 @@ impl Branches {
         }
     }
 
-    /// Starts the session's branch from a verified genesis, with these voters, which must be the
-    /// same on every node. A branch that runs already is given as it is. While this node's clock is
-    /// off, and where no voters are named, it only joins the group that others form or formed.
+    /// Starts the session's branch from a verified genesis, or returns it if it is already running.
+    /// `voters` must be the same on every node. If it is empty or this node's clock is off, the
+    /// node does not initialise the Raft group, and only joins it.
     ///
     /// # Errors
-    /// `Branch` when another branch runs, or this node refused this one before.
+    /// `Branch` when another branch is running, or this node has refused this one.
     #[crate::boxed]
     pub async fn start_branch(
         &self,
@@ -228,7 +228,7 @@ impl Branches {
         genesis: State,
         voters: &BTreeSet<NodeId>,
     ) -> Result<Line, Error> {
-        // A caller that gives up half-way must not leave a group behind that nobody can stop.
+        // Run to completion: a cancelled caller must not leave a Raft group that cannot be stopped.
         let (this, session, voters) = (self.clone(), session.clone(), voters.clone());
         to_its_end(async move { this.start_whole(&session, genesis, &voters).await }).await
     }
@@ -240,7 +240,7 @@ impl Branches {
         voters: &BTreeSet<NodeId>,
     ) -> Result<Line, Error> {
         let _one_at_a_time = self.change.lock().await;
-        // A node that stops takes the lock once, and nothing starts after that.
+        // `Node::stop` takes this lock after it stops the main line, so no branch starts later.
         self.local.main().running()?;
         let reference = self.branch_reference(session, genesis.digests().full);
         if let Some(running) = self.local.branch() {
@@ -262,7 +262,7 @@ impl Branches {
         let opened = reference.clone();
         let (log, machine) = blocking(move || {
             let log = disk.log(&opened)?;
-            // On a branch nothing needs to be seen as it is applied.
+            // A branch has no boundaries, so it needs only the logging hook.
             let hook = events::hook(&log);
             let trail = trails.of(&opened).map_err(machine::Error::from)?;
             let machine = Machine::open(log.clone(), trail, genesis, hook)?;
@@ -270,8 +270,8 @@ impl Branches {
         })
         .await?;
         let line = Line::start(self.local.line_start(reference, log, machine)).await?;
-        // Forming the group is standing for election: a node whose clock is off leaves it to the
-        // others, or to a later round.
+        // Initialising starts an election, so a node whose clock is off leaves that to the others,
+        // or to a later round.
         if line.clock_is_ok() && !voters.is_empty() {
             line.group().initialize(voters).await?;
         }
@@ -280,7 +280,7 @@ impl Branches {
         Ok(line)
     }
 
-    /// Stops the session's branch if it runs here. What is on the disk stays.
+    /// Stops the session's branch if it is running on this node. Its files are kept.
     pub(crate) async fn stop_branch(&self, session: &SessionId) {
         let _one_at_a_time = self.change.lock().await;
         self.stop_running(session).await;
@@ -296,18 +296,18 @@ impl Branches {
         }
     }
 
-    /// Stops the session's branch if it runs here, and deletes its log, snapshots and genesis.
-    /// Its audit trail stays. May be repeated.
+    /// Stops the session's branch if it is running, and deletes its log, snapshots and genesis.
+    /// Keeps its audit trail. Idempotent.
     ///
     /// # Errors
-    /// The disk's.
+    /// Disk errors.
     #[crate::boxed]
     pub async fn drop_branch(&self, session: &SessionId) -> Result<(), Error> {
         self.drop_branch_if(session, || true).await.map(drop)
     }
 
-    /// As `drop_branch`, if it is still unwanted once no branch can start and no order be accepted.
-    /// Says whether it was.
+    /// Like `drop_branch`, if `is_unwanted` returns true while branch starts and order changes are
+    /// locked out. Returns whether the branch was dropped.
     pub(crate) async fn drop_branch_if(
         &self,
         session: &SessionId,
@@ -321,11 +321,11 @@ impl Branches {
         self.stop_running(session).await;
         let lines = self.local.disk.lines();
         for line in lines.iter().filter(|line| is_of(line, session)) {
-            // The log could write the last rows of the trail again: not after this.
+            // Fsync the trail first: without the log, its last rows cannot be rebuilt.
             self.sync_audit(line).await?;
             self.local.disk.forget(line).await?;
         }
-        // A crash may have come between a log and its snapshots.
+        // A crash may have deleted a log but left its snapshots.
         let (data, of) = (self.local.data().to_owned(), session.clone());
         blocking(move || {
             for folder in layout::branch_snapshots(&data, &of) {
@@ -341,11 +341,11 @@ impl Branches {
         Ok(true)
     }
 
-    /// Promises durably never to start the session's branch here, so that it can be given up
-    /// (replication.md, Abandon). Refused while the branch runs here.
+    /// Durably promises never to start the session's branch on this node, so that the session can
+    /// be abandoned (replication.md, Abandon).
     ///
     /// # Errors
-    /// `Branch` when it runs here; else the disk's.
+    /// `Branch` when the branch has already started on this node. Also disk errors.
     #[crate::boxed]
     pub async fn refuse_branch(&self, session: &SessionId) -> Result<(), Error> {
         let (this, session) = (self.clone(), session.clone());
@@ -383,7 +383,7 @@ impl Branches {
         genesis::path(self.local.data(), session).with_extension(REFUSED)
     }
 
-    /// Makes the audit rows of a line durable here, as far as there are any.
+    /// Fsyncs a line's audit trail, if this node has one.
     ///
     /// # Errors
     /// `Branch` when the trail is damaged or the disk fails.

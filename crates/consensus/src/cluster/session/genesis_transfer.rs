@@ -20,15 +20,14 @@ use crate::replication::transport::transfer::Count;
 use crate::replication::{PATIENCE, wire};
 use crate::storage::{FIRST_EPOCH, files, genesis, image, layout};
 
-/// Longest genesis that is fetched: what a node can hold in memory is far below.
+/// The size limit for a fetched genesis. It is far above any state that fits in a node's memory.
 const GENESIS_BYTES_MAX: u64 = 4 << 30;
 
 impl Branches {
-    /// Fetches a genesis from a peer and keeps it only if it is the one of this boundary with
-    /// this full digest.
+    /// Fetches a genesis from a peer, and stores it only if its boundary and full digest match.
     ///
     /// # Errors
-    /// `Branch` when the peer has none or cannot be reached; `Image` when what came is another.
+    /// `Branch` when the peer has none or cannot be reached. `Image` when the file does not match.
     #[crate::boxed]
     pub async fn fetch_genesis(
         &self,
@@ -67,7 +66,7 @@ impl Branches {
         }
     }
 
-    /// A genesis that a peer asks for, and its length.
+    /// Opens the genesis file that a peer requested, and returns it with its length.
     pub(crate) async fn open_genesis(
         &self,
         branch: &LineRef,
@@ -101,7 +100,7 @@ fn opened(path: &Path) -> Result<(Arc<files::File>, u64), Status> {
     Ok((Arc::new(file), length))
 }
 
-/// What a peer's answer comes to, or why it does not.
+/// Awaits a peer's response for at most `limit`. A failure or a timeout becomes a message.
 async fn within<T>(
     limit: Duration,
     answer: impl Future<Output = Result<T, Status>>,
@@ -112,7 +111,7 @@ async fn within<T>(
     }
 }
 
-/// Appends to a file in a thread that may block, and hands it back.
+/// Appends a chunk to the file on a blocking thread, and returns the file.
 async fn append(file: Option<files::File>, chunk: Vec<u8>) -> io::Result<Option<files::File>> {
     debug_assert!(chunk.len() <= CHUNK_BYTES, "peers send parts of this size");
     crate::runtime::blocking::run(move || {
@@ -125,8 +124,8 @@ async fn append(file: Option<files::File>, chunk: Vec<u8>) -> io::Result<Option<
     .await?
 }
 
-/// Fetches what the main line of a later epoch begins with, and keeps it only if it is what
-/// the terms of its promotion name.
+/// Fetches the initial state of a promoted main line, and stores it only if it matches the
+/// promotion terms.
 pub(crate) async fn receive_beginning(
     local: &LocalNode,
     reference: &LineRef,
@@ -153,7 +152,7 @@ pub(crate) async fn receive_beginning(
     .await
 }
 
-/// Receives what a line begins with into a file.
+/// Downloads a line's initial state into a file.
 async fn receive_file(
     local: &LocalNode,
     reference: &LineRef,
@@ -176,7 +175,7 @@ async fn receive_file(
         let first = first.ok_or_else(|| Status::data_loss("the response was empty"))?;
         Ok::<_, Status>((parts, first))
     };
-    // The first part says how long the whole is, and so how long it may take.
+    // The first part has the total length, which determines the timeout.
     let (mut parts, first) = within(PATIENCE, begin).await.map_err(unreachable)?;
     let length = first.length;
     if length > GENESIS_BYTES_MAX {

@@ -14,26 +14,27 @@ use tokio::time::Instant;
 use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
 use crate::cluster::{LocalNode, PeerMonitor};
 
-/// How long a branch that is over is kept for its notices, by the main line's clock: as long as a
-/// mail server tries (RFC 5321 §4.5.4.1).
+/// How long an ended branch is kept for its notices, by the main line's clock. It matches a mail
+/// server's retry period (RFC 5321 §4.5.4.1).
 pub const KEPT_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
-/// How long most of a branch's nodes have had none of it, by the real clock, before the others
-/// believe it. One that has just started reads first what it has.
+/// How long at least half of a branch's voters must report no genesis before this node trusts that,
+/// in real time. A node that has just started has not read its files yet.
 pub const ALONE_MAX: Duration = Duration::from_secs(10);
-/// Most sessions that are remembered; the first by name goes, whose branch went long ago.
+/// The maximum number of remembered sessions. The first by name is evicted; its branch is long
+/// gone.
 const SESSIONS_MAX: usize = 16;
 
 #[derive(Debug, Default)]
 struct MailState {
-    /// Whether somebody mails notices on this node.
+    /// Whether this node mails notices.
     attended: bool,
-    /// Whose notices have left.
+    /// The sessions whose notices were all sent.
     mailed: BTreeSet<SessionId>,
-    /// Since when most others have had none of a branch.
+    /// The time since which too few nodes have had each branch to elect a leader.
     alone: BTreeMap<SessionId, Instant>,
 }
 
-/// What this node knows of it.
+/// This node's knowledge of which branches have mailed their notices.
 #[derive(Debug)]
 struct MailProgress(Mutex<MailState>);
 
@@ -49,7 +50,7 @@ impl MailProgress {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether most others have had none of the session's branch for long enough.
+    /// Records `is_alone`, and returns whether it has been true for at least `ALONE_MAX`.
     fn was_alone(&self, session: &SessionId, is_alone: bool, now: Instant) -> bool {
         let mut known = self.known();
         if !is_alone {
@@ -61,7 +62,7 @@ impl MailProgress {
     }
 }
 
-/// Whether the plan's branch was kept for as long as one is.
+/// Whether the plan's branch ended at least `KEPT_FOR_MS_MAX` ago.
 fn was_kept(plan: &Plan, now: UnixMs) -> bool {
     let ended = plan.sealed.as_ref().map(|sealed| sealed.at);
     ended.is_some_and(|ended| now.since(ended) >= KEPT_FOR_MS_MAX)
@@ -87,7 +88,7 @@ impl BranchMail {
         }
     }
 
-    /// Says that the branch's notices have left, or that there are none.
+    /// Records that the branch has no more notices to send.
     pub fn note_mailed(&self, session: &SessionId) {
         let mut known = self.mailed.known();
         known.alone.remove(session);
@@ -97,12 +98,12 @@ impl BranchMail {
         }
     }
 
-    /// The sessions whose notices have left, as far as this node knows.
+    /// The sessions whose notices are known to have been sent.
     pub(crate) fn mailed(&self) -> Vec<SessionId> {
         self.mailed.known().mailed.iter().cloned().collect()
     }
 
-    /// Whether the plan's branch, which is over, need not be kept for its notices.
+    /// Whether the plan's ended branch can be dropped without waiting for its notices.
     pub(crate) fn needs_no_mail(&self, plan: &Plan, voters: &BTreeSet<NodeId>) -> bool {
         let session = &plan.session.id;
         if !self.mailed.known().attended || self.mailed().contains(session) {
@@ -114,7 +115,7 @@ impl BranchMail {
             mailed.any(|of| of == session.as_str())
         };
         if voters.iter().any(said) {
-            // Who is asked next may not reach the one that said it.
+            // Repeat it in this node's status, because other nodes may not reach the reporter.
             self.note_mailed(session);
             return true;
         }
@@ -130,7 +131,7 @@ impl BranchMail {
         was_kept
     }
 
-    /// Whether so many others have none of the session's branch that it can have no leader.
+    /// Whether so many other voters lack the session's branch that it cannot elect a leader.
     fn is_alone(&self, session: &SessionId, voters: &BTreeSet<NodeId>) -> bool {
         let has_none = |node: &&NodeId| {
             let heard = self.monitor.heard().from(**node);
@@ -150,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_branch_that_most_have_dropped_for_ten_seconds_is_not_kept_for_its_mail() {
+    fn branch_is_not_kept_for_mail_after_ten_seconds_without_quorum() {
         let mailed = MailProgress::new(true);
         let session = SessionId::parse("S2").unwrap();
         let began = Instant::now();
@@ -158,7 +159,7 @@ mod tests {
         let almost = ALONE_MAX.checked_sub(Duration::from_secs(1)).unwrap();
         assert!(!mailed.was_alone(&session, true, began + almost));
         assert!(mailed.was_alone(&session, true, began + ALONE_MAX));
-        // One that was only starting has it after all.
+        // A node that was only starting reports the branch again, which resets the timer.
         assert!(!mailed.was_alone(&session, false, began + ALONE_MAX));
         assert!(!mailed.was_alone(&session, true, began + ALONE_MAX));
     }

@@ -39,7 +39,7 @@ impl OrderStore {
         records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The order by which the session is open at this centre without the primary, if it is.
+    /// The decided order that opened the session without the primary, if any.
     #[must_use]
     pub fn order(&self, session: &SessionId) -> Option<Order> {
         self.records().get(session)?.decided().cloned()
@@ -50,8 +50,8 @@ impl OrderStore {
         records.get(session).cloned().unwrap_or_default()
     }
 
-    /// Whether an order counts on this node's genesis of the session, or may come to: one that is
-    /// accepted in this epoch can be decided without a word to this node.
+    /// Whether a decided or accepted order needs this node's genesis of the session. An order
+    /// accepted in this epoch may be decided without this node's knowledge.
     pub(crate) fn may_be_ordered(&self, session: &SessionId) -> bool {
         let epoch = self.local.main().reference().epoch;
         self.records().get(session).is_some_and(|record| {
@@ -60,7 +60,7 @@ impl OrderStore {
         })
     }
 
-    /// All orders by which a session is open here without the primary.
+    /// All decided orders for unplanned opens.
     #[must_use]
     pub fn orders(&self) -> Vec<Order> {
         let records = self.records();
@@ -82,8 +82,7 @@ impl OrderStore {
         Ok(())
     }
 
-    /// Forgets what was promised and ordered of a session whose branch is gone. The caller holds
-    /// `Unplanned::change`.
+    /// Deletes the Paxos record of a session whose branch was dropped. The caller holds `change`.
     pub(crate) async fn forget_order(&self, session: &SessionId) -> Result<(), Error> {
         let path = path(self.local.data(), session);
         blocking(move || Ok(layout::remove_file(&path)?)).await?;
@@ -91,8 +90,7 @@ impl OrderStore {
         Ok(())
     }
 
-    /// Whether the line is the branch of a session that is open here without the primary, and that
-    /// the main line has not ended.
+    /// Whether the line is the branch of an unplanned session that the main line has not ended.
     #[must_use]
     pub fn runs_unplanned(&self, line: &LineId) -> bool {
         let LineId::Branch { session, genesis } = line else {
@@ -100,7 +98,7 @@ impl OrderStore {
         };
         let order = self.order(session);
         let main = self.local.main();
-        // A promotion drops it.
+        // A promotion invalidates orders from earlier epochs.
         let is_own = order.is_some_and(|order| {
             order.genesis == *genesis && order.epoch == main.reference().epoch
         });
@@ -116,10 +114,10 @@ fn path(data: &Path, session: &SessionId) -> PathBuf {
     genesis::path(data, session).with_extension(EXTENSION)
 }
 
-/// What is on the disk. Blocks.
+/// Reads all Paxos records from disk. Blocks.
 ///
 /// # Errors
-/// `Damaged`: such a node must not start, since it may have promised anything.
+/// `Damaged`. The node must not start then, because its promises are unknown.
 pub(crate) fn read(data: &Path) -> Result<BTreeMap<SessionId, Record>, Error> {
     let mut records = BTreeMap::new();
     let files = files::read_dir(data.join("genesis")).into_iter().flatten();

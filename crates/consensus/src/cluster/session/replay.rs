@@ -14,7 +14,7 @@ static REPLAYS: Semaphore = Semaphore::const_new(1);
 /// The result of a replay.
 #[derive(Debug, Clone, Copy)]
 pub struct DiskReplay {
-    /// The snapshot from which it started; none for the line's first entry.
+    /// The snapshot from which the replay started. `None` if it started at the line's first entry.
     pub snapshot: Option<LogId>,
     /// The digests of the replayed state.
     pub digests: Digests,
@@ -23,7 +23,7 @@ pub struct DiskReplay {
 /// Rebuilds the state after an applied entry, from the last snapshot before it and the log.
 ///
 /// # Errors
-/// If a newer snapshot has replaced that one, or the snapshot or the log is damaged.
+/// If a newer snapshot has replaced that snapshot, or the snapshot or the log is damaged.
 #[crate::boxed]
 pub async fn from_disk(line: &Line, entry: LogId) -> Result<DiskReplay, Error> {
     let permit = REPLAYS.acquire().await;

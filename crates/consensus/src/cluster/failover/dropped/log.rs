@@ -17,11 +17,11 @@ use crate::storage::export::{self, FORMAT, Header, Writer};
 use crate::storage::store::record;
 use crate::storage::{files, image, layout};
 
-/// Entries that are read from the disk, or written to it, at once.
+/// The number of entries that are read or written at once.
 const PAGE: usize = 64;
 
 impl DroppedTails {
-    /// The entries of a main line that has stopped here for good, from this one on.
+    /// Streams the log entries of this node's fenced main line, starting at index `from`.
     pub(crate) fn tail_log(
         &self,
         epoch: u64,
@@ -61,8 +61,8 @@ impl DroppedTails {
         Ok(pages.try_flatten())
     }
 
-    /// Keeps the log of a tail, from the entry of its first audit record on, as far as the node that
-    /// has it has not purged it; durable when this returns.
+    /// Copies the tail's log entries from the old primary's node, starting at index `from`, and
+    /// fsyncs them. Entries which that node has purged are skipped.
     pub(super) async fn keep_log(&self, tail: &Tail, from: u64) -> Result<(), Error> {
         let path = layout::dropped_log(self.local.data(), &layout::dropped_name(tail));
         let _one_at_a_time = self.keeping.lock().await;
@@ -115,7 +115,7 @@ impl DroppedTails {
         .await
     }
 
-    /// Writes entries to the file, which begins with the first of them.
+    /// Appends entries to the export file. Creates the file if `writer` is `None`.
     async fn written(
         writer: Option<Writer>,
         path: &Path,
@@ -137,7 +137,7 @@ impl DroppedTails {
     }
 }
 
-/// Whether every entry is there and undamaged, up to the last that was described. Blocks.
+/// Verifies that the file has every entry up to its header's `last`, undamaged. Blocks.
 fn whole(path: &Path) -> Result<(), Error> {
     let foreign = |error: image::Error| failed(error.to_string());
     for entry in export::read_log(path).map_err(foreign)? {

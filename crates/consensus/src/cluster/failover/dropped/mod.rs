@@ -25,14 +25,14 @@ use crate::storage::layout;
 
 mod log;
 
-/// Records that are read or fetched at once.
+/// The number of records that are read or fetched at once.
 const PAGE: u32 = 4096;
-/// Most records of a tail that are kept: more than an old primary answers in a day cut off.
+/// The limit on a tail's records. It exceeds what an isolated old primary writes in a day.
 const RECORDS_MAX: u64 = 10_000_000;
-/// How long a node may take to copy a tail. Asked again, it goes on where it was.
+/// The timeout for a node to copy a tail. A repeated request resumes the copy.
 const KEEP_MAX: Duration = Duration::from_secs(60);
 
-/// What a fenced node says of its old main line.
+/// A fenced node's report of where its old main line ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct TailSummary {
     epoch: u64,
@@ -42,14 +42,14 @@ struct TailSummary {
     uncommitted_from: u64,
 }
 
-/// What was found of an old main line at its nodes.
+/// The result of reading the old main line at the old primary's nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundTail {
-    /// What is to be dropped: of the node with the greatest last log id.
+    /// The records to drop, taken from the node with the greatest last log id.
     pub tail: Tail,
-    /// Records from this one on are of entries not known to have been committed.
+    /// The sequence number of the first record whose entry is not known to be committed.
     pub uncommitted_from: u64,
-    /// Why a node could not be asked.
+    /// The error for each node that could not be read.
     pub problems: BTreeMap<NodeId, String>,
 }
 
@@ -83,8 +83,8 @@ impl DroppedTails {
         }
     }
 
-    /// What this node has of a main line that has stopped here for good. All of it is in the audit
-    /// trail when this returns, so that others can fetch it.
+    /// Reports where this node's fenced main line ends. First writes all its records to the audit
+    /// trail, so that other nodes can fetch them.
     pub(crate) async fn own_tail(&self) -> Result<peer::GetTailResponse, Error> {
         let main = self.fenced()?;
         let epoch = main.reference().epoch;
@@ -98,7 +98,7 @@ impl DroppedTails {
         })
     }
 
-    /// The main line here, if it has stopped for good.
+    /// Returns the local main line, or an error unless a promotion order has ended it.
     fn fenced(&self) -> Result<Line, Error> {
         let main = self.local.main();
         let accepted = self
@@ -115,10 +115,10 @@ impl DroppedTails {
         Ok(main)
     }
 
-    /// What the old primary's nodes have that this node's main line does not.
+    /// Finds the records that the old primary's nodes have and this node's main line lacks.
     ///
     /// # Errors
-    /// `Promotion` when none of them can be asked, or this node cannot tell where they part.
+    /// `Promotion` when none of the nodes can be read, or the point of divergence cannot be found.
     #[crate::boxed]
     pub async fn find_tail(&self, nodes: Vec<NodeId>) -> Result<FoundTail, Error> {
         let mut said = BTreeMap::new();
@@ -166,12 +166,12 @@ impl DroppedTails {
         })
     }
 
-    /// As `ask_tail`. A node that was away for the promotion may be back since a moment, and not have
-    /// been shown the certificate yet.
+    /// Calls `request_tail`. On failure, sends the promotion order and retries once: a node that
+    /// was down during the promotion may not have received the order yet.
     async fn ask_again(&self, node: NodeId) -> Result<TailSummary, Error> {
         let began = Instant::now();
         let said = self.ask_tail(node).await;
-        // A silent one is not waited for twice.
+        // Do not retry after a timeout.
         let answers = began.elapsed() < ANSWER_MAX;
         let accepted = self.failover.standing().accepted;
         let accepted = accepted.filter(|_| said.is_err() && answers);
@@ -196,10 +196,10 @@ impl DroppedTails {
         read(answer).map_err(|status| failed(format!("node {node}: {}", status.message())))
     }
 
-    /// The sequence number of the first record of the old line that this one does not have.
+    /// Returns the sequence number of the old line's first record that this main line lacks.
     async fn parts_at(&self, node: NodeId, said: &TailSummary) -> Result<u64, Error> {
         let line = self.main_of(said.epoch);
-        // What the line after the old one began with knows how far it went with it.
+        // The next epoch's initial state has the audit head up to which the old line was kept.
         let began = self
             .failover
             .began_with(said.epoch.saturating_add(1))
@@ -244,7 +244,7 @@ impl DroppedTails {
         LineRef { epoch, ..main }
     }
 
-    /// Has these nodes keep the tail, each from the node that has it; gives those that did.
+    /// Requests that each node copies the tail from `tail.node`. Returns the nodes that succeeded.
     #[crate::boxed]
     pub async fn have_tail_kept(&self, tail: &Tail, nodes: Vec<NodeId>) -> Vec<NodeId> {
         let asked = nodes.into_iter().map(|node| async move {
@@ -272,11 +272,11 @@ impl DroppedTails {
         Ok(())
     }
 
-    /// Copies a tail from the node that has it, and keeps it apart; durable when this returns. May
-    /// be repeated, and goes on where it was.
+    /// Copies a tail from `tail.node` into a separate trail, and fsyncs it. An interrupted copy
+    /// resumes when it is called again.
     ///
     /// # Errors
-    /// `Promotion` when it is not there as it was described.
+    /// `Promotion` when the records are missing or do not match `tail`.
     #[crate::boxed]
     pub async fn keep_tail(&self, tail: &Tail) -> Result<(), Error> {
         let trail = self.kept_trail(tail).await?;
@@ -319,10 +319,10 @@ impl DroppedTails {
         }
     }
 
-    /// The records of a tail that is kept here, from a sequence number on.
+    /// Reads at most `max` records of a locally stored tail, starting at `from`.
     ///
     /// # Errors
-    /// `Promotion` when it is not kept here, or damaged.
+    /// `Promotion` when the tail is not stored on this node, or is damaged.
     #[crate::boxed]
     pub async fn kept_tail(&self, tail: &Tail, from: u64, max: usize) -> Result<Vec<Row>, Error> {
         let trail = self.kept_trail(tail).await?;

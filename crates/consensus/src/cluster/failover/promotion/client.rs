@@ -16,13 +16,12 @@ use crate::cluster::{Error, Failover, LocalNode, Node, PeerMonitor, answered};
 use crate::replication::Line;
 use crate::replication::transport::peers::Client;
 
-/// How long a node may take to promise, or to accept. One with a long tail replays it first.
+/// The timeout for a node to freeze, or to accept an order. It may first replay a long log tail.
 pub const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// How long a node may take to answer at all. One whose messages nobody answers any more would be
-/// waited for as long as for a long tail, each time that it is asked.
+/// The timeout of the probe before a freeze request. Without the probe, every request to a dead
+/// node would wait for the longer timeout.
 const REACHED_MAX: Duration = Duration::from_secs(2);
-/// The same of a node that was not heard lately, which is asked all the same: people wait for the new
-/// primary.
+/// The probe timeout for a node with no recent contact. Short, because users wait for the failover.
 pub const SILENT_MAX: Duration = Duration::from_secs(1);
 
 /// Sends the requests of a promotion to other nodes, or to this one.
@@ -30,7 +29,7 @@ pub struct FailoverClient {
     local: Arc<LocalNode>,
     monitor: Arc<PeerMonitor>,
     failover: Failover,
-    /// The nodes that have accepted the order of an epoch from this node.
+    /// The nodes that have responded to this node's promotion order, each with the order's epoch.
     accepted: Mutex<BTreeSet<(NodeId, u64)>>,
 }
 
@@ -48,9 +47,8 @@ impl FailoverClient {
         }
     }
 
-    /// Seals these nodes for the epoch, each under this name or the one that its promise has, and
-    /// gives what each of them said. A machine that is being replaced is let go again, and counts as a
-    /// node that is away.
+    /// Freezes the nodes for `epoch`, and returns each node's report. A node that is already frozen
+    /// keeps its freeze id. A node that is being replaced is released and reported as an error.
     #[crate::boxed]
     pub async fn collect_seals(
         &self,
@@ -105,10 +103,10 @@ impl FailoverClient {
         })
     }
 
-    /// Takes a node's promise back.
+    /// Releases a node's freeze with this id.
     ///
     /// # Errors
-    /// `Promotion` when it cannot be reached, or has no such promise.
+    /// `Promotion` when the node cannot be reached, or has no such freeze.
     #[crate::boxed]
     pub async fn ask_to_release(&self, node: NodeId, id: SealId) -> Result<(), Error> {
         if node == self.local.id() {
@@ -118,11 +116,11 @@ impl FailoverClient {
         Ok(())
     }
 
-    /// Takes back whichever promise a node has that no certificate followed; whether there was one.
-    /// A node without one is not touched.
+    /// Releases a node's freeze, whatever its id, unless a promotion order has followed it. Returns
+    /// whether there was such a freeze.
     ///
     /// # Errors
-    /// `Promotion` when it cannot be reached.
+    /// `Promotion` when the node cannot be reached.
     #[crate::boxed]
     pub async fn ask_to_release_any(&self, node: NodeId) -> Result<bool, Error> {
         if node == self.local.id() {
@@ -147,11 +145,11 @@ impl FailoverClient {
         Ok(answer.released)
     }
 
-    /// Shows a certificate to a node, this one included.
+    /// Sends a promotion order to a node, which may be this node.
     ///
     /// # Errors
-    /// `Promotion` when it cannot be reached, or does not accept; `OtherCertificate` when that is
-    /// because it has accepted another one for the epoch.
+    /// `Promotion` when the node cannot be reached, or rejects the order. `ConflictingOrder` when
+    /// it has accepted another order for the epoch.
     #[crate::boxed]
     pub async fn show_certificate(
         &self,
@@ -161,11 +159,11 @@ impl FailoverClient {
         self.show_unless_released(node, certificate, None).await
     }
 
-    /// The same to a node that was read under this promise: it accepts only if it has stood still
-    /// since, so that what it had then is all that it has.
+    /// Like `send_order`, but the node accepts only if it still holds `assessed_freeze`. This
+    /// proves that its log has not grown since it was assessed.
     ///
     /// # Errors
-    /// As `show_certificate`.
+    /// As `send_order`.
     #[crate::boxed]
     pub async fn show_unless_released(
         &self,
@@ -177,7 +175,7 @@ impl FailoverClient {
         answer.accepted(node, certificate.terms.epoch)
     }
 
-    /// As `show_unless_released`, and says whether a line has begun with it.
+    /// Like `send_order_if_frozen`. `has_begun` states whether a line has started from the order.
     pub(crate) async fn show(
         &self,
         node: NodeId,
@@ -220,10 +218,10 @@ impl FailoverClient {
         Ok(Answer::Another(Box::new(another)))
     }
 
-    /// A client of a node's peer service.
+    /// Returns a client for a node's peer service.
     ///
     /// # Errors
-    /// `Promotion` when it is not in the directory.
+    /// `Promotion` when the node is not in the peer directory.
     pub(crate) fn promising(&self, node: NodeId) -> Result<Client, Error> {
         let client = self.local.peers().client(node);
         client.ok_or_else(|| refused(format!("the address of node {node} is unknown")))
@@ -242,8 +240,9 @@ impl FailoverClient {
     }
 }
 
-/// Turns one report that no line can go on with into a refusal, and gives whose promise it was: that of
-/// another life at the place that was asked, or the best one if its own log does not have its node.
+/// Replaces one unusable report with an error, and returns its node and freeze id. A report is
+/// unusable if it comes from another incarnation of the slot, or if it is the best report but its
+/// log does not list its own node.
 fn leave_one_out(said: &mut [(NodeId, Result<Report, Error>)]) -> Option<(NodeId, SealId)> {
     let best = best(said.iter().flat_map(|(_, report)| report))?.node;
     said.iter_mut().find_map(|(asked, answer)| {
@@ -263,8 +262,8 @@ fn leave_one_out(said: &mut [(NodeId, Result<Report, Error>)]) -> Option<(NodeId
     })
 }
 
-/// Shows a certificate that this node has accepted to the others that it names, until the new main
-/// line has begun: who decided may be lost before it told them, and the operators' word with it.
+/// Forwards an accepted order to its other voters until the new main line has begun. The
+/// coordinating node may fail before it reaches them, and the signed order must not be lost.
 pub(super) async fn spread(node: &Node, certificate: &Certificate) {
     let terms = &certificate.terms;
     let begun = node.main().state().header().epoch >= terms.epoch;
@@ -286,8 +285,8 @@ pub(super) async fn spread(node: &Node, certificate: &Certificate) {
     join_all(shown).await;
 }
 
-/// Shows the certificate of the line that this node leads to every node that still is in an older
-/// epoch: a late one of the centre, sealed or not, or one of the old primary's that comes back.
+/// Sends the leader's promotion order to every node that is still in an older epoch: a late node of
+/// this centre, frozen or not, or a returning node of the old primary.
 pub(crate) async fn inform(node: &Node, main: &Line) {
     let epoch = main.reference().epoch;
     let certificate = node.failover().standing().accepted;
@@ -297,7 +296,7 @@ pub(crate) async fn inform(node: &Node, main: &Line) {
     for peer in node.peers().others() {
         let is_due = late(node, peer.node, epoch).is_some_and(|late| match late {
             Late::Runs => true,
-            // Who has accepted it, and is not of the centre, stays where it is.
+            // A fenced node stays in its old epoch after accepting, so do not resend.
             Late::StandsStill => !node.failover_client().has_accepted(peer.node, epoch),
         });
         if !is_due && !began_otherwise(node, peer.node, main) {
@@ -318,13 +317,13 @@ pub(crate) async fn inform(node: &Node, main: &Line) {
     }
 }
 
-/// A node in an older epoch.
+/// The state of the main line on a node that is in an older epoch.
 enum Late {
     Runs,
     StandsStill,
 }
 
-/// Whether a node said lately that its main line is of an epoch before this one.
+/// Returns `Some` if the peer recently reported a main line older than `epoch`.
 fn late(node: &Node, peer: NodeId, epoch: u64) -> Option<Late> {
     let of = node
         .monitor()
@@ -336,8 +335,8 @@ fn late(node: &Node, peer: NodeId, epoch: u64) -> Option<Late> {
     })
 }
 
-/// Whether a node has another main line of this line's epoch, and does not know yet of this one. One
-/// that has stopped is asked too: it may not have been heard to say why.
+/// Whether the peer has a different main line in the same epoch, and lacks this line's order. This
+/// includes a stopped peer, because the reason for its stop may be unknown here.
 fn began_otherwise(node: &Node, peer: NodeId, main: &Line) -> bool {
     let epoch = main.reference().epoch;
     let mut said = node.monitor().main_lines(peer);

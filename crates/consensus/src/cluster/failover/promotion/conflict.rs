@@ -1,4 +1,4 @@
-//! Detects two promotion orders for one epoch, and spreads the news so that both lines stop.
+//! Detects two promotion orders for one epoch, and notifies other nodes so that both lines stop.
 //!
 //! A line that has begun continues only if the other can never begin (`Terms::excludes`). Otherwise
 //! two operators choose one, with an order for the next epoch.
@@ -12,17 +12,17 @@ use super::Accepted;
 use crate::cluster::failover::standing::Standing;
 use crate::cluster::{Error, Node};
 
-/// What a node says to a certificate that holds.
+/// A node's response to a valid promotion order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// It has accepted it.
+    /// The node accepted the order.
     Accepted(Accepted),
-    /// It has accepted this one for the same epoch before.
+    /// The node had already accepted this other order for the same epoch.
     Another(Box<Certificate>),
 }
 
 impl Answer {
-    /// That it was accepted.
+    /// Returns the acceptance, or a `ConflictingOrder` error.
     pub(super) fn accepted(self, node: NodeId, epoch: u64) -> Result<Accepted, Error> {
         match self {
             Self::Accepted(accepted) => Ok(accepted),
@@ -31,8 +31,8 @@ impl Answer {
     }
 }
 
-/// What names the main line of an epoch here among others of it: the terms that it began with, or
-/// is to begin with. None in the first epoch.
+/// Returns the digest that distinguishes this node's main line from others of the same epoch. It is
+/// the digest of the promotion terms, so the first epoch has none.
 pub(crate) fn named(state: &State, standing: &Standing, epoch: u64) -> Option<Digest> {
     let is_of_epoch = |one: &&Certificate| one.terms.epoch == epoch;
     let begun = state.certificate().filter(is_of_epoch);
@@ -40,7 +40,7 @@ pub(crate) fn named(state: &State, standing: &Standing, epoch: u64) -> Option<Di
     certificate.map(|certificate| certificate.terms.line())
 }
 
-/// Shows every node whose line of the contested epoch runs the certificate that it does not have.
+/// Sends each peer that runs a line of the contested epoch the order that it lacks.
 pub(super) async fn tell(node: &Node, accepted: &Certificate, other: &Certificate) {
     let epoch = accepted.terms.epoch;
     let began = node.main().state().header().epoch == epoch;

@@ -37,9 +37,9 @@ pub(crate) use conflict::{Answer, named};
 pub use report::{Accepted, Report, best, stopped};
 pub(crate) use tail::{Tail, replay};
 
-/// How often a node looks whether it has to go on with another main line.
+/// How often a node checks whether it must start a new epoch's main line.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Checks the signatures of a certificate against the state that it is shown to.
+/// Verifies a promotion order's signatures against a state.
 pub type OrderVerifier = Arc<dyn Fn(&State, &Certificate) -> Result<(), String> + Send + Sync>;
 
 fn refused(why: impl Into<String>) -> Error {
@@ -75,21 +75,21 @@ impl Failover {
         }
     }
 
-    /// What this node has promised.
+    /// This node's current promises about epochs.
     #[must_use]
     pub fn standing(&self) -> Standing {
         self.standing.borrow().clone()
     }
 
-    /// Whether the main line here stands still on purpose: by a promise, or because one is being
-    /// made, kept or taken back.
+    /// Whether the main line is stopped on purpose: by a freeze or an order, or because such a
+    /// change is in progress.
     #[must_use]
     pub fn stands_still(&self) -> bool {
         let epoch = self.local.main().reference().epoch;
         self.standing().stops(epoch) || self.change.try_lock().is_err()
     }
 
-    /// Goes on with the main line that an accepted certificate names.
+    /// Starts the new epoch's main line that an accepted promotion order describes.
     pub(crate) async fn go_on(&self, certificate: &Certificate) -> Result<(), Error> {
         let _one_at_a_time = self.change().await?;
         let old = self.local.main();
@@ -98,11 +98,11 @@ impl Failover {
             epoch: terms.epoch,
             ..old.reference()
         };
-        // Another certificate may have come while this one waited for its turn (I12).
+        // Another order may have arrived while this call waited for the lock (I12).
         if old.reference().epoch >= terms.epoch || self.standing().stops(terms.epoch) {
             return Ok(());
         }
-        // Who joined has nothing to go on from.
+        // A node that joined in this epoch or later has no old log to replay.
         let is_new = self.standing().joined >= terms.epoch;
         let tail = match is_new {
             true => None,
@@ -139,8 +139,9 @@ impl Failover {
         Ok(())
     }
 
-    /// The beginning of the new main line from one of those that formed it, or that said lately to have
-    /// it: an old primary behind a link that is cut would be waited for in vain.
+    /// Fetches the new main line's initial state from one of its voters, or from a peer that
+    /// recently reported its epoch. Other peers are skipped: an isolated old primary would time
+    /// out.
     async fn fetch_beginning(&self, reference: &LineRef, terms: &Terms) -> Result<State, Error> {
         let mut last = refused("no node of the new main line is reachable");
         let others = self
@@ -166,12 +167,12 @@ impl Failover {
         Err(last)
     }
 
-    /// What is promised, as it changes.
+    /// Subscribes to changes of this node's promises.
     pub(crate) fn promised(&self) -> watch::Receiver<Standing> {
         self.standing.subscribe()
     }
 
-    /// Held while a promise is made or kept; nobody gets it once the node has stopped.
+    /// Locks out concurrent freezes, releases and orders. Fails once the node has stopped.
     async fn change(&self) -> Result<MutexGuard<'_, bool>, line::Error> {
         let change = self.change.lock().await;
         match *change {
@@ -180,15 +181,15 @@ impl Failover {
         }
     }
 
-    /// Waits for the change that is under way, and lets none begin after it.
+    /// Waits for the change in progress, and prevents further changes.
     pub(crate) async fn end(&self) {
         *self.change.lock().await = true;
     }
 }
 
 impl Standing {
-    /// The promise that can be taken back: who has accepted a certificate goes on with the new main
-    /// line, and never with this one.
+    /// The freeze that can still be released. There is none after a promotion order was accepted,
+    /// because the old main line must then never resume.
     #[must_use]
     pub fn releasable(&self) -> Option<Freeze> {
         let sealed = self.sealed;
@@ -212,8 +213,8 @@ fn header(of: &LineRef, last: LogId) -> Header {
     }
 }
 
-/// What the main line of this reference begins with: in the first epoch what the cluster does, later
-/// what was kept when its certificate was accepted.
+/// Returns a main line's initial state: `founded` in the first epoch, otherwise the state that was
+/// saved for the promotion.
 pub(crate) async fn base(data: &Path, reference: &LineRef, founded: State) -> Result<State, Error> {
     if reference.epoch == FIRST_EPOCH {
         return Ok(founded);
@@ -222,7 +223,7 @@ pub(crate) async fn base(data: &Path, reference: &LineRef, founded: State) -> Re
     blocking(move || Ok(image::read(&path)?.state)).await
 }
 
-/// Follows what was promised, for as long as the node runs.
+/// Background task that carries out and forwards the accepted promotion order.
 pub(crate) async fn follow(node: Node) {
     let mut standing = node.failover().promised();
     loop {
@@ -243,8 +244,7 @@ pub(crate) async fn follow(node: Node) {
     }
 }
 
-/// The nodes that form the group of a main line after the first epoch; none here if this is not one
-/// of them.
+/// The initial voters of a promoted main line. `None` if this node is not one of them.
 pub(crate) fn founders(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
     let certificate = node.failover().standing().accepted?;
     let terms = certificate.terms;
@@ -252,13 +252,13 @@ pub(crate) fn founders(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
         .then(|| terms.voters.into_keys().collect())
 }
 
-/// The first entry of a new main line, by whichever node leads first.
+/// Proposes the first entry of a new epoch. The line's first leader does this.
 pub(crate) async fn begin(node: &Node, main: &Line) -> Result<(), line::Error> {
     let reference = main.reference();
     if main.state().header().epoch == reference.epoch {
         return Ok(());
     }
-    // A state that lags behind the log may only look as if it had not begun.
+    // Apply the whole log first: it may already contain that entry.
     main.lead_and_apply(Instant::now() + PATIENCE).await?;
     let certificate = node.failover().standing().accepted;
     let certificate = certificate.filter(|one| one.terms.epoch == reference.epoch);

@@ -26,13 +26,13 @@ fn does_not_hold(rejection: Rejection) -> Error {
 }
 
 impl Failover {
-    /// Promises durably to take part in no main line of an epoch below `epoch`, stops the one that
-    /// runs, and says what is here. A node that is sealed for that epoch says so again, under the
-    /// name that its promise has. Who asks names its own main line where it has a name.
+    /// Freezes this node: durably promises to reject epochs below `epoch`, stops the main line, and
+    /// reports its log. A node that is already frozen reports again under its existing freeze id.
+    /// `line` is the digest of the caller's main line, if it has one.
     ///
     /// # Errors
-    /// `Promotion` when the epoch is not the next one, the line is another or has not begun here, or
-    /// a certificate was accepted; else the disk's.
+    /// `Promotion` when `epoch` is not the next epoch, the local line differs or has not begun, or
+    /// an order was already accepted. Also disk errors.
     #[crate::boxed]
     pub async fn seal(
         &self,
@@ -67,8 +67,8 @@ impl Failover {
         }
         let mut standing = self.standing();
         if self.stands_for_good(epoch, &standing) {
-            // A promise would add nothing, and what it has is asked for: the centre whose certificate
-            // it accepted took its own promises back, and is promoted anew.
+            // The node is already fenced, so only report its log. This happens when the centre
+            // whose order it accepted has released its freezes, and is being promoted again.
             main.stop().await;
             let tail = self.tail(&main).await?;
             return Ok(Report::of(self.local.id(), Freeze { epoch, id }, &tail));
@@ -82,7 +82,7 @@ impl Failover {
         let seal = match standing.sealed {
             Some(seal) if seal.epoch == epoch => seal,
             Some(_) | None => {
-                // Else it would stand still with nothing to go on from.
+                // Do not freeze a node whose line has not begun: it has no state to continue from.
                 self.judging(&main).await?;
                 if planted::is(Fault::ReadBeforeSeal) {
                     self.tail(&main).await?;
@@ -95,16 +95,16 @@ impl Failover {
                 seal
             }
         };
-        // After this nothing is written to its log any more, and nothing acknowledged.
+        // After the stop, the log no longer grows and nothing more is acknowledged.
         main.stop().await;
         let tail = self.tail(&main).await?;
         Ok(Report::of(self.local.id(), seal, &tail))
     }
 
-    /// Takes a promise back that no certificate followed, and goes on with the main line.
+    /// Releases a freeze that no promotion order has followed, and restarts the main line.
     ///
     /// # Errors
-    /// `Promotion` when the promise is another or a certificate was accepted; else the disk's.
+    /// `Promotion` when the freeze has another id, or an order was accepted. Also disk errors.
     #[crate::boxed]
     pub async fn release(&self, id: SealId) -> Result<(), Error> {
         if self.let_go(Some(id)).await? {
@@ -116,7 +116,7 @@ impl Failover {
         )))
     }
 
-    /// Takes the promise of this name back, or whichever stands; whether there was one.
+    /// Releases the freeze with this id, or any freeze for `None`. Returns whether there was one.
     pub(crate) async fn let_go(&self, id: Option<SealId>) -> Result<bool, Error> {
         let this = self.clone();
         to_its_end(async move { this.take_back(id).await }).await
@@ -146,17 +146,17 @@ impl Failover {
                 .replace_main(reference, base, || self.standing())
                 .await?;
         }
-        // Only now: where the line could not be started, the seal can be released again.
+        // Publish last, so that the release can be retried if the line failed to start.
         self.standing.send_replace(standing);
         Ok(true)
     }
 
-    /// Accepts a certificate durably: a node of the centre that it names goes on with the new main
-    /// line, every other stops for good. Accepting it again is fine.
+    /// Durably accepts a promotion order. A node of the promoted centre continues with the new main
+    /// line, and every other node is fenced. Idempotent.
     ///
     /// # Errors
-    /// `Promotion` when it does not hold, `OtherCertificate` when another was accepted for the same
-    /// epoch; else the disk's.
+    /// `Promotion` when the order is invalid. `ConflictingOrder` when another order was accepted
+    /// for the same epoch. Also disk errors.
     #[crate::boxed]
     pub async fn accept(&self, certificate: Certificate) -> Result<Accepted, Error> {
         let epoch = certificate.terms.epoch;
@@ -165,8 +165,9 @@ impl Failover {
             .accepted(self.local.id(), epoch)
     }
 
-    /// As `accept`, by who says whether a line has begun with it, and under which promise this node
-    /// was read; gives the certificate that was accepted before where that is another one.
+    /// Like `accept`, but returns a conflicting order instead of an error. `has_begun` states
+    /// whether a line has started from the order. If `assessed_freeze` is set, this node must still
+    /// hold that freeze.
     pub(crate) async fn be_shown(
         &self,
         certificate: Certificate,
@@ -196,7 +197,7 @@ impl Failover {
         let mut standing = self.standing();
         let known = standing.accepted.clone();
         let known = known.filter(|known| known.terms.epoch == epoch);
-        // Nothing began with the one that it had: it stands still for this one as it did for that.
+        // The new order may replace one that can never start a line. The node stays fenced.
         let is_replaced = known.as_ref().is_some_and(|known| {
             self.stands_for_good(epoch, &standing)
                 && self.is_fenced_by(terms, &standing)
@@ -210,7 +211,7 @@ impl Failover {
                 return Ok(Answer::Another(Box::new(known)));
             }
             None => {
-                // What it has stopped for counts, whichever line it had come to (I12).
+                // Compare with the accepted order's epoch, even if the local line is older (I12).
                 let later = standing.accepted_epoch();
                 if later > epoch {
                     let id = self.local.id();
@@ -229,7 +230,7 @@ impl Failover {
                     self.check(&main, &certificate, &mut standing, has_begun)
                         .await?;
                 }
-                // What was read here bounds the loss, and no longer does once this node went on.
+                // The assessed log bounds the data loss only if this node has stayed frozen since.
                 let sealed = standing.sealed.map(|seal| seal.id);
                 if !is_replaced && read.is_some() && read != sealed {
                     return Err(refused(format!(
@@ -252,8 +253,7 @@ impl Failover {
         }))
     }
 
-    /// Whether a certificate that was never seen here holds, for a node that has something to judge it
-    /// by.
+    /// Validates a new promotion order against this node's state and freeze.
     async fn check(
         &self,
         main: &Line,
@@ -269,8 +269,7 @@ impl Failover {
         let state = self.judging(main).await?;
         self.judge(&state, certificate, standing, has_begun)?;
         let sealed = standing.sealed.map(|seal| seal.id);
-        // Once a majority has begun without it, it goes on from what they have, as one does that
-        // comes late.
+        // Once a majority has started the line, a voter may catch up without its freeze.
         if !has_begun && named.is_some_and(|seal| Some(*seal) != sealed) {
             return Err(refused(format!(
                 "node {} is not frozen as the promotion order states",
@@ -280,15 +279,15 @@ impl Failover {
         Ok(())
     }
 
-    /// Whether this is a node of the line that began, and had joined the one before it without ever
-    /// hearing of it. It takes the word of who runs the line, as one that joins now does.
+    /// Whether this node belongs to the new line, but never received any entry of the old line. It
+    /// then trusts the peers that run the new line, as a joining node does.
     async fn comes_late_with_nothing(&self, main: &Line, epoch: u64) -> Result<bool, Error> {
         let is_among = self.monitor.lives_heard(epoch).contains(&self.local.id());
         Ok(is_among && !self.local.has_yet_to_begin() && self.is_blank(main).await?)
     }
 
-    /// Whether the secondary was given up in what is in the log of a line that has stopped, applied
-    /// or not: what was answered since is nowhere else. A node that cannot say counts as if it was.
+    /// Whether replication had degraded at the end of the stopped line's log, applied or not. If
+    /// so, later acknowledged writes exist only in this centre. Returns true if the replay fails.
     async fn gave_up(&self, main: &Line) -> bool {
         match self.tail(main).await {
             Ok(tail) => tail.state.header().protection.degraded_since.is_some(),
@@ -299,15 +298,15 @@ impl Failover {
         }
     }
 
-    /// Whether the certificate stops this node for good.
+    /// Whether an order with these terms fences this node.
     pub(crate) fn is_fenced_by(&self, terms: &Terms, standing: &Standing) -> bool {
-        // One that lags behind may not find itself in what it has.
+        // Check the terms too: a lagging node may be missing from its own copy of the state.
         let is_elsewhere = !terms.names(self.local.id()) && !self.local.is_at(&terms.centre);
         standing.joined < terms.epoch && (is_elsewhere || standing.apart >= terms.epoch)
     }
 
-    /// Whether a certificate has stopped the main line here for good: the node begins no later one
-    /// until its place has another id.
+    /// Whether a promotion order has fenced this node. It then starts no later main line until its
+    /// slot gets a new node id.
     #[must_use]
     pub fn is_fenced(&self) -> bool {
         let standing = self.standing();
@@ -315,7 +314,7 @@ impl Failover {
         accepted.is_some_and(|one| self.stands_for_good(one.terms.epoch, &standing))
     }
 
-    /// Whether a certificate of this epoch has stopped the main line here, an older one, for good.
+    /// Whether an accepted order for `epoch` has fenced this node's older main line.
     fn stands_for_good(&self, epoch: u64, standing: &Standing) -> bool {
         let accepted = standing.accepted.as_ref();
         let stopped = accepted.is_some_and(|accepted| {
@@ -339,7 +338,7 @@ impl Failover {
     ) -> Result<(), Error> {
         let is_later = certificate.terms.epoch > state.header().epoch.saturating_add(1);
         if is_later && self.is_fenced_by(&certificate.terms, standing) {
-            // Which nodes those epochs had it cannot know; to stop is all that it is asked.
+            // This node cannot know the members of the epochs that it missed. It only has to stop.
             let overtaken = domain::topology::promotion::is_overtaken(state, certificate);
             overtaken.map_err(does_not_hold)?;
             return (self.judge)(state, certificate).map_err(Error::Promotion);
@@ -347,12 +346,12 @@ impl Failover {
         self.holds(state, certificate)?;
         let is_apart = standing.apart >= certificate.terms.epoch;
         if self.is_fenced_by(&certificate.terms, standing) && !is_apart && !has_begun {
-            // The old primary knows who protected what it answered. It may have changed the other
-            // centre's nodes since, and stops for a line that has begun without that.
+            // The old primary knows which nodes protected its writes, so it checks the node list.
+            // It skips this for a line that has begun, which may lack later membership changes.
             let whole = domain::topology::promotion::may_promote(state, &certificate.terms);
             whole.map_err(does_not_hold)?;
         }
-        // Who comes late is shown it long after: others have accepted it in time then.
+        // A late node accepts an expired order if a peer already runs the new epoch.
         let is_voter = certificate.terms.voters.contains_key(&self.local.id());
         let is_over = ends_at(certificate) <= self.local.time();
         if is_voter && is_over && !self.monitor.hears_of(certificate.terms.epoch) {
@@ -361,7 +360,7 @@ impl Failover {
         Ok(())
     }
 
-    /// Makes a promise durable, then known.
+    /// Writes the promises to disk, then publishes them.
     pub(super) async fn promise(&self, standing: Standing) -> Result<(), Error> {
         self.write_standing(&standing).await?;
         self.standing.send_replace(standing);
@@ -373,8 +372,8 @@ impl Failover {
         blocking(move || Ok(standing::write(&data, &written)?)).await
     }
 
-    /// Whether these terms go on from another line than the one that is here, so that what was
-    /// answered here would be dropped unseen.
+    /// Whether the terms continue a different line from the local one. Following them would
+    /// silently drop writes that this node acknowledged.
     fn has_another_line(&self, terms: &Terms) -> bool {
         let main = self.local.main();
         let epoch = main.reference().epoch;
@@ -383,8 +382,8 @@ impl Failover {
         is_next && differs || self.standing().is_contested(epoch)
     }
 
-    /// Looks at another certificate for the epoch of one that was accepted here. Where two lines may
-    /// have begun, this one stops.
+    /// Handles a second order for an epoch that already has an accepted order. Stops the local line
+    /// if two lines may have begun.
     async fn contest(
         &self,
         known: &Certificate,
@@ -398,7 +397,7 @@ impl Failover {
         }
         let main = self.local.main();
         let is_on = main.reference().epoch >= epoch;
-        // It is judged by the state that the first one was judged by.
+        // Validate against the same state as for the first order.
         let state = match is_on {
             true => Arc::new(main.inner.shared.base().clone()),
             false => self.judging(&main).await?,
@@ -407,7 +406,7 @@ impl Failover {
         let stops = if is_on && main.state().header().epoch == epoch {
             !known.terms.excludes(&other.terms)
         } else {
-            // What never began has answered nothing: it stops only for a line that did.
+            // The local line has acknowledged nothing yet, so it stops only if the other has begun.
             has_begun
         };
         if !stops {

@@ -13,45 +13,45 @@ use serde::{Deserialize, Serialize};
 use super::Tail;
 use crate::cluster::failover::standing::Freeze;
 
-/// What a sealed node has.
+/// A frozen node's report of its main-line log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// The node.
+    /// The reporting node.
     pub node: NodeId,
-    /// Its promise.
+    /// The node's freeze.
     pub seal: Freeze,
-    /// The last entry in its log.
+    /// The last entry in the node's log.
     pub last: LogId,
-    /// The last one that it knows to be committed.
+    /// The last entry that the node knows to be committed.
     pub applied: LogId,
-    /// The nodes that its centre has after the last entry.
+    /// The members of the node's centre after `last`.
     pub nodes: BTreeSet<NodeId>,
-    /// The full digest of the state after the last entry.
+    /// The full digest of the state after `last`.
     pub digest: Digest,
-    /// The line's clock there.
+    /// The line's clock after `last`.
     pub clock: UnixMs,
-    /// The weakest protection that policy asked for from there to the last entry known to be
-    /// committed: what comes after that may not be what the primary went on with.
+    /// The weakest replication mode between `applied` and `last`. The primary may have overwritten
+    /// the entries after `applied`, so a stronger mode there cannot be trusted.
     pub mode: Mode,
-    /// Whether the secondary was given up there.
+    /// Whether replication is degraded after `last`.
     pub degraded: bool,
-    /// How often it was given up in all.
+    /// How many times replication has degraded in total.
     #[serde(default)]
     pub degraded_count: u64,
-    /// Whether the role is on its way to another centre there.
+    /// Whether a switchover is in progress after `last`.
     #[serde(default)]
     pub switching: bool,
-    /// What the last entries did that it does not know to be committed, the oldest first: at most
-    /// `USED_MAX`. No secrets.
+    /// Summaries of the changes that are not known to be committed, oldest first and at most
+    /// `USED_MAX`. They contain no secrets.
     #[serde(default)]
     pub uncommitted: Vec<Used>,
-    /// How many there are.
+    /// The total number of such changes.
     #[serde(default)]
     pub uncommitted_count: u64,
 }
 
-/// The node to go on from: the greatest last log id, by leader before index, never simply the
-/// longest log. None of none.
+/// Returns the report to continue from, or `None` if there are no reports. The greatest last log id
+/// wins, compared by leader before index. The longest log may be the wrong one.
 #[must_use]
 pub fn best<'a>(sealed: impl IntoIterator<Item = &'a Report>) -> Option<&'a Report> {
     let longest = planted::is(Fault::LongestLog);
@@ -61,12 +61,12 @@ pub fn best<'a>(sealed: impl IntoIterator<Item = &'a Report>) -> Option<&'a Repo
         .max_by_key(|report| (length(report), report.last))
 }
 
-/// What nodes of the old primary say after they have stopped, a majority of them, against what the
-/// new one has. `best` is the one of them with the greatest last log id.
+/// Compares the reports of a stopped majority of the old primary with the new primary's report.
+/// `best` is the report in `old` with the greatest last log id.
 #[must_use]
 pub fn stopped(old: &[&Report], best: &Report, new: &Report) -> Stopped {
     let gave_up = |one: &&Report| one.degraded || one.degraded_count != new.degraded_count;
-    // While the role moves, others may have decided what is committed.
+    // During a switchover, a different set of voters may have committed entries.
     let is_settled = !new.switching && !best.switching;
     Stopped {
         gave_up: old.iter().any(gave_up),
@@ -77,8 +77,8 @@ pub fn stopped(old: &[&Report], best: &Report, new: &Report) -> Stopped {
     }
 }
 
-/// The index up to which a log that ends with `last` has what the new primary has: all of it where
-/// one leader wrote the last of both, else what is known to be committed.
+/// The index up to which a log that ends at `last` matches the new primary's log. That is the whole
+/// new log if one leader wrote both last entries, and otherwise its committed part.
 fn common(last: LogId, new: &Report) -> u64 {
     let one_leader = (last.term, last.node) == (new.last.term, new.last.node);
     match one_leader {
@@ -88,7 +88,7 @@ fn common(last: LogId, new: &Report) -> u64 {
 }
 
 impl Report {
-    /// What is in the log of a node that has made this promise.
+    /// Builds the report from a frozen node's replayed log.
     pub(super) fn of(node: NodeId, seal: Freeze, tail: &Tail) -> Self {
         Self {
             node,
@@ -108,20 +108,19 @@ impl Report {
     }
 }
 
-/// The nodes of this node's centre.
+/// The members of the centre that node `id` belongs to.
 fn nodes_beside(state: &State, id: NodeId) -> BTreeSet<NodeId> {
     let centre = state.centres().and_then(|centres| centres.of_node(id));
     let nodes = centre.into_iter().flat_map(|centre| &centre.nodes);
     nodes.map(|node| node.id).collect()
 }
 
-/// What became of a certificate at a node.
+/// The result of accepting a promotion order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Accepted {
-    /// Whether the node's old main line has stopped for good, rather than goes on as the new one.
+    /// Whether the node is fenced, instead of continuing with the new main line.
     pub fenced: bool,
-    /// Of a node that has stopped for good: whether the secondary had been given up in what is in
-    /// its log, or it cannot say.
+    /// Whether a fenced node's log ends with replication degraded, or cannot be replayed.
     pub degraded: bool,
 }
 
@@ -162,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_best_node_has_the_latest_leader_s_entry_and_not_the_longest_log() {
+    fn best_report_has_the_latest_leader_not_the_longest_log() {
         let long = report(4, at(2, 1, 90), at(2, 1, 20));
         let short = report(5, at(3, 2, 30), at(3, 2, 30));
         let shorter = report(6, at(3, 2, 29), at(3, 2, 29));
@@ -174,11 +173,11 @@ mod tests {
     }
 
     #[test]
-    fn the_loss_is_bounded_by_what_the_old_log_has_beyond_the_common_part() {
+    fn loss_is_bounded_by_old_entries_beyond_the_common_prefix() {
         let new = report(4, at(2, 1, 30), at(2, 1, 20));
-        // One leader wrote the last of both: what the new one has is a part of the other.
+        // One leader wrote both last entries, so the new log is a prefix of the old one.
         assert_eq!(common(at(2, 1, 35), &new), 30);
-        // Another leader may have written over what is not known to be committed.
+        // Another leader may have overwritten the entries that are not known to be committed.
         assert_eq!(common(at(3, 2, 35), &new), 20);
         let old = report(1, at(3, 2, 35), at(3, 2, 33));
         assert_eq!(stopped(&[&old], &old, &new).beyond, Some(15));
@@ -192,11 +191,11 @@ mod tests {
     }
 
     #[test]
-    fn who_gave_the_secondary_up_and_forgot_it_since_is_told_by_the_count() {
+    fn past_degradation_is_detected_by_the_degraded_count() {
         let new = report(4, at(2, 1, 30), at(2, 1, 30));
         let old = report(1, at(2, 1, 35), at(2, 1, 35));
         assert!(!stopped(&[&old], &old, &new).gave_up);
-        // Given up, and then a stricter policy: not degraded any more, and answered alone before.
+        // Replication degraded, then a stricter policy cleared the flag. The count still shows it.
         let strict = Report {
             mode: Mode::Strict,
             degraded_count: 2,

@@ -14,10 +14,10 @@ use crate::replication::{Line, Shared};
 use crate::storage::raft::{self, Proposed};
 use crate::storage::{image, layout};
 
-/// Entries that are replayed between two looks at the disk.
+/// The number of entries that are read from the disk at once.
 const PAGE: u64 = 256;
 
-/// The state after all that is in the log of a line, committed or not.
+/// The result of replaying a line's whole log, including uncommitted entries.
 #[derive(Debug, Clone)]
 pub(crate) struct Tail {
     pub(crate) last: LogId,
@@ -25,20 +25,20 @@ pub(crate) struct Tail {
     pub(crate) state: State,
     pub(crate) digest: Digest,
     pub(crate) rows: Vec<audit::Row>,
-    /// The weakest protection that policy asked for from the last entry known to be committed on.
+    /// The weakest replication mode since the last entry that is known to be committed.
     pub(crate) mode: Mode,
 }
 
-/// What a main line left in the log when it stopped for good.
+/// The end of a fenced main line's log and audit chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stopped {
     /// The last entry known to be committed.
     pub(crate) applied: LogId,
-    /// The last entry.
+    /// The last entry in the log.
     pub(crate) last: LogId,
-    /// The end of the audit chain after it.
+    /// The head of the audit chain after `last`.
     pub(crate) head: audit::Head,
-    /// Audit records from this one on are of entries not known to be committed.
+    /// The sequence number of the first record whose entry is not known to be committed.
     pub(crate) uncommitted_from: u64,
 }
 
@@ -48,7 +48,7 @@ impl Failover {
         tail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The state after all that is in the stopped line's log.
+    /// Replays the stopped line's whole log, and caches the result.
     pub(super) async fn tail(&self, main: &Line) -> Result<Tail, Error> {
         if let Some(tail) = self.tails().clone() {
             return Ok(tail);
@@ -61,8 +61,9 @@ impl Failover {
         Ok(tail)
     }
 
-    /// The state to judge terms and signatures by. A sealed node goes on from its whole log; one that
-    /// was restarted has its log before it has applied it.
+    /// Returns the state against which terms and signatures are validated. The whole log is
+    /// replayed if the node is frozen, or has restarted and not applied the epoch's first entry
+    /// yet.
     pub(super) async fn judging(&self, main: &Line) -> Result<Arc<State>, Error> {
         let epoch = main.reference().epoch;
         if self
@@ -82,8 +83,8 @@ impl Failover {
         Ok(Arc::new(tail.state))
     }
 
-    /// Whether nothing of the main line has come here yet, as to a node that joined it a moment ago:
-    /// there is nothing to judge by, nothing to go on from, and nothing that could be lost.
+    /// Whether this node has received nothing of the main line yet, as just after joining. It then
+    /// has no state to validate against or continue from, and nothing to lose.
     pub(super) async fn is_blank(&self, main: &Line) -> Result<bool, Error> {
         let epoch = main.reference().epoch;
         if has_begun(&main.state(), epoch) {
@@ -95,18 +96,18 @@ impl Failover {
         Ok(!has_begun(&tail.state, epoch))
     }
 
-    /// The state by which this node judges the terms of a promotion, and who signed them.
+    /// Returns the state against which this node validates a promotion's terms and signatures.
     ///
     /// # Errors
-    /// `Promotion` when the main line has not begun here; else the disk's.
+    /// `Promotion` when the main line has not begun on this node. Also disk errors.
     #[crate::boxed]
     pub async fn promoted_from(&self) -> Result<Arc<State>, Error> {
         let _one_at_a_time = self.change().await?;
         self.judging(&self.local.main()).await
     }
 
-    /// What is in the log of a main line that has stopped for good; its audit trail holds all of it
-    /// when this returns.
+    /// Writes a fenced line's remaining records to its audit trail, and returns where the line
+    /// ends.
     pub(crate) async fn stopped_tail(&self, main: &Line) -> Result<Stopped, Error> {
         let _one_at_a_time = self.change().await?;
         let tail = self.tail(main).await?;
@@ -120,7 +121,7 @@ impl Failover {
         })
     }
 
-    /// The end of the audit chain that the main line of this epoch began with.
+    /// The audit head in the initial state of this epoch's main line.
     pub(crate) async fn began_with(&self, epoch: u64) -> Result<audit::Head, Error> {
         let main = self.local.main();
         let reference = main.reference();
@@ -137,7 +138,7 @@ fn has_begun(state: &State, epoch: u64) -> bool {
     state.founding().is_some() && state.header().epoch == epoch
 }
 
-/// Puts rows that were replayed at the end of a stopped line's trail, durably; gives its end.
+/// Appends replayed rows to a stopped line's audit trail, fsyncs it, and returns the new head.
 pub(super) async fn write_rows(main: &Line, rows: Vec<audit::Row>) -> Result<audit::Head, Error> {
     let trail = main.inner.shared.audit().clone();
     blocking(move || {
@@ -152,11 +153,11 @@ pub(super) async fn write_rows(main: &Line, rows: Vec<audit::Row>) -> Result<aud
     .await
 }
 
-/// Replays what the line has in its log beyond what it knows to be committed. What was appended may
-/// still be on its way to the disk: `Log::barrier` comes first. Blocks.
+/// Replays the entries after the last applied one on a copy of the state. Blocks. Call
+/// `Log::barrier` first, because appended entries may not be on disk yet.
 pub(crate) fn replay(shared: &Shared, epoch: u64) -> Result<Tail, Error> {
     let tail = replay_any(shared)?;
-    // Only now: a node that was restarted may have all in its log and have applied none of it.
+    // Check after the replay: a restarted node may have entries that it has not applied yet.
     if !has_begun(&tail.state, epoch) {
         return Err(refused(
             "the main line has not begun here, so this node has no state to continue from",
@@ -165,10 +166,10 @@ pub(crate) fn replay(shared: &Shared, epoch: u64) -> Result<Tail, Error> {
     Ok(tail)
 }
 
-/// As `replay`, of a line that may not have begun.
+/// Like `replay`, but also accepts a line that has not begun.
 fn replay_any(shared: &Shared) -> Result<Tail, Error> {
     let applied = shared.applied().borrow().unwrap_or_default();
-    // A line that goes on may have applied more by now.
+    // A running line may have applied more entries in the meantime.
     let mut state = State::clone(&shared.state());
     let applied = applied.max(state.header().applied);
     let (_, last) = shared.log().bounds();
@@ -179,7 +180,7 @@ fn replay_any(shared: &Shared) -> Result<Tail, Error> {
     };
     let line = LineId::Main;
     let mut rows = Vec::new();
-    // A later leader may have overwritten what follows, and a stronger promise with it.
+    // Keep the weakest mode: a later leader may have overwritten an entry that strengthened it.
     let mut mode = state.policy().protection;
     let mut next = applied.index.saturating_add(1);
     while next <= last.index {

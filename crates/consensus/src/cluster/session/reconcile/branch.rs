@@ -16,7 +16,7 @@ use crate::storage::FIRST_EPOCH;
 
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let state = node.main().state();
-    // Sealed for a promotion, say: a branch that runs goes on by the timetable, and none begins.
+    // While the main line is stopped, as in a freeze, a running branch continues but none starts.
     let begins = node.main().running().is_ok();
     if begins {
         unplanned::learn(node).await?;
@@ -28,7 +28,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         && session != plan.session.id
         && (has_ended(&state, &session) || plan.is_unplanned_and_stands())
     {
-        // It makes room. Whether it can be dropped yet is another question.
+        // Stop it to make room. `drop_ended` decides when it can be deleted.
         node.branches().stop_branch(&session).await;
     }
     let branch = match node.branch() {
@@ -38,7 +38,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         }
         Some(branch) => branch,
         None if !begins => return Ok(()),
-        // One that was given up goes on where it had begun; it does not begin now.
+        // An abandoned branch is resumed only where it had already started.
         None if plan.phase == Phase::Abandoned && !was_started(node, plan) => return Ok(()),
         None => match start(node, plan).await? {
             Some(branch) => branch,
@@ -48,9 +48,9 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     lead(node, &branch, plan).await
 }
 
-/// The plan whose branch is looked after: one that was opened here without the primary and that the
-/// main line has yet to take over, else the one that stands, else the last one if it was given up and
-/// its evidence may still be found and attached (replication.md, Abandon).
+/// The plan whose branch this node should run. In order of preference: an unplanned session that
+/// the main line has not adopted, the active plan, or the last plan if it ended without evidence
+/// (replication.md, Abandon).
 pub(super) fn attended(node: &Node, state: &State) -> Option<Plan> {
     let epoch = node.main().reference().epoch;
     let ordered = node.order_store().orders().into_iter().find(|order| {
@@ -66,7 +66,7 @@ pub(super) fn attended(node: &Node, state: &State) -> Option<Plan> {
     }
     let plans = state.plans().filter(|plan| plan.boundary.is_some());
     let last = plans.max_by_key(|plan| plan.opened_at)?;
-    // Of two that one promotion dropped the earlier has served, and the last has waited for it.
+    // If one promotion dropped two plans, take the earlier: it served, and the later only waited.
     let end = |plan: &Plan| plan.sealed.as_ref().map(|sealed| (sealed.log, sealed.at));
     let ended = state
         .plans()
@@ -74,8 +74,8 @@ pub(super) fn attended(node: &Node, state: &State) -> Option<Plan> {
     ended.min_by_key(|plan| plan.opened_at).cloned()
 }
 
-/// Whether the branch is of the plan's session, and the one of the two was opened without the
-/// primary and not the other.
+/// Whether the running branch belongs to the plan's session, but has a different genesis. This
+/// happens when a planned and an unplanned open compete.
 fn is_another(node: &Node, branch: &Line, plan: &Plan) -> bool {
     if plan.unplanned.is_none() && node.order_store().order(&plan.session.id).is_none() {
         return false;
@@ -93,7 +93,7 @@ fn was_started(node: &Node, plan: &Plan) -> bool {
     logged(node).contains_key(&plan.session.id)
 }
 
-/// The branches that have a log here, whether they run or not: session, and digest of the genesis.
+/// The session and genesis digest of each branch that has a log on this node, running or not.
 fn logged(node: &Node) -> BTreeMap<SessionId, Digest> {
     let branch = |line: LineRef| match line.line {
         LineId::Main => None,
@@ -102,15 +102,16 @@ fn logged(node: &Node) -> BTreeMap<SessionId, Digest> {
     node.disk.lines().into_iter().filter_map(branch).collect()
 }
 
-/// Whether the main line has sealed the session's branch, or given it up.
+/// Whether the main line has rolled over or abandoned the session.
 pub(crate) fn has_ended(state: &State, session: &SessionId) -> bool {
     state.plan(session).is_some_and(Plan::branch_is_over)
 }
 
-/// Drops what is left of branches that the main line has sealed, or given up for good. That this node
-/// has applied it does not do: were it the only one here that has, a promotion could go on without
-/// it, and would want the branch. So the main line is read first, which waits until it is protected.
-/// What has mail left stays, and another session does not wait for it.
+/// Deletes the branches that the main line has rolled over or finally abandoned.
+///
+/// A read on the main line first waits until the secondary has that entry. Otherwise a promotion
+/// could lose the entry, and need the branch again. A branch with unsent mail is kept, but does not
+/// block another session.
 pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
     if planted::is(Fault::SkipDiscard) || planted::is(Fault::ClosedBranchServes) {
         return Ok(());
@@ -134,7 +135,8 @@ pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
         if node.main().reference() != main.reference() {
             return Ok(());
         }
-        // A branch that still applies what it missed writes to the trail that is completed.
+        // Stop the branch first: while it catches up, it writes to the trail that is completed
+        // next.
         node.branches().stop_branch(&session).await;
         if let Some(plan) = state.plan(&session)
             && let Err(error) = evidence::complete(node, plan).await
@@ -152,9 +154,9 @@ pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
     failed.map_or(Ok(()), Err)
 }
 
-/// Drops what is left of branches that a promotion left behind: the new main line goes on from before
-/// their boundary. Most nodes of the centre were sealed by then and never had it, so that nothing was
-/// acknowledged there; one that was away may have heard the former primary open the session.
+/// Deletes branches whose boundary entry was lost in a promotion. An unfrozen node may have
+/// received that entry from the old primary. The frozen majority never did, so the branch
+/// acknowledged nothing.
 pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
     let main = node.main();
     if main.reference().epoch == FIRST_EPOCH {
@@ -171,7 +173,7 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
     if sessions.is_empty() {
         return Ok(());
     }
-    // The entry that opened one of them here may have yet to show in the state.
+    // Catch up first: the entry that opened one of these sessions may not be applied yet.
     main.read_index().await.map_err(unsafe_yet)?;
     for session in sessions {
         let still = || node.main().reference() == main.reference() && is_left_behind(&session);
@@ -182,11 +184,11 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
     Ok(())
 }
 
-/// The sessions of whose branches something is here, the one that runs first: it may have nothing
-/// to mail, and is not to make room for another before that is seen.
+/// The sessions that have branch data on this node. The running branch comes first, so that it is
+/// checked for unsent mail before another branch replaces it.
 fn kept(node: &Node) -> Vec<SessionId> {
     let mut here: BTreeSet<SessionId> = node.branches().verified().into_keys().collect();
-    // One that runs has a log, and one whose genesis went with a power cut may have.
+    // Include the logs, because a power cut may have lost a branch's genesis.
     here.extend(logged(node).into_keys());
     here.extend(
         node.order_store()
@@ -210,7 +212,7 @@ fn unsafe_yet(error: line::Error) -> Error {
     ))
 }
 
-/// Whether the branch's notices have left, or are not to be waited for.
+/// Whether the branch's notices were sent, or need not be waited for.
 async fn mail_has_left(node: &Node, plan: &Plan) -> Result<bool, Error> {
     let session = &plan.session.id;
     let running = node
@@ -222,7 +224,7 @@ async fn mail_has_left(node: &Node, plan: &Plan) -> Result<bool, Error> {
         .is_some_and(|sealed| sealed.evidence.is_some());
     if let Some(state) = running.as_ref().map(Line::state)
         && state.outbox().is_empty()
-        // One that lags behind, or has just started, has yet to apply what there is to mail.
+        // A lagging or restarted branch may not have applied the entries that queue its mail.
         && (state.header().ended || !is_closed)
     {
         if state.header().ended {
@@ -239,8 +241,8 @@ async fn mail_has_left(node: &Node, plan: &Plan) -> Result<bool, Error> {
     Ok(running.is_none() && !was_started(node, plan))
 }
 
-/// Has one of the branches run that have mail left, the first by name, which is the same at every
-/// node. It has ended, and serves nobody.
+/// Runs one ended branch so that it can send its remaining mail. It serves no requests. All nodes
+/// pick the first by name.
 async fn run_for_mail(
     node: &Node,
     state: &State,
@@ -251,14 +253,14 @@ async fn run_for_mail(
         match node.branch() {
             Some(branch) if is_of(&branch.reference(), &plan.session.id) => return Ok(()),
             Some(branch) => match branch.reference().line {
-                // It makes no room for one whose genesis may not be had.
+                // Do not stop the running branch for one whose genesis may be unavailable.
                 LineId::Branch { session, .. } if has_ended(state, &session) && !is_here => {
                     continue;
                 }
                 LineId::Branch { session, .. } if has_ended(state, &session) => {
                     node.branches().stop_branch(&session).await;
                 }
-                // A session has begun since this was asked.
+                // A session has started since the caller checked.
                 LineId::Branch { .. } | LineId::Main => return Ok(()),
             },
             None => {}
@@ -270,7 +272,7 @@ async fn run_for_mail(
     Ok(())
 }
 
-/// Starts the branch, once its genesis is here and is the one of the boundary.
+/// Starts the branch once this node has the genesis that matches the plan's boundary.
 async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
     let session = &plan.session.id;
     let (Some(boundary), false) = (plan.boundary, node.branches().has_refused(session)) else {
@@ -288,7 +290,7 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
     let main = node.main();
     let is_of_main = boundary.epoch == main.reference().epoch;
     let own = is_of_main.then(|| main.digests_at(boundary.at)).flatten();
-    // Where nobody has confirmed it, the name of its log says what this node once verified.
+    // Without a confirmation, the local log's name has the digest that this node once verified.
     let begun = logged(node).remove(session);
     let expected = boundary
         .digest
@@ -314,16 +316,17 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
     };
     planted::alter_genesis(&mut genesis);
     let voters = formed_by(node, plan, &genesis);
-    // On the heap: it holds a state across awaits.
+    // Boxed, because the future holds a state across awaits.
     Box::pin(node.branches().start_branch(session, genesis, &voters))
         .await
         .map(Some)
 }
 
-/// The nodes that form the branch's group, if this is one of them: those that the branch's own state
-/// has. A primary that has not heard of an order may replace one, and the next life has nothing of what
-/// was answered. Nobody forms the group of a branch which has ended: one that was formed before says
-/// what was done there, a new one would only say that nothing was.
+/// The initial voters of the branch, or none if this node must not initialise its Raft group.
+///
+/// They come from the branch's own state. A primary that is unaware of an unplanned open may have
+/// replaced a node, and the replacement lacks the acknowledged writes. An ended branch is never
+/// initialised: a new group would wrongly show that nothing happened on it.
 fn formed_by(node: &Node, plan: &Plan, branch: &State) -> BTreeSet<NodeId> {
     let voters: BTreeSet<NodeId> = branch.nodes_of(&plan.session.centre).collect();
     if plan.branch_is_over() || !voters.contains(&node.id()) {
@@ -332,7 +335,7 @@ fn formed_by(node: &Node, plan: &Plan, branch: &State) -> BTreeSet<NodeId> {
     voters
 }
 
-/// The genesis with this digest from a peer that says to have it.
+/// Fetches the genesis from a peer that reports this digest.
 async fn fetch(node: &Node, plan: &Plan, expected: Digest) -> Result<Option<State>, Error> {
     let session = &plan.session.id;
     let Some(boundary) = plan.boundary else {
@@ -354,7 +357,7 @@ async fn fetch(node: &Node, plan: &Plan, expected: Digest) -> Result<Option<Stat
     failed.map_or(Ok(None), Err)
 }
 
-/// The digest of the state at the plan's boundary, if a node says to have verified that.
+/// The digest that node `by` reports for the state at the plan's boundary, if it has verified it.
 pub(super) fn verified_by(node: &Node, plan: &Plan, by: NodeId) -> Option<Digest> {
     let (session, boundary) = (&plan.session.id, plan.boundary?.at);
     if by == node.id() {
@@ -362,15 +365,15 @@ pub(super) fn verified_by(node: &Node, plan: &Plan, by: NodeId) -> Option<Digest
     }
     let (_, status) = node.monitor().heard().from(by)?;
     let genesis = status.geneses.into_iter().find(|genesis| {
-        // An earlier program names none (decision 18).
+        // An older version reports no boundary (decision 18).
         let named = genesis.boundary.map(wire::read_log_id);
         genesis.session == session.as_str() && named.is_none_or(|named| named == boundary)
     })?;
     genesis.digest.as_ref().try_into().ok().map(Digest)
 }
 
-/// The digest of a genesis that is not confirmed yet, as the primary has it. A node that passed the
-/// boundary by a snapshot has no other, and the confirmation may wait for that node.
+/// The digest of an unconfirmed genesis, as reported by the primary. A node that skipped the
+/// boundary by installing a snapshot has no other source, and the confirmation may need that node.
 fn verified_by_primary(node: &Node, plan: &Plan) -> Option<Digest> {
     if plan.phase != Phase::Opening {
         return None;
@@ -380,11 +383,11 @@ fn verified_by_primary(node: &Node, plan: &Plan) -> Option<Digest> {
     nodes.find_map(|by| verified_by(node, plan, by.id))
 }
 
-/// What the branch's leader proposes.
+/// Initialises the branch's Raft group if needed. On the leader, proposes the next session step.
 async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
     let state = branch.state();
     let now = node.time().max(state.header().clock);
-    // Asked after the clock was read: the time of one that has stepped decides nothing.
+    // Check after reading the time, so that a stepped clock cannot trigger a step.
     if !branch.clock_is_ok() {
         return Ok(());
     }
@@ -396,7 +399,7 @@ async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
         && voters.first() == Some(&node.id())
         && state.header().line == LineId::Main
     {
-        // The first vote may have come before the others had started: no need to wait for another.
+        // The first election may have run before the other nodes started, so retry without waiting.
         branch.stand().await?;
     }
     if !branch.is_leader() {
@@ -418,7 +421,7 @@ async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
         return step(node, branch, first).await;
     }
     let skew_ms = state.policy().clock_skew_ms;
-    // The main line says close, or the timetable does: the branch asks nobody (replication.md, Close).
+    // The branch also closes by the timetable, without the main line (replication.md, Close).
     let is_over = match plan.phase {
         Phase::Closed | Phase::Abandoned | Phase::RolledOver => true,
         Phase::Opening | Phase::Open => false,

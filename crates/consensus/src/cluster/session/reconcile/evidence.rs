@@ -16,26 +16,26 @@ use super::{branch, main_line};
 use crate::cluster::session::branches::is_of;
 use crate::cluster::{AuditTrails, Branches, Error, LocalNode, Node, PeerMonitor};
 
-/// How long a node may take to refuse a branch.
+/// The timeout for a node to refuse a branch.
 const REFUSAL_MAX: Duration = Duration::from_secs(3);
 
-/// What a rollover needs to know of a closed branch.
+/// A closed branch's evidence, and where its audit rows are stored.
 #[derive(Debug, Clone)]
 pub struct GatheredEvidence {
-    /// What the branch leaves behind.
+    /// The evidence that the rollover records.
     pub evidence: Evidence,
-    /// Nodes of the primary on which the branch's audit rows are durable.
+    /// The primary's nodes that durably store the branch's audit rows.
     pub durable_at: Vec<NodeId>,
-    /// Whether those are a majority of the primary's nodes.
+    /// Whether `durable_at` is a majority of the primary's nodes.
     pub in_both_centres: bool,
 }
 
-/// What is waited for.
+/// The condition that `gather_by` waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EvidenceGoal {
-    /// That some node has the evidence.
+    /// Some node has the evidence.
     Evidence,
-    /// That the branch's audit rows are durable in both centres too.
+    /// The branch's audit rows are also durable in both centres.
     InBothCentres,
 }
 
@@ -64,11 +64,11 @@ impl EvidenceCollector {
         }
     }
 
-    /// The evidence of the session's closed branch, and how far its audit rows are safe.
+    /// Returns the evidence of the session's closed branch, and where its audit rows are durable.
     ///
     /// # Errors
     /// `Branch` when the session is not at the secondary, its branch is not closed, or none of its
-    /// nodes can be asked.
+    /// nodes is reachable.
     #[crate::boxed]
     pub async fn gather(&self, session: &SessionId) -> Result<GatheredEvidence, Error> {
         let state = self.local.main().state();
@@ -79,8 +79,7 @@ impl EvidenceCollector {
         Ok(gathered(self, evidence))
     }
 
-    /// As `gather`, and waits for what is still on its way: for the evidence, and where the rows
-    /// are wanted in both centres, for those too. At the deadline it is given as it is.
+    /// Like `gather`, but waits until the goal is met. At the deadline, returns the latest result.
     ///
     /// # Errors
     /// As `gather`, once the deadline has passed.
@@ -97,7 +96,8 @@ impl EvidenceCollector {
             heard.mark_unchanged();
             copied.mark_unchanged();
             let latest = match found.take() {
-                // A closed branch's evidence never changes; only where its rows are does.
+                // A closed branch's evidence never changes, so only refresh where its rows are
+                // stored.
                 Some(before) => Ok(gathered(self, before.evidence)),
                 None => self.gather(session).await,
             };
@@ -117,9 +117,9 @@ impl EvidenceCollector {
         }
     }
 
-    /// Has the nodes that vote on the session's branch promise never to start it, and gives those
-    /// that did (replication.md, Abandon). A node on which it was started, or that cannot be reached,
-    /// is not among them.
+    /// Requests that each of the branch's voters promises never to start it (replication.md,
+    /// Abandon). Returns those that promised, which excludes unreachable nodes and nodes that have
+    /// started it.
     #[crate::boxed]
     pub async fn collect_refusals(&self, session: &SessionId) -> Vec<NodeId> {
         let state = self.local.main().state();
@@ -186,9 +186,9 @@ fn gathered(collector: &EvidenceCollector, evidence: Evidence) -> GatheredEviden
     }
 }
 
-/// Copies the closed branch's audit rows to this node, if it is one of the primary's and has no
-/// branch. What a move of the role dropped is sealed as soon as that can be: the branch's own nodes are
-/// the primary then, and nobody waits for an operator, who has other things to do.
+/// Copies the closed branch's audit rows to this node, if it belongs to the primary. If a promotion
+/// or switchover dropped the branch, its voters are the primary, and they attach the evidence
+/// without waiting for an operator.
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let state = node.main().state();
     let plan = branch::attended(node, &state).filter(|plan| match plan.phase {
@@ -219,7 +219,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     Err(last)
 }
 
-/// Says that the closed branch's audit rows are durable here, once they are.
+/// Records the local closed branch's evidence, so that the status reports its rows as durable.
 async fn note_own(node: &Node, plan: &Plan) -> Result<(), Error> {
     let own = node
         .branch()
@@ -235,14 +235,14 @@ async fn note_own(node: &Node, plan: &Plan) -> Result<(), Error> {
     Ok(())
 }
 
-/// Attaches, as the main line's leader, what the branch did that a promotion dropped.
+/// Attaches the evidence of a dropped branch to the main line. Runs on the leader.
 async fn seal_dropped(node: &Node, plan: &Plan) -> Result<(), Error> {
     let main = node.main();
     if !main.is_leader() || !main.clock_is_ok() {
         return Ok(());
     }
     confirmed(node.branches(), plan)?;
-    // Nobody is asked before that can come to anything: the branch may be lost for good.
+    // Wait until a majority reports the rows, because the branch may be permanently lost.
     let voters = main_line::voters(node, plan);
     let have = voters.iter().filter(|of| says_copied(node, **of, plan));
     if have.count() <= voters.len() / 2 {
@@ -251,7 +251,7 @@ async fn seal_dropped(node: &Node, plan: &Plan) -> Result<(), Error> {
     main_line::roll_over(node, &main, &plan.session.id).await
 }
 
-/// Whether a node says that it has audit rows of the session's closed branch.
+/// Whether `reporter` reports that it stores audit rows of the session's closed branch.
 fn says_copied(node: &Node, of: NodeId, plan: &Plan) -> bool {
     let session = &plan.session.id;
     if of == node.id() {
@@ -262,11 +262,11 @@ fn says_copied(node: &Node, of: NodeId, plan: &Plan) -> bool {
     copied.any(|trail| trail.session == session.as_str())
 }
 
-/// Completes the trail of a sealed branch at one of its voters: this one may not have applied the
-/// branch's last entries, and its log is about to go.
+/// Completes the local audit trail of a finalised branch. This node may not have applied the
+/// branch's last entries, and the branch's log is about to be deleted.
 ///
 /// # Errors
-/// Why rows are missing here. The log that could write some of them again must stay then.
+/// When rows are still missing. The log must then be kept, because it can rebuild some of them.
 pub(super) async fn complete(node: &Node, plan: &Plan) -> Result<(), Error> {
     let sealed = plan.sealed.as_ref();
     let Some(evidence) = sealed.and_then(|sealed| sealed.evidence.as_ref()) else {
@@ -276,7 +276,7 @@ pub(super) async fn complete(node: &Node, plan: &Plan) -> Result<(), Error> {
         .branches()
         .branch_reference(&evidence.session, evidence.genesis);
     let (from, head) = (evidence.audit_from, evidence.audit);
-    // The latest rows may be all here, and not be durable yet.
+    // The latest rows may be present but not fsynced yet.
     node.branches().sync_audit(&branch).await?;
     if node.audit().has_audit(&branch, from, &head).await? {
         return Ok(());
@@ -295,7 +295,7 @@ pub(super) async fn complete(node: &Node, plan: &Plan) -> Result<(), Error> {
     Err(last)
 }
 
-/// What one of the branch's voters has to show, and the audit rows that prove it.
+/// Fetches the evidence from one of the branch's voters, and copies the audit rows that prove it.
 async fn copy(node: &Node, branch: &LineRef, from: NodeId) -> Result<Evidence, Error> {
     let evidence = node.audit().fetch_evidence(branch, from).await?;
     node.audit()
@@ -305,7 +305,7 @@ async fn copy(node: &Node, branch: &LineRef, from: NodeId) -> Result<Evidence, E
     Ok(evidence)
 }
 
-/// The evidence, from this node or from one of the branch's voters.
+/// Gets the evidence from the local branch, or else from one of the branch's voters.
 async fn fetch(collector: &EvidenceCollector, plan: &Plan) -> Result<Evidence, Error> {
     let mut last = nobody(plan);
     let own = collector
@@ -338,7 +338,7 @@ fn nobody(plan: &Plan) -> Error {
     Error::Branch(format!("no node of {} is reachable", plan.session.centre))
 }
 
-/// The branch that the plan's opening was confirmed with.
+/// The reference of the plan's branch. Fails if its genesis was never confirmed.
 fn confirmed(branches: &Branches, plan: &Plan) -> Result<LineRef, Error> {
     let session = &plan.session.id;
     let digest = plan.boundary.and_then(|boundary| boundary.digest);
@@ -351,7 +351,7 @@ fn confirmed(branches: &Branches, plan: &Plan) -> Result<LineRef, Error> {
     }
 }
 
-/// Whether a node says that the branch's audit rows are durable there.
+/// Whether `reporter` reports that it durably stores the audit rows of this evidence.
 fn has_copied(collector: &EvidenceCollector, of: NodeId, evidence: &Evidence) -> bool {
     if of == collector.local.id() {
         return collector.copied().of(&evidence.session).as_ref() == Some(evidence);
@@ -367,7 +367,7 @@ fn has_copied(collector: &EvidenceCollector, of: NodeId, evidence: &Evidence) ->
         })
 }
 
-/// What a node has copied of closed branches, durably.
+/// The evidence of the latest closed branch whose audit rows this node stores durably.
 #[derive(Debug, Default)]
 pub(crate) struct CopiedEvidence(watch::Sender<BTreeMap<SessionId, Evidence>>);
 
@@ -380,13 +380,13 @@ impl CopiedEvidence {
         self.0.borrow().values().cloned().collect()
     }
 
-    /// Moves with everything that is copied.
+    /// Returns a receiver that changes whenever evidence is recorded.
     fn watch(&self) -> watch::Receiver<BTreeMap<SessionId, Evidence>> {
         self.0.subscribe()
     }
 
     fn note(&self, evidence: Evidence) {
-        // Plans follow one another: what is older than the latest is sealed.
+        // Sessions run one after another, so all earlier evidence is already finalised.
         let latest = BTreeMap::from([(evidence.session.clone(), evidence)]);
         self.0.send_replace(latest);
     }

@@ -15,11 +15,11 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let main = node.main();
     let state = main.state();
     let now = node.time().max(state.header().clock);
-    // Asked after the clock was read: the time of one that has stepped decides nothing.
+    // Check after reading the time, so that a stepped clock cannot trigger a step.
     if !main.is_leader() || !main.clock_is_ok() || state.founding().is_none() {
         return Ok(());
     }
-    // A main line of a later epoch is the old one's state until its first entry is there.
+    // Until a new epoch's first entry is applied, the state is still the old line's.
     if state.header().epoch != main.reference().epoch {
         return Ok(());
     }
@@ -30,15 +30,15 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         return Ok(());
     }
     let heard = hear_late(node, &main, &state).await;
-    // What cannot be taken over must not keep the next business day from opening.
+    // A failed adoption must not keep the next business day from opening.
     if !matches!(heard, Ok(true)) {
         by_timetable(node, &main, &state, now).await?;
     }
     heard.map(drop)
 }
 
-/// Takes over what was opened without the main line, and confirms what ended before it was confirmed.
-/// Says whether it did.
+/// Adopts an unplanned session, or confirms a branch that ended before its confirmation. Returns
+/// whether it proposed either step.
 async fn hear_late(node: &Node, main: &Line, state: &State) -> Result<bool, Error> {
     if unplanned::adopt(node, main, state).await? {
         return Ok(true);
@@ -50,7 +50,7 @@ async fn hear_late(node: &Node, main: &Line, state: &State) -> Result<bool, Erro
 }
 
 async fn by_timetable(node: &Node, main: &Line, state: &State, now: UnixMs) -> Result<(), Error> {
-    // One that does not fence the main line goes beside what the timetable asks for.
+    // An unplanned session that does not pause the main line runs alongside the timetable.
     for plan in state.unplanned() {
         if state.header().fence.as_ref() != Some(&plan.session.id)
             && let Err(error) = secondary(node, main, plan, state, now).await
@@ -111,7 +111,7 @@ async fn secondary(
     now: UnixMs,
 ) -> Result<(), Error> {
     let session = plan.session.id.clone();
-    // Confirmed before anything else, and late too: without it there is no rollover.
+    // Confirm first, even after the session's end, because the rollover needs the confirmation.
     let unconfirmed = plan
         .boundary
         .is_some_and(|boundary| boundary.digest.is_none());
@@ -131,8 +131,8 @@ async fn secondary(
     }
 }
 
-/// When a rollover runs by itself: some time before business resumes, on the same day or the
-/// next business day.
+/// The time of the automatic rollover: the policy's lead time before business resumes, on the same
+/// day or the next business day.
 #[must_use]
 pub fn rollover_due(plan: &Plan, state: &State) -> Option<UnixMs> {
     let primary = &state.primary()?.name;
@@ -144,14 +144,14 @@ pub fn rollover_due(plan: &Plan, state: &State) -> Option<UnixMs> {
     Some(opens.minus(state.policy().rollover_lead_ms))
 }
 
-/// Confirms the opening once a majority of the centre's nodes has verified one genesis, and it is
-/// the state that this line had at the boundary. Says whether it did.
+/// Confirms the opening once a majority of the centre has verified the same genesis, and it matches
+/// this line's state at the boundary. Returns whether it did.
 async fn confirm(node: &Node, main: &Line, plan: &Plan) -> Result<bool, Error> {
     let Some(boundary) = plan.boundary else {
         return Ok(false);
     };
     let is_of_main = boundary.epoch == main.reference().epoch;
-    // What was ordered without a primary is taken over instead: its boundary is another.
+    // An unplanned session has a different boundary, and is adopted instead.
     if !is_of_main && node.unplanned().is_ordered(&plan.session.id) {
         return Ok(false);
     }
@@ -179,7 +179,7 @@ pub(super) fn voters(local: &LocalNode, plan: &Plan) -> BTreeSet<NodeId> {
     state.nodes_of(&plan.session.centre).collect()
 }
 
-/// Who says to have verified the state at the plan's boundary, by its digest.
+/// The voters that report a verified genesis for the plan's boundary, grouped by its digest.
 fn verified(node: &Node, plan: &Plan) -> BTreeMap<Digest, BTreeSet<NodeId>> {
     let mut verified: BTreeMap<Digest, BTreeSet<NodeId>> = BTreeMap::new();
     for voter in voters(node, plan) {
@@ -190,7 +190,7 @@ fn verified(node: &Node, plan: &Plan) -> BTreeMap<Digest, BTreeSet<NodeId>> {
     verified
 }
 
-/// The rollover that nobody ordered: unanswered items are held.
+/// Rolls over without an operator. Accounts with unanswered must-repeat items are held.
 pub(super) async fn roll_over(node: &Node, main: &Line, session: &SessionId) -> Result<(), Error> {
     let gathered = node.evidence().gather(session).await?;
     if !gathered.in_both_centres {

@@ -24,13 +24,13 @@ pub(crate) use branch::has_ended;
 pub use evidence::{EvidenceCollector, EvidenceGoal, GatheredEvidence};
 pub use main_line::rollover_due;
 
-/// How often the timetable is looked at, when nothing else woke the node.
+/// How often the timetable is checked when no event wakes the task.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// How long a step that failed is left alone.
+/// The delay before a failed step is retried.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// One of the things that a node follows.
+/// One of the independent loops that carry out session plans.
 #[derive(Debug, Clone, Copy)]
 enum Lane {
     MainLine,
@@ -41,11 +41,11 @@ enum Lane {
 }
 
 impl Lane {
-    /// Does what there is to do, while a main line runs here. A branch that has failed does not end
-    /// this: it is left to its other nodes, and dropped in its time. Nor does a main line that stands
-    /// still end what a branch does by the timetable (replication.md, Close).
+    /// Runs this loop until the node stops. A failed branch does not end it. All loops pause while
+    /// the main line is stopped, except `Branch`, which must still follow the timetable
+    /// (replication.md, Close).
     async fn follow(self, node: &Node, start: Instant) {
-        // All lanes share one schedule, so that an idle node wakes once for all of them.
+        // All loops share one schedule, so that an idle node wakes once for all of them.
         let mut clock = tokio::time::interval_at(start + LOOK_EVERY, LOOK_EVERY);
         clock.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
@@ -96,7 +96,7 @@ impl Lane {
     }
 }
 
-/// Follows the plans, for as long as the node runs. No lane waits for another.
+/// Background task that runs all the loops concurrently.
 pub(crate) async fn follow(node: Node) {
     let lanes = [
         Lane::MainLine,
@@ -109,7 +109,7 @@ pub(crate) async fn follow(node: Node) {
     join_all(lanes.map(|lane| lane.follow(&node, start))).await;
 }
 
-/// Resolves when there may be something to do.
+/// Resolves when a line changes or the poll interval elapses.
 async fn changed(node: &Node, clock: &mut Interval) {
     let (main, branch) = (node.main(), node.branch());
     let branch_changed = async {
@@ -125,7 +125,7 @@ async fn changed(node: &Node, clock: &mut Interval) {
     }
 }
 
-/// Proposes a step of a plan in the node's own name.
+/// Proposes a session step with this node as the actor.
 pub(crate) async fn step(
     node: &Node,
     line: &Line,
@@ -137,7 +137,7 @@ pub(crate) async fn step(
         .await?;
     tracing::debug!(line = %line.reference().line, step, result = %propose::outcome_name(&outcome), "proposed a session step");
     match outcome.result {
-        // A refusal is in the audit; asking again at once would only fill it.
+        // Return an error to delay the retry, because every rejection adds an audit record.
         outcome::Result::Rejected(rejection) => Err(node::Error::Branch(format!(
             "the step \"{step}\" was rejected: {rejection:?}"
         ))),

@@ -10,13 +10,13 @@ use super::evidence;
 use crate::cluster::{Error, Node};
 use crate::replication::{Line, Proposal};
 
-/// Most accounts that one pass over the records gathers.
+/// The maximum number of accounts that one pass over the records collects.
 const GATHERED_MAX: usize = 20_000;
-/// A pass begins while no more notices wait than this: none pushes another out.
+/// A pass starts only if the outbox has at most this many notices, so that none is evicted.
 const WAITING_MAX: usize = NOTICES_MAX / 2 - GATHERED_MAX;
-/// Records that are read at once.
+/// The number of records that are read at once.
 const PAGE: usize = 4_096;
-/// How long after its rollover a branch's records are looked for, where a gap was accepted.
+/// How long after a rollover with an accepted gap the node keeps trying to find the records.
 const SOUGHT_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
 
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
@@ -25,7 +25,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     if !main.is_leader() || !main.clock_is_ok() || !is_begun(&main, &state) {
         return Ok(());
     }
-    // As fast as mail leaves.
+    // Add notices only as fast as they are sent.
     if state.outbox().len() > WAITING_MAX {
         return Ok(());
     }
@@ -38,7 +38,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
                 tracing::error!(%session, %error, "cannot notify users of discarded changes: no node has the audit records");
                 (Changes::new(), true)
             }
-            // Those of another session do not wait for these records.
+            // Missing records of one session must not delay the notices of another.
             Err(error) => {
                 failed = Some(error);
                 continue;
@@ -49,7 +49,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     failed.map_or(Ok(()), Err)
 }
 
-/// A main line of a later epoch is the old one's state until its first entry is there.
+/// Whether the epoch's first entry is applied. Until then, the state is still the old line's.
 fn is_begun(main: &Line, state: &State) -> bool {
     state.header().epoch == main.reference().epoch
 }
@@ -59,7 +59,7 @@ fn is_sought(node: &Node, plan: &Plan) -> bool {
     sealed.is_some_and(|sealed| node.time().since(sealed.at) < SOUGHT_FOR_MS_MAX)
 }
 
-/// The next accounts that the branch changed, and whether there are none after them.
+/// Collects the next batch of accounts that the branch changed, and whether it is the last.
 async fn gather(node: &Node, plan: &Plan) -> Result<(Changes, bool), Error> {
     let sealed = plan.sealed.as_ref();
     let evidence: Option<&Evidence> = sealed.and_then(|sealed| sealed.evidence.as_ref());
@@ -106,7 +106,7 @@ async fn tell(
             Command::Notice(notice::Command::TellForgotten(part)),
         );
         if let outcome::Result::Rejected(rejection) = main.propose(proposal).await?.result {
-            // Another leader came first, or will go on.
+            // Another leader has already proposed this part, or will continue.
             return Err(Error::Branch(format!(
                 "cannot notify users of discarded changes: {rejection:?}"
             )));

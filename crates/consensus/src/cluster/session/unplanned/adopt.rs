@@ -14,10 +14,10 @@ use crate::cluster::{Error, Node, blocking};
 use crate::replication::{Line, Shared, machine};
 use crate::storage::raft;
 
-/// Entries that are read at once.
+/// The number of entries that are read at once.
 const PAGE: u64 = 256;
 
-/// The orders that nodes say to follow, each with those nodes.
+/// Each decided order that a node reports, with the nodes that report it.
 fn heard(unplanned: &UnplannedOpen) -> Vec<(Order, BTreeSet<NodeId>)> {
     let mut found: BTreeMap<SessionId, Vec<(Order, BTreeSet<NodeId>)>> = BTreeMap::new();
     let own = unplanned
@@ -51,7 +51,7 @@ fn heard(unplanned: &UnplannedOpen) -> Vec<(Order, BTreeSet<NodeId>)> {
 }
 
 impl UnplannedOpen {
-    /// Whether any node says that the session is open without the primary.
+    /// Whether any node reports that the session was opened without the primary.
     #[must_use]
     pub fn is_ordered(&self, session: &SessionId) -> bool {
         heard(self)
@@ -60,7 +60,7 @@ impl UnplannedOpen {
     }
 }
 
-/// Follows an order that this node was not there for.
+/// Learns a decided order from the peers, if this node missed the decision.
 pub(crate) async fn learn(node: &Node) -> Result<(), Error> {
     let main = node.main();
     let state = main.state();
@@ -69,7 +69,7 @@ pub(crate) async fn learn(node: &Node) -> Result<(), Error> {
         let is_voter = state
             .nodes_of(&order.session.centre)
             .any(|voter| voter == node.id());
-        // Where the primary opened it, the main line says which of the two stands.
+        // If the primary also opened the session, the main line decides which opening wins.
         let stands = state.plan(session).is_none_or(|plan| {
             let unplanned = plan.unplanned.as_ref();
             plan.is_unplanned_and_stands()
@@ -86,24 +86,25 @@ pub(crate) async fn learn(node: &Node) -> Result<(), Error> {
     Ok(())
 }
 
-/// Takes over, as the main line's leader, what was opened without it. Says whether it did.
+/// Adopts a session that was opened without the main line, and returns whether it did. Runs on the
+/// leader.
 pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<bool, Error> {
     for (order, nodes) in heard(node.unplanned()) {
         let wanted = match state.plan(&order.session.id) {
             None => true,
-            // A majority that follows the order can never be one that has the other genesis.
+            // If a majority follows the order, no majority can have the planned genesis.
             Some(plan) if plan.gives_way() => {
                 let voters: Vec<NodeId> = state.nodes_of(&order.session.centre).collect();
                 let follow = voters.iter().filter(|voter| nodes.contains(voter));
                 follow.count() > voters.len() / 2
             }
-            // A new primary may begin a session before it hears that its branch ran.
+            // A new primary may start a session before it learns that the session ran on a branch.
             Some(plan) => plan.boundary.is_none(),
         };
         if !wanted {
             continue;
         }
-        // What former leaders left is settled once this one has committed.
+        // Once this leader has committed, the entries of former leaders can no longer change.
         main.read_index().await?;
         let found = look(main, &order).await?;
         tracing::warn!(session = %order.session.id, on_main_line = matches!(found, BoundaryOutcome::OnMainLine), "adopting a session that was opened without the primary");
@@ -114,14 +115,14 @@ pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<boo
     Ok(false)
 }
 
-/// As `look`, of a main line that a promotion began: it has what the old one had up to the boundary
-/// that was signed.
+/// Like `check_boundary`, for an order from before a promotion. The new line has the old line's
+/// entries up to the signed boundary.
 fn on_later(state: &State, order: &Order) -> BoundaryOutcome {
     let certificate = state.certificate();
     let next = certificate.filter(|one| one.terms.epoch == order.epoch.saturating_add(1));
     let end = next.map_or(LogId::default(), |one| one.terms.boundary);
-    // What is committed is in the log of every later leader, and what one leader wrote is one
-    // history. Of anything else nobody here can say that it is there.
+    // An entry is known to be present only if it was committed, or if the leader that wrote the
+    // promotion's boundary also wrote it.
     let is_there = |at: &LogId| {
         let is_of_one_leader = (at.term, at.node) == (end.term, end.node);
         *at <= end && (*at <= order.committed || is_of_one_leader)
@@ -136,7 +137,7 @@ fn on_later(state: &State, order: &Order) -> BoundaryOutcome {
     }
 }
 
-/// Whether the entries that the order used are on this line.
+/// Checks whether the entries that the order's genesis includes are on the main line.
 async fn look(main: &Line, order: &Order) -> Result<BoundaryOutcome, Error> {
     if order.epoch < main.reference().epoch {
         return Ok(on_later(&main.state(), order));
@@ -150,14 +151,14 @@ async fn look(main: &Line, order: &Order) -> Result<BoundaryOutcome, Error> {
     shared.log().barrier().await?;
     blocking(move || {
         let entries = entries_after(&shared, order.committed.index, order.boundary.index)?;
-        // What one leader wrote is one history: who has an entry has those before it.
+        // A log that has one entry of a leader also has that leader's earlier entries.
         let is_there = |at: &LogId| {
             let next = entries.range(at..).next();
             *at <= order.committed
                 || next.is_some_and(|next| (next.term, next.node) == (at.term, at.node))
         };
         if is_there(&order.boundary) {
-            // By now it may be older than the digests that are kept.
+            // Recompute the digest, because the boundary may be older than the cached digests.
             let same = shared
                 .rebuild(order.boundary)
                 .map_or(true, |state| state.digests().full == order.genesis);
@@ -174,8 +175,8 @@ async fn look(main: &Line, order: &Order) -> Result<BoundaryOutcome, Error> {
     .await
 }
 
-/// The line's entries after one index and up to another, and perhaps more. Of those that are purged
-/// the audit trail tells, where they changed anything. Blocks.
+/// The log ids in the index range `(after, upto]`, and possibly more. Purged entries are taken from
+/// the audit trail, so only those with an audit record are found. Blocks.
 fn entries_after(shared: &Shared, after: u64, upto: u64) -> Result<BTreeSet<LogId>, Error> {
     let mut found = BTreeSet::new();
     let mut next = after.saturating_add(1);
@@ -203,7 +204,7 @@ fn entries_after(shared: &Shared, after: u64, upto: u64) -> Result<BTreeSet<LogI
             ));
         }
         found.extend(rows.iter().map(|row| row.log));
-        // Of those that are later, the first says all.
+        // Of the entries from `upto` on, only the first is needed.
         while found.iter().nth_back(1).is_some_and(|at| at.index >= upto) {
             found.pop_last();
         }

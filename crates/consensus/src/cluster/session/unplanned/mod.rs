@@ -1,14 +1,13 @@
-//! Opening a session of the secondary while the primary cannot be asked (replication.md, "Opening,
-//! unplanned"; R41): what a node promises, accepts and is told.
+//! Opens a session at the secondary while the primary is unreachable (replication.md, "Opening,
+//! unplanned"; R41).
 //!
 //! The centre's nodes agree on one order by single-decree Paxos (the `paxos` crate). This module is
 //! the acceptor's I/O: it makes each vote durable, and the genesis before the order that needs it.
-//! `open` is the proposer's I/O.
+//! `proposer` is the proposer's I/O, and `reconcile` runs the branch once it is open.
 //!
-//! The main line is only read: it goes on from where it is, and what reaches
-//! it later is no part of the branch. Where the primary opened the session after all, the main line
-//! decides which of the two stands: it confirms the one, or takes over the other. Deliberately
-//! absent: what the branch does once it is open (`follow`).
+//! The main line is only read. It keeps running, and its later entries are not part of the branch.
+//! If the primary also opened the session, the main line either confirms its own opening or adopts
+//! this one.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -29,16 +28,16 @@ pub(crate) mod proposer;
 
 pub(crate) use adopt::{adopt, learn};
 
-/// What an operator wants.
+/// An operator's request to open a session without the primary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenRequest {
-    /// The session that is to be opened.
+    /// The session to open.
     pub session: SessionId,
-    /// Who orders it.
+    /// The requesting operator.
     pub by: Actor,
-    /// Why.
+    /// The operator's reason.
     pub reason: String,
-    /// When.
+    /// The time of the request.
     pub at: UnixMs,
 }
 
@@ -88,7 +87,7 @@ impl UnplannedOpen {
         ))
     }
 
-    /// Whether anything at this node is against opening the session without the primary.
+    /// Fails if this node must not take part in an unplanned open of the session.
     fn may_take_part(&self, session: &SessionId) -> Result<(), Error> {
         let (main, id) = (self.local.main(), self.local.id());
         if self.failover.standing().stops(main.reference().epoch) {
@@ -105,7 +104,7 @@ impl UnplannedOpen {
                 "node {id}: the main line has opened {session}"
             )));
         }
-        // One that runs for the mail that it has left makes room.
+        // An ended branch that runs only to send its mail is no obstacle.
         if let Some(LineId::Branch { session, genesis }) =
             self.local.branch().map(|branch| branch.reference().line)
             && !reconcile::has_ended(&main.state(), &session)
@@ -116,11 +115,11 @@ impl UnplannedOpen {
         Ok(())
     }
 
-    /// Promises durably to take no earlier ballot, and says what was accepted here; where nothing
-    /// was, the order as it would be from this node.
+    /// Paxos prepare: durably promises to reject earlier ballots. Returns the accepted order, or
+    /// else the order that this node would propose.
     ///
     /// # Errors
-    /// `Branch` when this node takes no part in it, and why; else the disk's.
+    /// `Branch` with the reason when this node does not take part. Also disk errors.
     pub(crate) async fn promise_unplanned(
         &self,
         wanted: &OpenRequest,
@@ -170,9 +169,9 @@ impl UnplannedOpen {
         Ok(Promise::Free(Box::new(order)))
     }
 
-    /// The main line's tail, read while it may go on. Entries can be overwritten by a leader of a
-    /// later term alone, so a tail is one history if the term is the same after it was read, and
-    /// its last entry is still there.
+    /// Replays the main line's log while the line is running. Only a leader of a later term can
+    /// overwrite entries. So the result is consistent if the term is unchanged afterwards, and the
+    /// last entry is still present.
     async fn running_tail(&self) -> Result<Tail, Error> {
         let main = self.local.main();
         let epoch = main.reference().epoch;
@@ -232,10 +231,12 @@ impl UnplannedOpen {
         })
     }
 
-    /// Makes the genesis and the order durable here; a genesis that is not here is fetched.
+    /// Paxos accept: durably stores the genesis and the order. Fetches a missing genesis from
+    /// `source`.
     ///
     /// # Errors
-    /// `Branch` when a later ballot was promised or this node takes no part; else the disk's.
+    /// `Branch` when a later ballot was promised, or this node does not take part. Also disk
+    /// errors.
     pub(crate) async fn accept_unplanned(
         &self,
         order: Order,
@@ -289,10 +290,10 @@ impl UnplannedOpen {
         Ok(is_here)
     }
 
-    /// A majority has accepted the order: from now on this node follows it.
+    /// Records that a majority has accepted the order, so that this node follows it.
     ///
     /// # Errors
-    /// `Branch` when the main line opened the session first; else the disk's.
+    /// `Branch` when the main line opened the session first. Also disk errors.
     pub(crate) async fn decide_unplanned(&self, order: Order) -> Result<(), Error> {
         let this = self.clone();
         to_its_end(async move { this.follow_order(order).await }).await
@@ -306,8 +307,8 @@ impl UnplannedOpen {
         }
         let record = self.orders.acceptor(&session).decide(order.clone());
         self.orders.keep_record(&session, record.clone()).await?;
-        // Looked at after the order is known here, as a boundary that passes looks at the order
-        // after it has passed: one of the two sees the other.
+        // Store the order before reading the plan. The boundary writer reads the order after the
+        // plan is applied, so at least one of the two sees the other.
         let state = self.local.main().state();
         let plan = state.plan(&session);
         let is_taken_over = plan.is_none_or(|plan| {

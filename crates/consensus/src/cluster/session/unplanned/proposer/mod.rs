@@ -15,9 +15,9 @@ use crate::cluster::session::unplanned::UnplannedOpen;
 use crate::cluster::{Error, answered};
 use crate::replication::transport::peers::Client;
 
-/// How long a node may take to read the main line's tail, or to note a decision.
+/// The timeout for a node to replay the main line's tail, or to record a decision.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// How long a node may take to make a genesis durable.
+/// The timeout for a node to make a genesis durable.
 const ACCEPT_MAX: Duration = Duration::from_secs(60);
 
 /// An order as the value of a Paxos attempt.
@@ -47,12 +47,12 @@ impl paxos::Value for Proposed {
 }
 
 impl UnplannedOpen {
-    /// Opens the session at this node's centre without the primary: from the best node's last
-    /// entry, once a majority of the centre has the genesis and the order durably. May be repeated,
-    /// and then goes on with the order that was begun, if a majority may have accepted that.
+    /// Opens the session at this node's centre without the primary, from the best node's last
+    /// entry. Succeeds once a majority of the centre durably stores the genesis and the order. A
+    /// retry continues with an earlier order if a majority may have accepted it.
     ///
     /// # Errors
-    /// `Branch` when too few nodes take part, and why each of them does not.
+    /// `Branch` when too few nodes take part, with each node's reason.
     #[crate::boxed]
     pub async fn open_unplanned(&self, wanted: &OpenRequest) -> Result<Order, Error> {
         let centres = self.local.centres();
@@ -105,7 +105,7 @@ impl UnplannedOpen {
 
     fn next_ballot(&self, session: &SessionId) -> Ballot {
         let promised = self.orders.acceptor(session).promised();
-        // Two nodes' clocks are near one another, so that a repeat elsewhere comes later too.
+        // Clocks are close, so a retry at another node also gets a higher ballot.
         let round = promised.round.saturating_add(1);
         Ballot {
             round: round.max(self.local.base_time().0),

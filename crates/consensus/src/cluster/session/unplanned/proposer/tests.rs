@@ -1,4 +1,4 @@
-//! Which node's log a session goes on from that is opened without the primary, and by which order.
+//! Tests which node's log and which order an unplanned open chooses.
 
 #![allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 
@@ -49,7 +49,7 @@ fn used(at: LogId) -> Used {
     }
 }
 
-/// The order of a node that has these entries beyond what it knows to be committed.
+/// The order of a node whose log has the entries `beyond` after its last committed entry.
 fn order(committed: LogId, beyond: &[LogId]) -> Order {
     let calendar = Calendar::new(Timetable::parse(TIMETABLE).unwrap(), BTreeSet::new());
     let (id, primary) = ("S2".parse().unwrap(), "east".parse().unwrap());
@@ -83,7 +83,7 @@ fn heard() -> Promise {
     Promise::PrimaryHeard("node 5 hears node 1 of the primary".to_owned())
 }
 
-/// Nodes 4, 5 and 6 say this; whichever answers first, the same is chosen.
+/// Chooses from the promises of nodes 4, 5 and 6, and checks that their order does not matter.
 fn chosen_of(said: [Promise; 3]) -> Result<(NodeId, Order), String> {
     let mut promises: Vec<(NodeId, Promise)> = (4..).map(NodeId).zip(said).collect();
     let first = chosen(promises.clone(), 3);
@@ -96,7 +96,7 @@ fn chosen_of(said: [Promise; 3]) -> Result<(NodeId, Order), String> {
 }
 
 #[test]
-fn a_node_that_trails_is_not_gone_on_from() {
+fn lagging_node_is_not_chosen() {
     let (node, order) = chosen_of([
         free(entry(2, 10), &[]),
         free(entry(2, 10), &[entry(2, 11), entry(2, 12)]),
@@ -106,9 +106,9 @@ fn a_node_that_trails_is_not_gone_on_from() {
     assert_eq!((node, order.boundary), (NodeId(5), entry(2, 12)));
 }
 
-/// It may be what a leader wrote that nobody followed any more.
+/// No majority may have followed the leader that wrote the longer log.
 #[test]
-fn a_longer_log_of_an_earlier_leader_is_not_gone_on_from() {
+fn longer_log_of_an_earlier_leader_is_not_chosen() {
     let stale: Vec<LogId> = (11..40).map(|index| entry(2, index)).collect();
     let (node, order) = chosen_of([
         free(entry(2, 10), &stale),
@@ -120,7 +120,7 @@ fn a_longer_log_of_an_earlier_leader_is_not_gone_on_from() {
 }
 
 #[test]
-fn what_any_node_knows_to_be_committed_is_not_in_doubt() {
+fn entries_committed_at_any_node_are_not_listed_as_uncommitted() {
     let beyond = [entry(2, 9), entry(2, 10), entry(2, 11)];
     let (node, order) = chosen_of([
         free(entry(2, 8), &beyond),
@@ -134,7 +134,7 @@ fn what_any_node_knows_to_be_committed_is_not_in_doubt() {
 }
 
 #[test]
-fn an_order_that_a_majority_may_have_accepted_goes_on_whoever_has_more_or_hears_the_primary() {
+fn possibly_chosen_order_wins_over_newer_log_and_reachable_primary() {
     let (node, order) = chosen_of([
         accepted(2, entry(2, 10)),
         accepted(1, entry(2, 11)),
@@ -150,7 +150,7 @@ fn an_order_that_a_majority_may_have_accepted_goes_on_whoever_has_more_or_hears_
 }
 
 #[test]
-fn an_order_that_no_majority_accepted_gives_way_to_who_has_more_or_hears_the_primary() {
+fn minority_order_loses_to_newer_log_or_reachable_primary() {
     let beside = |last| chosen_of([accepted(1, entry(2, 10)), free(entry(2, 9), &[]), last]);
     assert_eq!(beside(free(entry(2, 10), &[])).unwrap().0, NodeId(4));
     assert_eq!(beside(free(entry(2, 11), &[])).unwrap().0, NodeId(6));
@@ -158,7 +158,7 @@ fn an_order_that_no_majority_accepted_gives_way_to_who_has_more_or_hears_the_pri
 }
 
 #[test]
-fn what_the_best_node_cannot_open_is_not_opened_from_another() {
+fn open_fails_if_only_nodes_with_older_logs_can_open() {
     let unable = |at: LogId| Promise::Unable(at, "an approval was taken back".to_owned());
     let refused = chosen_of([
         free(entry(2, 10), &[]),
@@ -166,7 +166,7 @@ fn what_the_best_node_cannot_open_is_not_opened_from_another() {
         free(entry(2, 10), &[]),
     ]);
     assert!(refused.unwrap_err().contains("was taken back"));
-    // Another one that is as far on may.
+    // Another node with the same last entry can still be chosen.
     let (node, _) = chosen_of([
         free(entry(2, 9), &[]),
         unable(entry(2, 10)),
