@@ -1,9 +1,9 @@
 //! Per-address rate limit for unauthenticated calls (S13, S23).
 //!
-//! It keeps one address from flooding the log or trying a password on every account. The limit does
-//! not depend on the user id, so a wait reveals nothing about an account. Many people may share an
-//! address: the burst is large, and a successful login is refunded. Each node counts in memory, on
-//! its own.
+//! It stops one address from flooding the log or trying a password on every account. The limit does
+//! not depend on the user id, so it reveals nothing about an account. Many people may share an
+//! address, so the burst is large and a successful login is refunded. Each node counts separately,
+//! in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -12,40 +12,40 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use domain::UnixMs;
 use domain::primitives::id::{AccountId, FrontEndId};
 
-/// What may be asked.
+/// The parameters of a token bucket.
 #[derive(Debug, Clone, Copy)]
 struct BucketLimit {
-    /// Calls at once.
+    /// The maximum burst of calls.
     at_once_max: u64,
-    /// How long until one of them comes back.
+    /// The time to refill one call.
     back_every_ms: u64,
 }
 
-/// Of an address: 30 a minute come back.
+/// The limit for one address: it refills 30 calls a minute.
 const ADDRESS: BucketLimit = BucketLimit {
     at_once_max: 600,
     back_every_ms: 2_000,
 };
-/// Of all people together for whom a front end states no address: a market's Monday morning, 50
-/// logins a second for ten minutes, passes even if none of them succeeds.
+/// The limit shared by all clients for which a front end gives no address. It admits a peak of 50
+/// logins a second for ten minutes, even if all of them fail.
 const UNSTATED: BucketLimit = BucketLimit {
     at_once_max: 60_000,
     back_every_ms: 20,
 };
-/// What an account gives back beside its login's own call, once an hour: slips before it, and the
-/// call for an activation code.
+/// Extra calls refunded for an account's first successful login in an hour. They cover typing
+/// mistakes and the request for an activation code.
 const SLIPS: u64 = 4;
-/// Calls that go on with one login or initiation for nothing: its five codes, its two other mails,
-/// and a few repeats. Repeats are not counted by what was begun, and each is written.
+/// The number of free follow-up calls per login or initiation: five codes, two further mails and a
+/// few retries. Retries need this limit, because the login does not count them and each is logged.
 const GOING_ON_MAX: u8 = 10;
-/// How long it is remembered who gave back, and what was gone on with.
+/// How long refunds and follow-up calls are remembered.
 const HOUR_MS: u64 = 3_600_000;
-/// Accounts, and things begun, that are remembered in that time; with more, it begins anew.
+/// The maximum number of accounts or logins in `RecentActivity`. At this size, it is reset.
 const LATELY_MAX: usize = 100_000;
-/// Addresses that are told apart; those that spent least make room.
+/// The maximum number of tracked addresses. The least active ones are evicted first.
 const ADDRESSES_MAX: usize = 20_000;
 
-/// A front end, and an address that it states.
+/// A rate-limit key: a front end, and the client address that it reports.
 pub(crate) type Origin = (FrontEndId, Option<IpAddr>);
 
 impl BucketLimit {
@@ -57,7 +57,7 @@ impl BucketLimit {
     }
 }
 
-/// Calls that have not come back, as of a time.
+/// The calls spent and not yet refilled, as of the time `at`.
 #[derive(Debug, Clone, Copy)]
 struct BucketUsage {
     calls: u64,
@@ -77,7 +77,7 @@ impl BucketUsage {
     }
 }
 
-/// What is remembered of an hour.
+/// The current hour's refunded accounts and follow-up call counts.
 #[derive(Debug, Default)]
 struct RecentActivity {
     since: UnixMs,
@@ -113,10 +113,10 @@ impl RateLimiter {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes one call from what the address may ask.
+    /// Spends one call from the origin's bucket.
     ///
     /// # Errors
-    /// When the next one comes back, if all are spent.
+    /// The time of the next refill, if the bucket is empty.
     pub(crate) fn spend(&self, origin: Origin, now: UnixMs) -> Result<(), UnixMs> {
         let allowance = BucketLimit::of(&origin);
         let mut counts = self.counts();
@@ -135,11 +135,11 @@ impl RateLimiter {
         Ok(())
     }
 
-    /// Gives back what a success of the account is worth.
+    /// Refunds calls to the origin after the account has logged in successfully.
     pub(crate) fn give_back(&self, origin: &Origin, account: &AccountId, now: UnixMs) {
         let mut counts = self.counts();
-        // Its own call always, and more but once an hour: else whoever has an account would buy
-        // guesses at others by logging in.
+        // Always refund the login's own call, but grant the bonus only once an hour. Otherwise an
+        // account holder could log in repeatedly to earn guesses at other accounts.
         let first = counts.lately.as_of(now).gave_back.insert(account.clone());
         let back = if first { 1 + SLIPS } else { 1 };
         if let Some(spent) = counts.spent.get_mut(origin) {
@@ -147,7 +147,7 @@ impl RateLimiter {
         }
     }
 
-    /// Whether another call that goes on with this costs nothing; it is counted.
+    /// Counts a follow-up call of a login or initiation, and returns whether it is still free.
     pub(crate) fn goes_on(&self, begun: [u8; 16], now: UnixMs) -> bool {
         let mut counts = self.counts();
         let calls = counts.lately.as_of(now).gone_on.entry(begun).or_default();
@@ -156,8 +156,8 @@ impl RateLimiter {
     }
 }
 
-/// Forgets the half that spent least: what is lost with it is little, and it is not done again for
-/// as many addresses more.
+/// Evicts at least half of the addresses, those with the lowest usage. This loses little, and makes
+/// the next eviction rare.
 fn make_room(all: &mut BTreeMap<Origin, BucketUsage>, now: UnixMs) {
     let left =
         |origin: &Origin, spent: &BucketUsage| spent.as_of(now, BucketLimit::of(origin)).calls;
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_spent_all_waits_and_another_does_not_s13() {
+    fn exhausted_address_is_limited_and_others_are_not_s13() {
         let allowances = RateLimiter::default();
         let (flood, desk) = (at("198.51.100.7"), at("192.0.2.1"));
         let now = UnixMs(1_000_000);
@@ -203,7 +203,7 @@ mod tests {
         assert_eq!(allowances.spend(desk, now), Ok(()));
         let other = ("web-2".parse().unwrap(), flood.1);
         assert_eq!(allowances.spend(other, now), Ok(()), "another front end");
-        // A minute later it has a minute's worth again, and no more.
+        // After a minute, exactly one minute's calls have been refilled.
         let later = now.plus(60_000);
         assert_eq!(
             spend_all(&allowances, &flood, later),
@@ -218,10 +218,10 @@ mod tests {
     }
 
     #[test]
-    fn an_office_whose_people_log_in_never_waits() {
+    fn shared_address_with_successful_logins_is_never_limited() {
         let allowances = RateLimiter::default();
         let (office, now) = (at("192.0.2.1"), UnixMs(0));
-        // All of them begin before the first has typed a code; every hour anew, and twice in it.
+        // Every half hour, 500 people start a login before any of them completes it.
         for round in 0..20 {
             let now = now.plus(round * HOUR_MS / 2);
             for _ in 0..500 {
@@ -231,7 +231,7 @@ mod tests {
                 allowances.give_back(&office, &person(number), now);
             }
         }
-        // One slip each, however many they are.
+        // Any number of people can each mistype once.
         for number in 0..ADDRESS.at_once_max * 10 {
             for _ in 0..2 {
                 assert_eq!(allowances.spend(office.clone(), now), Ok(()));
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn who_logs_in_again_and_again_buys_no_guesses_at_others_s13() {
+    fn repeated_logins_earn_no_extra_guesses_at_other_accounts_s13() {
         let allowances = RateLimiter::default();
         let (origin, now) = (at("198.51.100.7"), UnixMs(0));
         let mut guesses = 0;
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_market_without_addresses_logs_in_on_monday_morning() {
+    fn peak_load_without_client_addresses_is_not_limited() {
         let allowances = RateLimiter::default();
         let everybody: Origin = ("web-1".parse().unwrap(), None);
         for second in 0..600 {
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_begun_is_gone_on_with_for_nothing_but_not_for_ever() {
+    fn follow_up_calls_are_free_up_to_a_limit_per_login() {
         let allowances = RateLimiter::default();
         let free = |begun| {
             let calls = (0..100).filter(|_| allowances.goes_on([begun; 16], UnixMs(0)));
@@ -276,14 +276,14 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_one_ipv6_network_are_one() {
+    fn addresses_in_one_ipv6_network_share_a_bucket() {
         assert_eq!(at("2001:db8::1"), at("2001:db8::ffff:1"));
         assert_ne!(at("2001:db8::1"), at("2001:db8:0:1::1"));
         assert_eq!(at("::ffff:192.0.2.1"), at("192.0.2.1"));
     }
 
     #[test]
-    fn however_many_addresses_come_who_spent_most_is_not_forgotten() {
+    fn eviction_keeps_the_address_with_the_highest_usage() {
         let allowances = RateLimiter::default();
         let flood = at("198.51.100.7");
         let now = UnixMs(0);

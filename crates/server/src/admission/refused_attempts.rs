@@ -1,6 +1,6 @@
 //! Counts refused attempts by address.
 //!
-//! One audit record per attempt would let anybody fill the log without a password.
+//! With one audit record per attempt, anyone could fill the log without a password.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,9 +8,9 @@ use std::sync::{Mutex, PoisonError};
 
 use domain::auth::login::UNHEARD_MAX;
 
-/// Attempts of one address that are recorded one by one in that time.
+/// The number of attempts per address and interval that get their own audit record.
 const SINGLY_MAX: u32 = 60;
-/// Addresses that are told apart in that time; further ones are counted together.
+/// The maximum number of addresses tracked per interval. Further addresses share one count.
 const ADDRESSES_MAX: usize = 10_000;
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -30,14 +30,14 @@ impl RefusedAttempts {
         change(counts.entry(address.filter(|_| !full)).or_default())
     }
 
-    /// Counts an attempt.
+    /// Adds an attempt to the address's aggregate count.
     pub(crate) fn count(&self, address: Option<IpAddr>) {
         self.with(address, |count| {
             count.unheard = count.unheard.saturating_add(1);
         });
     }
 
-    /// Whether an attempt is recorded by itself; it is counted if not.
+    /// Whether this attempt gets its own audit record. If not, adds it to the aggregate count.
     pub(crate) fn recorded_singly(&self, address: Option<IpAddr>) -> bool {
         self.with(address, |count| {
             let singly = count.singly < SINGLY_MAX;
@@ -50,7 +50,7 @@ impl RefusedAttempts {
         })
     }
 
-    /// Puts back what was taken, and could not be recorded.
+    /// Restores counts that `take` returned but that could not be recorded.
     pub(crate) fn put_back(&self, counts: Vec<(Option<IpAddr>, u32)>) {
         for (address, unheard) in counts {
             self.with(address, |count| {
@@ -59,7 +59,8 @@ impl RefusedAttempts {
         }
     }
 
-    /// What was counted, and begins anew: the most of an address first, further ones together.
+    /// Returns and resets the aggregate counts, highest first. The smallest are merged into one
+    /// entry if there are too many.
     pub(crate) fn take(&self) -> Vec<(Option<IpAddr>, u32)> {
         let counts = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
         let mut told: Vec<_> = counts
@@ -88,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_recorded_singly_and_then_counted() {
+    fn attempts_are_recorded_individually_up_to_a_limit_then_aggregated() {
         let unheard = RefusedAttempts::default();
         let singly = (0..SINGLY_MAX + 7).filter(|_| unheard.recorded_singly(at(1)));
         assert_eq!(singly.count(), SINGLY_MAX as usize);
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_room_for_so_many_addresses_and_no_more() {
+    fn tracked_addresses_are_bounded_and_no_attempt_is_lost() {
         let unheard = RefusedAttempts::default();
         let addresses = (0..=u32::try_from(ADDRESSES_MAX).unwrap_or(u32::MAX)).map(Ipv4Addr::from);
         for address in addresses {

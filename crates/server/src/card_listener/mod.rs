@@ -1,8 +1,8 @@
 //! The HTTPS listener at which browsers present smartcards through TLS client authentication.
 //!
 //! It exchanges a ticket and a valid card for a proof, and redirects to the front end's return URL.
-//! It never completes a login, so a forwarded link logs nobody in: the proof goes to the browser
-//! that holds the card, and only the browser that began the login can use it at the front end.
+//! It never completes a login, so a forwarded link cannot log anyone in: the proof goes to the
+//! browser that holds the card, and only the browser that began the login can use it.
 
 mod page;
 pub(crate) mod tls;
@@ -30,9 +30,9 @@ use crate::edge::{Edge, card};
 use crate::transport::listener::{Acceptor, DescriptorBudget};
 use page::CardProblem;
 
-/// The person chooses a certificate and types a PIN during the handshake.
+/// The handshake timeout is long, because the person chooses a certificate and types a PIN.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(120);
-/// Short, so that a connection cannot be kept for use after the card has left the reader.
+/// The request timeout is short, so that a connection cannot be used after the card is removed.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 const HEAD_BYTES_MAX: usize = 32 * 1024;
 const STATE_BYTES_MAX: usize = 128;
@@ -109,7 +109,8 @@ fn respond(
     }
 }
 
-/// The return URL with a proof; or the problem, with the return URL if the ticket is genuine.
+/// Exchanges a ticket and card for the return URL with a proof. An error includes the return URL if
+/// the ticket is genuine.
 fn exchange(
     edge: &Edge,
     query: &CardQuery,

@@ -1,4 +1,4 @@
-//! The page that explains, in both languages, why the card listener issued no proof.
+//! The card listener's error page, in English and Chinese.
 
 use askama::Template;
 use domain::auth::card::CardRejection;
@@ -41,7 +41,7 @@ struct ProblemPage<'a> {
 }
 
 impl CardProblem {
-    /// The status and the page. `back` leads to the front end, if the link named one.
+    /// Returns the HTTP status and the page. `back` is the front end's return URL, if known.
     pub(super) fn render(self, back: Option<&str>) -> (StatusCode, String) {
         let (status, reason, english, chinese) = match self {
             Self::BadLink => (

@@ -15,7 +15,7 @@ use rustls::{
     DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig, SignatureScheme,
 };
 
-/// The listener's TLS configuration, from PEM texts.
+/// Builds the listener's TLS configuration from PEM texts.
 pub(crate) fn server_config(chain: &str, key: &str, anchors: &str) -> Result<ServerConfig, String> {
     let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<Vec<_>, _>>();
     let chain = chain.ok().filter(|chain| !chain.is_empty());
@@ -41,7 +41,7 @@ pub(crate) fn server_config(chain: &str, key: &str, anchors: &str) -> Result<Ser
 /// Accepts any certificate, or none, as long as the client signs the handshake with its key.
 #[derive(Debug)]
 struct PossessionVerifier {
-    /// The card anchors' names. Browsers offer only certificates that lead to one of them.
+    /// The card anchors' names. Browsers offer only certificates that chain to one of them.
     issuers: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
 }

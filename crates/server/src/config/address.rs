@@ -11,7 +11,7 @@ use rustls_pki_types::DnsName;
 use serde::Deserialize;
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Leaves room for the port in a registered address.
+/// The maximum length of a DNS name. It leaves room for the port in a registered address.
 const NAME_BYTES_MAX: usize = ADDRESS_BYTES_MAX - ":65535".len();
 
 /// An IP address or a DNS name.
@@ -33,7 +33,7 @@ impl Host {
         }
     }
 
-    /// The name as a certificate holds it, without a final dot.
+    /// The DNS name without a final dot, as certificates write it. `None` for an IP address.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         match self {
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_address_is_not_taken_for_a_name() {
+    fn malformed_address_is_not_parsed_as_a_dns_name() {
         let long = format!("{}example:1", "a.".repeat(122));
         for text in [
             "",

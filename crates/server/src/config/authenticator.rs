@@ -9,7 +9,7 @@ use domain::{AccountId, LineId};
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-/// Longest issuer, in bytes of UTF-8. The URI holds it twice and must fit a QR code.
+/// The maximum issuer length in UTF-8 bytes. The URI holds it twice and must fit in a QR code.
 const ISSUER_BYTES_MAX: usize = 64;
 
 /// The service's name in authenticator apps: `authenticator_issuer` in `node.toml`.
@@ -51,7 +51,7 @@ impl AuthenticatorIssuer {
     /// The provisioning URI of a key that is enrolled on `line`.
     ///
     /// # Errors
-    /// If the label does not fit a URI, which no valid issuer, user id and session id cause.
+    /// If the label is invalid. This cannot happen with a valid issuer, user id and session id.
     pub fn uri(
         &self,
         seed: &Seed,

@@ -8,7 +8,7 @@ use domain::FrontEndId;
 use http::Uri;
 use serde::Deserialize;
 
-/// Longest URL that the table may contain.
+/// The maximum length of a URL in this table.
 const URL_BYTES_MAX: usize = 512;
 
 /// Settings of the card listener.
@@ -23,7 +23,8 @@ pub struct CardLoginConfig {
     pub certificate: PathBuf,
     /// The certificate's private key (PEM).
     pub private_key: PathBuf,
-    /// Where each front end receives its proofs. A front end without an entry gets no tickets.
+    /// The URL at which each front end receives its proofs. A front end without one gets no
+    /// tickets.
     pub return_urls: BTreeMap<FrontEndId, String>,
 }
 

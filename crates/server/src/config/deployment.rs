@@ -1,4 +1,4 @@
-//! Reads the settings that a backup records from a node's configuration.
+//! Extracts from a node's configuration the settings that a backup records.
 
 use credential::evidence::backup::Deployment;
 use domain::NodeId;
@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::config::input_file::InputFile;
 use crate::config::peer_name;
 
-/// The node's settings. The server name is absent if its certificate cannot be read.
+/// Returns the node's settings. The server name is absent if the certificate cannot be read.
 #[must_use]
 pub fn from_config(config: &Config) -> Deployment {
     let pem = InputFile::Pem.read_text(&config.certificate);

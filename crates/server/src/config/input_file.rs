@@ -1,4 +1,4 @@
-//! Reads files that people supply, each kind within its size limit.
+//! Reads user-supplied files, with a size limit for each kind.
 //!
 //! Backups, log exports and audit exports are not read here. They can be of any length, and their
 //! readers limit each record instead.
@@ -66,7 +66,7 @@ impl InputFile {
     /// holds a key that other users can read.
     ///
     /// # Errors
-    /// The file system's, or `FileTooLarge` with the limit.
+    /// An I/O error, or `FileTooLarge` with the limit.
     pub fn read_bytes(self, path: &Path) -> io::Result<Vec<u8>> {
         let (limit, _) = self.limit();
         let file = File::open(path)?;
@@ -75,7 +75,7 @@ impl InputFile {
         if length > limit {
             return Err(self.too_large());
         }
-        // Sized once, so that growing leaves no copy of a secret in freed memory.
+        // Allocate once: a reallocation would leave a copy of a secret in freed memory.
         let mut bytes = Vec::with_capacity(usize::try_from(length + 1).unwrap_or(0));
         file.take(limit + 1).read_to_end(&mut bytes)?;
         if bytes.len() as u64 > limit {

@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 
 const REPORTED_MAX: usize = 1024;
 
-/// A node reads its key file every few seconds, and a command reads its key for each connection.
+/// The files already warned about. Key files are read often, and each should get only one warning.
 static REPORTED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 /// Logs a warning, once for each file, if other users can read a file that holds a key.
@@ -28,8 +28,8 @@ pub(super) fn warn_if_exposed(path: &Path, file: &Metadata, holds_key: impl FnOn
     }
 }
 
-/// The classes of users that should lose access, as `chmod` names them. A group may read a file of
-/// root's: that is how a service gets a key which it cannot overwrite.
+/// Returns the `chmod` classes that should lose access. A root-owned file may be group-readable, so
+/// that a service can read a key that it cannot overwrite.
 fn exposed_to(mode: u32, owner: u32) -> Option<&'static str> {
     if owner != 0 && mode & 0o040 != 0 {
         return Some("go");
@@ -42,7 +42,7 @@ mod tests {
     use super::exposed_to;
 
     #[test]
-    fn only_root_shares_a_key_with_a_group_without_a_warning() {
+    fn group_readable_key_is_tolerated_only_if_root_owns_it() {
         for (mode, owner, expected) in [
             (0o600, 1000, None),
             (0o640, 1000, Some("go")),

@@ -30,11 +30,11 @@ use crate::config::input_file::InputFile;
 use crate::config::revocation_lists::RevocationLists;
 use crate::config::web::WebOrigins;
 
-/// Largest request message that a listener accepts, in bytes.
+/// The maximum size of a request message.
 pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
-/// Most threads that hash passwords.
+/// The maximum number of password hashing threads.
 pub const HASHING_THREADS_MAX: usize = 256;
-/// Most passwords that wait for a hashing thread.
+/// The maximum length of the hashing queue.
 pub const HASHING_QUEUE_MAX: usize = 65_536;
 
 /// The DNS name in a node's certificate that peers verify, whatever the node's address.
@@ -43,77 +43,76 @@ pub fn peer_name(node: NodeId) -> String {
     format!("node-{node}.tidemark.internal")
 }
 
-/// Why a configuration cannot be used.
+/// An error from reading or validating `node.toml`.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file could not be read.
     #[error("cannot read {path}: {source}")]
     Read {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The text is no configuration: the message names line, field and what is allowed.
+    /// The file does not parse. The message names the line, the field and the allowed values.
     #[error("{path}: {source}")]
     Form {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// What is wrong.
+        /// The parser's error.
         source: Box<toml::de::Error>,
     },
-    /// A value that the form allows and the node does not.
+    /// The file parses, but a value is invalid.
     #[error("{path}: {what}")]
     Value {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// What is wrong, and what would be right.
+        /// The problem, and how to correct it.
         what: String,
     },
 }
 
-/// What a node is started with. Relative paths of the file are made absolute here.
+/// A node's validated configuration. Relative paths are resolved against the file's folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// The node's place: its number as in the founding file, or as it was registered with.
+    /// The node slot: its number in `founding.json`, or the number it was registered with.
     pub node: u64,
-    /// Nodes that came after the founding, whom a node without anything on its disk asks too.
+    /// Nodes added after bootstrap. A node with an empty disk contacts these too.
     pub others: Vec<Peer>,
     /// Peer addresses to dial instead of the registered ones, by node slot.
     pub peer_addresses: BTreeMap<NodeId, String>,
-    /// Where revocation lists are fetched.
+    /// The sources of revocation lists.
     pub revocation_lists: RevocationLists,
-    /// Where everything is kept. One process at a time.
+    /// The data folder. Only one process can use it at a time.
     pub data: PathBuf,
-    /// A program that stops the other centre for good and exits with 0 once it has: asked in a
-    /// promotion, with the centre's name as its argument, when that centre does not say itself that
-    /// it has stopped.
+    /// A program that fences the other centre, and exits with 0 on success. A promotion runs it,
+    /// with the centre's name as argument, if that centre does not confirm that it has stopped.
     pub fence_hook: Option<PathBuf>,
-    /// The founding file.
+    /// The cluster's bootstrap file, `founding.json`.
     pub founding: PathBuf,
     /// The key file.
     pub keys: PathBuf,
-    /// The node's certificate, and those that lead to its anchor (PEM).
+    /// The node's certificate and its intermediates (PEM).
     pub certificate: PathBuf,
     /// The key of the certificate (PEM).
     pub private_key: PathBuf,
-    /// Where the node listens.
+    /// The listeners' addresses.
     pub listen: Listen,
-    /// The pages that may call by gRPC-Web; none unless the file names their origins.
+    /// The browser origins that may call by gRPC-Web. Empty by default.
     pub pages: WebOrigins,
-    /// Whom the node trusts.
+    /// The trust anchor files.
     pub anchors: Anchors,
-    /// Where in a card's certificate its identity is.
+    /// The certificate field that holds a card's identity.
     pub card_identity: CardIdentity,
     /// The listener at which browsers present smartcards, if there is one.
     pub card_login: Option<CardLoginConfig>,
-    /// How passwords are hashed.
+    /// The size of the password hashing pool.
     pub hashing: Hashing,
-    /// The list of stolen passwords that no new one may be on (S18), if there is one.
+    /// The optional list of breached passwords, against which new passwords are checked (S18).
     pub breached_passwords: Option<PathBuf>,
     /// The service's name in authenticator apps.
     pub authenticator_issuer: AuthenticatorIssuer,
-    /// How mail leaves.
+    /// The mail settings.
     pub mail: Mail,
 }
 
@@ -121,33 +120,33 @@ pub struct Config {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Listen {
-    /// For front ends.
+    /// The listener for front ends.
     pub front: HostPort,
-    /// For back ends.
+    /// The listener for back ends.
     pub back: HostPort,
-    /// For operators.
+    /// The listener for operators.
     pub operator: HostPort,
-    /// For the other nodes.
+    /// The listener for the other nodes.
     pub peer: HostPort,
-    /// For load balancers, in plain HTTP; not served unless it is named.
+    /// The optional health probe listener for load balancers, in plain HTTP.
     pub health: Option<HostPort>,
-    /// Figures for a monitoring system, in plain HTTP; not served unless it is named.
+    /// The optional metrics listener, in plain HTTP.
     pub metrics: Option<HostPort>,
 }
 
-/// Trust anchors, one file (PEM) for each listener, and for smartcards.
+/// The trust anchor files (PEM): one for each listener, and one for smartcards.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Anchors {
-    /// Of front ends.
+    /// The CAs for front-end certificates.
     pub front: PathBuf,
-    /// Of back ends.
+    /// The CAs for back-end certificates.
     pub back: PathBuf,
-    /// Of operators.
+    /// The CAs for operator certificates.
     pub operator: PathBuf,
-    /// Of nodes.
+    /// The CAs for node certificates.
     pub peer: PathBuf,
-    /// Of smartcards.
+    /// The CAs for smartcards.
     pub cards: PathBuf,
 }
 
@@ -155,9 +154,9 @@ pub struct Anchors {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Hashing {
-    /// How many threads; 0 for one a core.
+    /// The number of threads; 0 means one per core.
     pub threads: usize,
-    /// How many passwords may wait; more are shed.
+    /// The maximum number of queued passwords. Further ones are rejected.
     pub queue: usize,
 }
 
@@ -170,21 +169,21 @@ impl Default for Hashing {
     }
 }
 
-/// How mail leaves the node.
+/// The settings for outgoing mail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mail {
     /// The sender's address.
     pub from: String,
-    /// Where it goes.
+    /// The delivery method.
     pub way: MailTransport,
 }
 
-/// Where mail goes.
+/// The delivery method for mail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MailTransport {
-    /// Into a folder, a file a message: for drills, and for an agent that picks them up.
+    /// Write one file per message to a folder, for drills or for a pick-up agent.
     Folder(PathBuf),
-    /// To a mail server.
+    /// Send to a mail server.
     Smtp(Smtp),
 }
 
@@ -192,33 +191,32 @@ pub enum MailTransport {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Smtp {
-    /// Its name, which its certificate must carry.
+    /// The server's host name, which its certificate must contain.
     pub host: String,
-    /// Its port.
+    /// The server's port.
     pub port: u16,
     /// How the connection is secured.
     #[serde(default)]
     pub security: SmtpSecurity,
-    /// The file (PEM) with the trust anchors of its certificate, where it is not one that everybody
-    /// trusts; then no other is trusted.
+    /// A PEM file of CAs for the server's certificate. If set, it replaces the public CAs.
     pub anchors: Option<PathBuf>,
-    /// Whom to log in as, if at all.
+    /// The user name, if the server needs authentication.
     pub user: Option<String>,
-    /// The file with the password for that, so that this file holds no secret.
+    /// The file that holds the user's password, so that `node.toml` holds no secret.
     pub password_file: Option<PathBuf>,
     /// The name sent in `EHLO`, instead of the machine's.
     pub ehlo_name: Option<String>,
-    /// The time limit of each SMTP step.
+    /// The timeout of each SMTP step.
     pub timeout_seconds: Option<u64>,
     /// The size of the connection pool.
     pub connections: Option<usize>,
 }
 
-/// How the connection to a mail server is secured. There is no way without TLS: mail holds codes.
+/// How the connection to a mail server is secured. TLS is mandatory, because mail holds codes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SmtpSecurity {
-    /// Plain at first, then `STARTTLS`, or nothing is sent.
+    /// Connect in plain text and upgrade with `STARTTLS`. Nothing is sent if the upgrade fails.
     #[default]
     Starttls,
     /// TLS from the first byte.
@@ -258,7 +256,7 @@ struct File {
     mail: MailTable,
 }
 
-/// A node that came after the founding.
+/// A node that was added after bootstrap.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct OtherNode {
@@ -276,10 +274,10 @@ struct MailTable {
 }
 
 impl Config {
-    /// Reads a file; its relative paths begin at its own folder.
+    /// Reads a configuration file. Relative paths are resolved against its folder.
     ///
     /// # Errors
-    /// [`Error`], with what to change.
+    /// [`Error`], which says what to change.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let failed = |source| Error::Read {
             path: path.to_owned(),
@@ -289,10 +287,10 @@ impl Config {
         Self::parse(&text, path)
     }
 
-    /// Reads the text of a file that is, or would be, at `path`.
+    /// Parses a configuration as if it were read from `path`.
     ///
     /// # Errors
-    /// [`Error`], with what to change.
+    /// [`Error`], which says what to change.
     pub fn parse(text: &str, path: &Path) -> Result<Self, Error> {
         let file: File = toml::from_str(text).map_err(|source| Error::Form {
             path: path.to_owned(),
@@ -440,7 +438,7 @@ cards = "cards.pem"
     }
 
     #[test]
-    fn paths_begin_at_the_files_folder() {
+    fn relative_paths_resolve_against_the_config_folder() {
         let config = parse(NODE).unwrap();
         assert_eq!(config.data, Path::new("/srv/n1/data"));
         assert_eq!(config.keys, Path::new("/etc/tidemark/keys.toml"));
@@ -455,7 +453,7 @@ cards = "cards.pem"
     }
 
     #[test]
-    fn a_mail_server_s_files_begin_at_the_files_folder_too() {
+    fn smtp_file_paths_resolve_against_the_config_folder() {
         let smtp =
             "smtp = { host = \"m\", port = 465, security = \"tls\", anchors = \"mail.pem\" }";
         let config = parse(&format!("{NODE}\n[mail]\n{smtp}")).unwrap();
@@ -480,7 +478,7 @@ cards = "cards.pem"
     }
 
     #[test]
-    fn values_that_cannot_be_are_refused() {
+    fn invalid_values_are_rejected_with_the_key_name() {
         for (text, named) in [
             (NODE.replace("node = 1", "node = 0"), "node"),
             (format!("web_origins = [\"*\"]\n{NODE}"), "web_origins"),
@@ -512,7 +510,7 @@ cards = "cards.pem"
     }
 
     #[test]
-    fn a_missing_file_is_named() {
+    fn error_for_a_missing_file_names_its_path() {
         let error = Config::read(Path::new("/nowhere/node.toml")).unwrap_err();
         assert!(error.to_string().contains("/nowhere/node.toml"));
     }

@@ -18,7 +18,7 @@ pub struct RevocationLists {
     pub urls: Vec<ListUrl>,
     /// The time between two downloads of a list.
     pub interval_seconds: u64,
-    /// The time limit of a whole download.
+    /// The timeout for a whole download.
     pub timeout_seconds: u64,
     /// The only authorities to trust for `https` (PEM), instead of the public ones.
     pub anchors: Option<PathBuf>,
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_names_its_server() {
+    fn url_gives_the_server_host_and_port() {
         for (url, server) in [
             ("http://crl.example/Card%20CA.crl", "crl.example:80"),
             ("https://crl.example/get?issuer=CN%3Da", "crl.example:443"),

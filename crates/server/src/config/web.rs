@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue};
 
-/// Most entries in `web_origins`.
+/// The maximum number of entries in `web_origins`.
 pub const ORIGINS_MAX: usize = 64;
 
 /// The browser origins that may call, and the header in which the proxy reports client addresses.
@@ -61,7 +61,7 @@ impl WebOrigins {
         self.origins.is_empty()
     }
 
-    /// Whether the origin is listed. Origins are compared whole.
+    /// Whether the origin exactly matches a listed one.
     pub(crate) fn allows(&self, origin: &HeaderValue) -> bool {
         origin
             .to_str()
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_origin_is_written_as_a_browser_sends_it() {
+    fn origin_must_have_the_exact_form_that_browsers_send() {
         let parse = |text: &str| WebOrigins::parse(&[text.to_owned()], Some("x-real-ip"));
         for good in ["https://www.ccass.com", "https://localhost:8443"] {
             let origins = parse(good).unwrap();
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_need_a_proxy_that_says_where_people_are() {
+    fn web_origins_and_a_valid_address_header_must_be_set_together() {
         let page = ["https://www.ccass.com".to_owned()];
         for (origins, header) in [
             (&page[..], None),

@@ -1,4 +1,4 @@
-//! Evaluates the expiry dates in a node's facts. A file with several certificates has several
+//! Checks the expiry dates of a node's certificates. A file with several certificates has several
 //! entries under one name.
 
 use std::collections::BTreeMap;
@@ -16,8 +16,8 @@ pub(crate) fn chain_expired_at(all: &[Certificate], now: UnixMs) -> Option<UnixM
     earliest(all).remove("node").filter(|at| *at < now)
 }
 
-/// The TLS anchor files that have no valid anchor left. Card anchors are left out: they go by the
-/// cluster's clock, which may be simulated.
+/// The TLS anchor files in which every anchor has expired. Card anchors are excluded, because they
+/// are checked against the cluster's clock, which may be simulated.
 pub(crate) fn expired_anchors(
     all: &[Certificate],
     now: UnixMs,

@@ -44,7 +44,7 @@ struct ModeLabel {
     mode: String,
 }
 
-/// The page with a node's figures.
+/// The routes of the metrics listener.
 pub fn page(edge: &Edge, answers: &RpcMetrics) -> axum::Router {
     let (edge, answers) = (edge.clone(), answers.clone());
     plain_http::router(&["/metrics"], KIND, move |_| {
@@ -146,7 +146,7 @@ fn is_rollover_overdue(state: &domain::State, now: UnixMs) -> bool {
         .is_some_and(|due| due <= now)
 }
 
-/// What the main line promises of its answers, and how often and how long it could not.
+/// Registers the replication mode, and how often and how long replication has degraded.
 fn protection(figures: &mut Registry, state: &domain::State, now: UnixMs) {
     let protection = state.header().protection;
     gauge(
@@ -171,7 +171,7 @@ fn protection(figures: &mut Registry, state: &domain::State, now: UnixMs) {
     figures.register("protection_mode", "The configured replication mode", mode);
 }
 
-/// The earliest deadlines of the lists that card logins depend on; absent if there is no such list.
+/// Registers the earliest deadlines of the revocation lists that card logins depend on, if any.
 fn revocation_lists(figures: &mut Registry, edge: &Edge) {
     let state = edge.router().serving_line().state();
     let (anchors, now) = (edge.parts().anchors.get(), edge.now(&state));
@@ -188,7 +188,7 @@ fn revocation_lists(figures: &mut Registry, edge: &Edge) {
     gauge(figures, "revocation_list_expiry_seconds", help, expiry);
 }
 
-/// A line's figure: its name, what it is, and its value.
+/// A per-line metric: its name, its help text, and a function that computes its value.
 type LineMetric = (&'static str, &'static str, fn(&Edge, &Line) -> u64);
 
 fn lines(figures: &mut Registry, edge: &Edge) {

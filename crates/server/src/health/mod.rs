@@ -1,7 +1,7 @@
 //! The `grpc.health.v1` service, computed from the current state at each check.
 //!
-//! Services that follow sessions are SERVING only at the serving centre, so that a load balancer
-//! can steer by them (R19). `probes` has the same checks over plain HTTP.
+//! Services that depend on a session are SERVING only at the serving centre, so that a load
+//! balancer can route by them (R19). `probes` has the same checks over plain HTTP.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ pub(crate) mod certificates;
 pub mod metrics;
 pub mod probes;
 
-/// How often a watch looks again: a session opens by the clock, and nothing tells that.
+/// How often a watch polls. Polling is needed because sessions open by the clock, with no event.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// Says how a service is; none for a service that is not on this listener.
+/// Returns whether a service is serving, or `None` if this listener does not have it.
 pub type Probe = Arc<dyn Fn(&str) -> Option<bool> + Send + Sync>;
 
 /// The health service of one listener.
@@ -38,7 +38,7 @@ impl std::fmt::Debug for Service {
 }
 
 impl Service {
-    /// A health service that answers by `probe`. Its watches end once `stopping` is set.
+    /// Creates a health service backed by `probe`. Its watches end once `stopping` is set.
     #[must_use]
     pub fn server(probe: Probe, stopping: watch::Receiver<bool>) -> HealthServer<Self> {
         HealthServer::new(Self { probe, stopping })

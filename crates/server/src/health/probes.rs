@@ -16,26 +16,26 @@ use crate::transport::plain_http::{self, TEXT};
 /// Why people cannot log in at a node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotServingReason {
-    /// The node's clock is not to be trusted.
+    /// The node's clock differs from its peers', or has not been compared yet.
     #[error(
         "this node's clock differs from its peers' or has not been compared yet; check time synchronisation"
     )]
     ClockOff,
-    /// Nobody whom the node hears leads the line.
+    /// The node cannot reach the line's leader.
     #[error("this node cannot reach a leader; run tidemark status")]
     NoLeader,
     /// A certificate in the node's own chain has expired.
     #[error("this node's certificate expired at {0}")]
     CertificateExpired(UnixMs),
-    /// A line's clock is ahead of the machine's by so many seconds.
+    /// A line's clock is ahead of the machine's by this many seconds.
     #[error(
         "CLOCK_AHEAD: the line's clock is {0} s ahead of this machine's; run tidemark clock repair"
     )]
     ClockAhead(u64),
-    /// The node has made no progress for so many seconds.
+    /// The node has made no progress for this many seconds.
     #[error("this node is behind and has made no progress for {0} s")]
     Stalled(u64),
-    /// The node is so many entries behind.
+    /// The node is this many entries behind.
     #[error("this node is catching up, {0} entries behind")]
     CatchingUp(u64),
     /// The node has not applied the cluster's first entry.
@@ -44,16 +44,16 @@ pub enum NotServingReason {
     /// The node is frozen for a promotion.
     #[error("this node is frozen for a promotion")]
     Frozen,
-    /// The node has stopped because this centre was promoted.
+    /// The node has stopped because the named centre was promoted.
     #[error("{0} was promoted, and this node has stopped")]
     Superseded(CentreName),
-    /// The other centre serves.
+    /// The named centre serves logins instead.
     #[error("{0} serves")]
     Elsewhere(CentreName),
-    /// The branch of this centre does not serve yet, or no more.
+    /// The session is changing over: this centre's branch does not serve yet, or no longer does.
     #[error("the session is changing over")]
     Changing,
-    /// It is outside the times of every session.
+    /// No session is open.
     #[error("no session is open")]
     Closed,
 }
@@ -80,10 +80,10 @@ pub fn page(edge: &Edge) -> axum::Router {
     })
 }
 
-/// The session that people can log in to at this node now.
+/// Returns the session that people can log in to at this node.
 ///
 /// # Errors
-/// Why they cannot log in.
+/// The reason that logins are not possible.
 pub fn open_session(edge: &Edge) -> Result<SessionId, NotServingReason> {
     let router = edge.router();
     let line = router.serving_line();
@@ -127,8 +127,8 @@ pub fn readiness(edge: &Edge) -> Result<(), NotServingReason> {
 fn check_node(edge: &Edge, line: &Line) -> Result<(), NotServingReason> {
     let node = edge.node();
     let clock = node.clock_verdict();
-    // Causes come before their effects: a wrong clock makes a certificate look expired, and an
-    // expired certificate keeps the node from comparing clocks.
+    // Report causes before their effects: a wrong clock makes a certificate look expired, and an
+    // expired certificate stops the node from comparing clocks.
     if matches!(clock, ClockVerdict::Off { .. }) {
         return Err(NotServingReason::ClockOff);
     }

@@ -16,7 +16,7 @@ pub enum AddressError {
     /// Longer than SMTP allows.
     #[error("use at most {LOCAL_PART_BYTES_MAX} bytes before the @ and {EMAIL_BYTES_MAX} in all")]
     TooLong,
-    /// It would need SMTPUTF8 on every server along the way.
+    /// The local part is not ASCII, so every relay would need SMTPUTF8.
     #[error("use only ASCII before the @, because many mail servers refuse other characters")]
     NonAsciiLocalPart,
     /// The local part is not a dot-atom.
@@ -27,8 +27,8 @@ pub enum AddressError {
     Domain,
 }
 
-/// Checks that any mail server can carry mail to `address`. Every place where an address is
-/// entered calls this. Stored addresses are not checked again.
+/// Checks that any mail server can deliver to `address`. Call this wherever an address is entered.
+/// Stored addresses are not checked again.
 ///
 /// # Errors
 /// [`AddressError`], which says what to correct.
@@ -71,7 +71,7 @@ pub fn validate_cell(cell: &str) -> Result<(), String> {
 #[must_use]
 pub fn wire_form(address: &str) -> Option<Address> {
     let (local, domain) = address.rsplit_once('@')?;
-    // lettre lets control characters through in a domain literal, and they would end a command.
+    // lettre allows control characters in a domain literal, where they could end an SMTP command.
     if address.contains(char::is_control) {
         return None;
     }

@@ -38,7 +38,7 @@ pub enum DeliveryStep {
 }
 
 impl DeliveryStep {
-    /// The metric label, and the name for people.
+    /// The step's metric label and display name.
     fn names(self) -> (&'static str, &'static str) {
         match self {
             Self::Compose => ("compose", "building the message"),
@@ -57,13 +57,13 @@ impl DeliveryStep {
         }
     }
 
-    /// The failure of this step.
+    /// Builds an error for this step.
     pub(super) fn failed(self, cause: FailureCause) -> DeliveryError {
         DeliveryError { step: self, cause }
     }
 
-    /// The failure of this step with an I/O error. A TLS 1.3 server reports some handshake errors
-    /// only on the first read, so every TLS error is attributed to the handshake.
+    /// Builds an error for this step from an I/O error. Every TLS error is attributed to the
+    /// handshake, because a TLS 1.3 server reports some handshake errors only on the first read.
     pub(super) fn failed_io(self, error: &io::Error) -> DeliveryError {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(tls) => Self::Tls.failed(FailureCause::Tls(describe_tls(tls))),
@@ -115,9 +115,9 @@ pub enum FailureCause {
 /// A failed attempt to deliver one message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeliveryError {
-    /// Where it failed.
+    /// The step that failed.
     pub step: DeliveryStep,
-    /// Why.
+    /// The cause of the failure.
     pub cause: FailureCause,
 }
 
@@ -131,9 +131,9 @@ impl DeliveryError {
         None
     }
 
-    /// Whether other messages would fail too. Nothing before `RCPT TO` depends on the message, and
-    /// anything from there on may, whatever the code. The exception is 530, with which some servers
-    /// demand authentication that late.
+    /// Whether other messages would fail too. Steps before `RCPT TO` do not depend on the message;
+    /// later ones may. The exception is reply 530, with which some servers demand authentication
+    /// late.
     #[must_use]
     pub fn affects_all_mail(&self) -> bool {
         use DeliveryStep::{Compose, Content, Data, RcptTo};
@@ -159,7 +159,7 @@ impl DeliveryError {
         matches!(code, Some(421 | 432)) || (self.affects_all_mail() && matches!(code, Some(..500)))
     }
 
-    /// Whether a working server declined this message in particular.
+    /// Whether a working server rejected only this message.
     pub(super) fn is_refusal(&self) -> bool {
         let declined = self.reply_code().is_some() || !self.is_transient();
         declined && !self.affects_all_mail() && !self.is_throttling()
@@ -181,7 +181,7 @@ impl DeliveryError {
         (self.step.names().0, reason)
     }
 
-    /// The action for an operator.
+    /// The advice to show to an operator.
     pub(super) fn advice(&self) -> &'static str {
         use DeliveryStep as Step;
         const CHECK_LOGIN: &str = "check mail.smtp.user and mail.smtp.password_file";

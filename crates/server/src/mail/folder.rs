@@ -14,7 +14,7 @@ use super::{DeliveryError, DeliveryStep, Error, FailureCause};
 /// Messages hold codes, so only the owner may read them.
 const FOLDER_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
-/// The folder may be on a network file system that hangs.
+/// A timeout is needed because the folder may be on a network file system that hangs.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A folder that receives mail.
@@ -41,7 +41,8 @@ impl MailFolder {
         }
     }
 
-    /// Names sort by time. The rename keeps readers from seeing half a message.
+    /// Writes a file whose name sorts by time. The final rename hides partial messages from
+    /// readers.
     async fn write(&self, bytes: &[u8]) -> io::Result<()> {
         let name = Uuid::now_v7();
         let partial = self.0.join(format!(".{name}"));
@@ -58,7 +59,7 @@ impl MailFolder {
         };
         let written = written.await;
         if written.is_err() {
-            // Retries on a full disk would otherwise leave a file each.
+            // Otherwise each retry on a full disk would leave a partial file.
             let _best_effort = tokio::fs::remove_file(&partial).await;
         }
         written

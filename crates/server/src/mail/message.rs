@@ -1,4 +1,4 @@
-//! A letter as an Internet message: its headers and its transfer encoding.
+//! Formats a letter as an Internet message, with headers and a transfer encoding.
 
 use lettre::address::Envelope;
 use lettre::message::header::{
@@ -97,7 +97,7 @@ impl<'a> OutgoingMessage<'a> {
         }
     }
 
-    /// Each language's part, signed with the institution's name.
+    /// The body: one part per language, each ending with the institution's name.
     fn body(&self) -> Zeroizing<String> {
         let (sender, (english, chinese)) = (&self.about.sender, self.letter.text(self.about));
         let warning = match (self.about.mark, &sender.chinese_name) {
@@ -115,7 +115,8 @@ impl<'a> OutgoingMessage<'a> {
         Zeroizing::new(format!("{warning}{}{signed}{chinese}", *english))
     }
 
-    /// Without this, lettre parses the `To` header again, which fails for quoted local parts.
+    /// Builds the envelope explicitly. Otherwise lettre parses the `To` header again, which fails
+    /// for quoted local parts.
     fn envelope(&self) -> Result<Envelope, DeliveryError> {
         Envelope::new(Some(self.from.email.clone()), vec![self.to.clone()])
             .map_err(|_| invalid_address())

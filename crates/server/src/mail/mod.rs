@@ -38,23 +38,24 @@ pub use notice::Notice;
 use smtp::SmtpRelay;
 pub use stats::DeliveryStats;
 
-/// The most login and confirmation codes that wait for delivery. Activation codes, which anybody
-/// can request, have a separate limit of the same size. Further codes are dropped and counted.
+/// The maximum number of login and confirmation codes awaiting delivery. Activation codes, which
+/// anyone can request, have a separate limit of the same size. Further codes are dropped and
+/// counted.
 pub const PENDING_CODES_MAX: usize = 1_024;
 
-/// A code is sent this long after its request, so that the response time does not reveal whether
-/// there was one (S23).
+/// The delay before a code is sent, so that the response time does not reveal whether a code was
+/// mailed (S23).
 const AFTER_RESPONSE: Duration = Duration::from_millis(20);
 
-/// The waits between the attempts to send a code.
+/// The delays between attempts to send a code.
 const CODE_RETRY_DELAYS_MS: [u64; 7] = [250, 500, 1_000, 2_000, 4_000, 4_000, 4_000];
 /// A code is not retried after this time, however few attempts were made.
 const CODE_RETRY_WINDOW: Duration = Duration::from_secs(40);
 
-/// Why the mail configuration cannot be used.
+/// An error in the mail configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The sender is not an address.
+    /// `mail.from` is not a valid address.
     #[error("mail.from {0:?} is not an address: write it as \"Name <name@firm.example>\"")]
     From(String),
     /// A value in `[mail.smtp]` is invalid.
@@ -63,11 +64,11 @@ pub enum Error {
     /// A file or folder cannot be used.
     #[error("{setting}: cannot use {path}: {source}")]
     File {
-        /// The setting that names it.
+        /// The setting that names the file.
         setting: &'static str,
-        /// Its path.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// The TLS library cannot be initialised.
@@ -86,26 +87,26 @@ enum Priority {
     Notice,
 }
 
-/// Whether a mail is about something that stays.
+/// Whether a mail comes from the main line or from a drill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// It is.
+    /// From the main line: the change is permanent.
     Real,
-    /// It is of a branch, and will be forgotten.
+    /// From a branch: the change is discarded at rollover.
     Drill,
 }
 
-/// What a mail is about, and whom its reader asks (R11).
+/// The context of a mail: its reference, sender and support contact (R11).
 #[derive(Debug, Clone)]
 pub struct About {
-    /// The entry that it follows from: the reference that people are shown, by which a support desk
-    /// finds it in the audit.
+    /// The log entry that caused the mail. It is shown as a reference, by which a support desk
+    /// finds the audit record.
     pub entry: LogId,
     /// The line that holds the entry; `None` before the cluster is initialised.
     pub line: Option<LineRef>,
-    /// Whether that stays.
+    /// Whether this is drill mail.
     pub mark: Mark,
-    /// Whom to ask.
+    /// The support contact.
     pub support: Support,
     /// The sender's name and languages.
     pub sender: Sender,
@@ -113,10 +114,10 @@ pub struct About {
     pub zone: Zone,
 }
 
-/// The institution as its mail presents it.
+/// The institution's name, as shown in mail.
 #[derive(Debug, Clone)]
 pub struct Sender {
-    /// Empty for none.
+    /// The English name; empty if none is set.
     name: String,
     /// The name in the Chinese part. `None` if mail has no such part.
     chinese_name: Option<String>,
@@ -137,7 +138,7 @@ impl Sender {
 }
 
 impl About {
-    /// A mail about this entry of the line whose state it is.
+    /// Builds the context for a mail caused by `entry`, from the state of that entry's line.
     #[must_use]
     pub fn of(state: &State, entry: LogId) -> Self {
         Self {
@@ -154,13 +155,13 @@ impl About {
     }
 }
 
-/// What is sent.
+/// The content of a mail.
 pub enum Letter {
     /// A one-time code for a login.
     LoginCode(Code, UnixMs),
-    /// A one-time code that proves a channel or confirms an act.
+    /// A one-time code that verifies an OTP channel or confirms an operation.
     ConfirmationCode(Code, UnixMs),
-    /// The mailed part of an activation.
+    /// The mailed half of an activation code.
     ActivationCode(Half, UnixMs),
     /// A notice.
     Notice(Notice),
@@ -178,7 +179,7 @@ impl Letter {
         }
     }
 
-    /// A stable name, in a header of the mail.
+    /// The stable name for the `X-Tidemark-Kind` header.
     fn kind(&self) -> &'static str {
         match self {
             Self::LoginCode(..) => "login-code",
@@ -257,7 +258,8 @@ impl Letter {
         (Zeroizing::new(english), chinese)
     }
 
-    /// The same for every attempt, so that the recipient's server can drop duplicates.
+    /// The Message-ID. Every attempt uses the same one, so that the recipient's server can drop
+    /// duplicates.
     fn message_id(&self, about: &About) -> String {
         match self {
             Self::Notice(notice) => notice.message_id().to_owned(),
@@ -319,10 +321,10 @@ impl Outbox {
         Self::new(&config.from, transport)
     }
 
-    /// An outbox that hands every message to the simulation.
+    /// Creates an outbox that passes every message to the simulation.
     ///
     /// # Errors
-    /// Never: the sender is an address.
+    /// Never: the fixed sender address is valid.
     #[cfg(feature = "simulation")]
     pub(crate) fn taken_by(taken: MailSink) -> Result<Self, Error> {
         Self::new("tidemark@simulated.example", Transport::Taken(taken))

@@ -19,7 +19,7 @@ pub struct Notice {
     message_id: String,
 }
 
-/// English and Chinese.
+/// A text in English and in Chinese.
 type Both = (String, String);
 
 fn both(english: &str, chinese: &str) -> Both {
@@ -27,7 +27,7 @@ fn both(english: &str, chinese: &str) -> Both {
 }
 
 impl Notice {
-    /// The notice of this line.
+    /// Prepares a notice from `line` for mailing.
     #[must_use]
     pub fn of(notice: &notice::Notice, line: &LineRef) -> Self {
         Self {
@@ -105,7 +105,7 @@ impl Notice {
     }
 }
 
-/// Whom to ask; what everybody knows where the policy's words hold a link.
+/// Replaces a support contact that contains a link with the default text.
 pub(super) fn without_links(support: Support) -> Support {
     let linked = |text: &str| ["://", "www."].iter().any(|part| text.contains(part));
     let unsaid = Support::unsaid();
@@ -119,7 +119,7 @@ pub(super) fn without_links(support: Support) -> Support {
     }
 }
 
-/// Derived from cluster, line and notice: whoever sends it again sends the same.
+/// Derives the Message-ID from cluster, line and notice, so that any node's resend has the same id.
 fn message_id(notice: &notice::Notice, line: &LineRef) -> String {
     format!("<notice.{}.{}@tidemark>", notice.id, super::line_tag(line))
 }
@@ -206,7 +206,7 @@ fn said(kind: &Kind, zone: &Zone) -> Both {
     }
 }
 
-/// What a rollover forgot, one line a change, the earliest first.
+/// Lists the changes that a rollover discarded, one per line, earliest first.
 fn not_carried_forward(
     session: &SessionId,
     changes: &BTreeMap<audit::Kind, UnixMs>,

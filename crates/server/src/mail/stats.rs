@@ -29,7 +29,7 @@ struct OpenFailure {
 #[derive(Default)]
 struct FailureHistory {
     count: u64,
-    /// Oldest first.
+    /// The unresolved failures, oldest first.
     open: VecDeque<OpenFailure>,
 }
 
@@ -63,7 +63,8 @@ impl DeliveryStats {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A delivery resolves failures of the server and earlier failures of the same message.
+    /// Counts a delivery. It resolves server-wide failures, and earlier failures of the same
+    /// message.
     pub(super) fn record_sent(&self, kind: &'static str, message_id: &str) {
         self.sent.get_or_create(&[("kind", kind)]).inc();
         let open = &mut self.history().open;

@@ -1,4 +1,4 @@
-//! What leaves as mail, who reads it, and what is said when none leaves.
+//! Tests the content of mail, its file permissions, and delivery errors.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail loudly")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ fn outbox(folder: &Path) -> Outbox {
     .unwrap()
 }
 
-/// A state in which operators have said whom to ask.
+/// Returns a state whose policy has these support contacts.
 fn asked_of(english: &str, chinese: &str) -> domain::State {
     let policy = domain::access::policy::Policy {
         support_contact: english.to_owned(),
@@ -34,7 +34,7 @@ fn asked_of(english: &str, chinese: &str) -> domain::State {
     domain::State::from_rows(rows.chain([domain::Row::Policy(policy)])).unwrap()
 }
 
-/// A notice of the main line, of what happened at 22:14 in Hong Kong.
+/// Returns a main-line notice for an event at 22:14 in Hong Kong.
 fn told(kind: Kind) -> Notice {
     told_on(domain::LineId::Main, kind)
 }
@@ -94,7 +94,7 @@ async fn sent_about(letter: &Letter, about: &About) -> String {
 }
 
 #[tokio::test]
-async fn each_code_is_sent_in_both_languages_with_whom_to_ask_and_a_reference_r11_r12_s29() {
+async fn code_mail_is_bilingual_with_support_contact_and_reference_r11_r12_s29() {
     let code = || Code::parse("12345678").ok().unwrap();
     let half = Half::parse("ABCDE-FGHJK").ok().unwrap();
     let shown = half.text().to_string();
@@ -211,7 +211,7 @@ fn kinds() -> Vec<Kind> {
 }
 
 #[tokio::test]
-async fn each_notice_is_bilingual_says_whom_to_ask_and_has_a_reference_r11_r12_s29() {
+async fn notice_is_bilingual_with_support_contact_and_reference_r11_r12_s29() {
     for kind in kinds() {
         let mail = sent(&Letter::Notice(told(kind)), Mark::Real).await;
         let (english, chinese) = mail.split_once("\r\n帳戶 C00001U1").unwrap();
@@ -235,12 +235,12 @@ async fn each_notice_is_bilingual_says_whom_to_ask_and_has_a_reference_r11_r12_s
 }
 
 #[tokio::test]
-async fn whom_to_ask_is_told_in_the_language_of_each_half_and_never_as_a_link_r11_r12_s29() {
+async fn support_contact_is_localised_and_never_a_link_r11_r12_s29() {
     let english = "the hotline, 2211 6688";
     let unsaid = "你的管理員，或結算所熱線";
     let cases = [
         ((english, "熱線 2211 6688"), (english, "熱線 2211 6688")),
-        // Its number is the same in both.
+        // Without a Chinese contact, the English one is used in both parts.
         ((english, ""), (english, english)),
         (("www.clearing.example", ""), ("the clearing house", unsaid)),
         ((english, "https://clearing.example"), (english, unsaid)),
@@ -259,7 +259,7 @@ async fn whom_to_ask_is_told_in_the_language_of_each_half_and_never_as_a_link_r1
 }
 
 #[tokio::test]
-async fn what_was_not_carried_forward_is_told_with_its_time_of_day() {
+async fn rollover_notice_lists_each_discarded_change_with_its_time() {
     let kind = kinds().into_iter().rev().nth(1).unwrap();
     let mail = sent(&Letter::Notice(told(kind)), Mark::Real).await;
     let english =
@@ -289,7 +289,7 @@ async fn a_notice_that_is_sent_again_has_the_same_message_id() {
 }
 
 #[tokio::test]
-async fn mail_in_the_folder_is_for_its_owner_alone() {
+async fn mail_folder_and_files_are_readable_only_by_their_owner() {
     use std::os::unix::fs::PermissionsExt as _;
     let parent = tempfile::tempdir().unwrap();
     let folder = parent.path().join("outbox");

@@ -10,7 +10,7 @@ use crate::config::reloadable::Reloadable;
 use crate::edge::browser_card::CardUrls;
 use crate::transport::listener::{self, Port};
 
-/// A card listener that has its address and serves nobody yet.
+/// A card listener that is bound but not yet accepting connections.
 pub(super) struct BoundCardListener {
     pub(super) port: Port,
     pub(super) urls: CardUrls,

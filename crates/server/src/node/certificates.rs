@@ -70,7 +70,7 @@ impl CertificateReloader {
         })??;
         let (node, credentials) = (edge.node(), files.credentials);
         credentials.check_replacement(&self.config, node.cluster())?;
-        // The only step that can still fail, and it changes nothing if it does.
+        // This is the last step that can fail, and a failure here changes nothing.
         let redialled = node.peers().replace_tls(credentials.client());
         redialled.map_err(consensus::cluster::node::Error::from)?;
         self.credentials.set(credentials);
@@ -80,7 +80,7 @@ impl CertificateReloader {
         edge.parts().anchors.set(files.card_anchors);
         edge.parts().anchors_pem.set(files.card_anchors_pem);
         self.expiries.set(files.expiries);
-        // Independent of the files above: a bad mail file must not hold back a new certificate.
+        // Reload mail files separately: a bad one must not block a new certificate.
         if let Err(error) = edge.parts().outbox.reload() {
             tracing::error!(%error, "cannot reload the mail server's trust anchors or password; the previous ones stay in use");
         }

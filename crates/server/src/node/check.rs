@@ -39,7 +39,7 @@ pub async fn check(config: &Config) -> Result<(), Error> {
     ListFetcher::from_config(&config.revocation_lists)?;
     let mut mail = config.mail.clone();
     if let MailTransport::Folder(folder) = &mut mail.way {
-        // Opening an outbox creates a missing folder.
+        // Opening an outbox would create a missing folder, so check an existing ancestor instead.
         *folder = writable_ancestor("mail.folder", folder)?.to_owned();
     }
     Outbox::open(&mail)?;
@@ -79,7 +79,7 @@ fn writable_ancestor<'a>(key: &str, folder: &'a Path) -> Result<&'a Path, Error>
     Err(invalid(key, problem))
 }
 
-/// Resolves the names, and refuses two listeners on one socket.
+/// Resolves the listeners' host names, and rejects two listeners on the same address.
 async fn check_listeners(config: &Config) -> Result<(), Error> {
     let mut taken: Vec<(String, SocketAddr)> = Vec::new();
     if let Some(card_login) = &config.card_login {

@@ -16,99 +16,99 @@ pub enum Error {
     /// A file cannot be read.
     #[error("cannot read {path}: {source}")]
     Read {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// A setting cannot be used on this machine.
     #[error("{key}: {problem}")]
     Setting {
-        /// Its key in `node.toml`.
+        /// The setting's key in `node.toml`.
         key: String,
-        /// Why.
+        /// A description of the problem.
         problem: String,
     },
-    /// The founding file is none.
+    /// The bootstrap file (`founding.json`) is malformed.
     #[error(
         "{path} is not a valid founding file: {source}; use the founding.json that tidemark init wrote"
     )]
     Founding {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
         /// The cause.
         source: serde_json::Error,
     },
-    /// The key file is none.
+    /// The key file is malformed.
     #[error("{path}: {source}")]
     KeyFile {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
         /// The cause.
         source: credential::keys::key_file::Malformed,
     },
-    /// The founding record is another than the cluster was founded from.
+    /// The bootstrap file differs from the one that the cluster was initialised with.
     #[error(
         "{path} is not the founding file of this cluster; use the file that tidemark init wrote"
     )]
     OtherFounding {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
     },
-    /// The image that the cluster was restored from is missing, or is another one.
+    /// The image that the cluster was restored from is missing or does not match.
     #[error("{0}: restore into a new folder, or copy it from another node of this cluster")]
     Base(#[source] consensus::storage::image::Error),
     /// The image that the cluster was restored from was written by a newer version.
     #[error(transparent)]
     LaterBase(consensus::storage::image::Error),
-    /// The key file is not the cluster's, or not the one that the node was first started with.
+    /// The key file does not match the cluster's keys, or the keys recorded on this node.
     #[error(
         "{path}: {source} (compared with the keys recorded in {known}); copy the key file from another node"
     )]
     Keys {
-        /// Which file.
+        /// The key file's path.
         path: PathBuf,
-        /// The file that it was compared with, which may be the damaged one.
+        /// The location of the recorded keys. These may be damaged, rather than the key file.
         known: PathBuf,
         /// The cause.
         source: credential::keys::keyring::Error,
     },
-    /// The cards' anchors cannot be used.
+    /// The card trust anchors cannot be used.
     #[error("{path}: {source}")]
     Cards {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
         /// The cause.
         source: credential::pki::card::Error,
     },
-    /// A listener.
+    /// A listener cannot start.
     #[error(transparent)]
     Listener(#[from] listener::Error),
-    /// The data folder or a line in it.
+    /// The data folder or one of its lines cannot be opened.
     #[error(transparent)]
     Node(#[from] consensus::cluster::node::Error),
-    /// The trail of what is read here.
+    /// The node's audit trail of reads cannot be opened.
     #[error(transparent)]
     Reads(#[from] consensus::storage::audit::Error),
-    /// The hashing threads.
+    /// The hashing threads cannot start.
     #[error(transparent)]
     Hashing(#[from] hashing::Error),
-    /// The outbox.
+    /// The mail configuration is invalid.
     #[error(transparent)]
     Mail(#[from] mail::Error),
-    /// The list of stolen passwords.
+    /// The list of breached passwords cannot be used.
     #[error(transparent)]
     Breached(#[from] credential::password::breached::Error),
-    /// A fault in the protos.
+    /// The method table cannot be built from the proto descriptors.
     #[error(transparent)]
     Table(#[from] method_table::Error),
-    /// A fault in the protos.
+    /// gRPC reflection cannot be built from the proto descriptors.
     #[error("cannot start gRPC reflection: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),
 }
 
 impl Error {
-    /// Whether another node, or what is left of one, still holds the data folder.
+    /// Whether another node, possibly one that is still stopping, holds the data folder.
     #[must_use]
     pub fn is_in_use(&self) -> bool {
         matches!(
@@ -120,24 +120,24 @@ impl Error {
     }
 }
 
-/// Why a node that runs can do no more what it is there for. Only a new start helps.
+/// A fatal fault in a running node. The node must be restarted.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
-    /// A line's engine has ended.
+    /// A line's Raft engine has stopped.
     #[error("{line} has stopped: {source}; fix the cause and restart the node")]
     Line {
-        /// Which line.
+        /// The stopped line.
         line: LineId,
-        /// Why.
+        /// The cause.
         source: line::Error,
     },
-    /// The node joined a cluster whose founding record differs from its own.
+    /// The node joined a cluster whose bootstrap record differs from its own.
     #[error(
         "this node's founding file differs from the cluster's; copy founding.json from another node and restart"
     )]
     Founding,
-    /// The main line has another id for this node's place: what was on its disk is given up, and it
-    /// comes back under that one when it is started again.
+    /// The main line has assigned a new id to this node's slot. On restart, the node discards its
+    /// data and rejoins under that id.
     #[error(
         "this node was replaced and is now node {0}; when restarted, it discards its data and rejoins"
     )]
@@ -145,7 +145,7 @@ pub enum Fault {
     /// The data folder is an older copy.
     #[error(transparent)]
     RolledBack(consensus::cluster::membership::rollback::RolledBack),
-    /// The cluster uses a key that the node does not hold: its key file is not that of the others.
+    /// The cluster uses a key that is missing from this node's key file, or differs there.
     #[error(transparent)]
     Keys(credential::keys::keyring::Error),
     /// The background verification found damage in an audit trail that the node writes to.

@@ -42,7 +42,7 @@ async fn bind_page(key: &str, at: Option<&HostPort>) -> Result<Option<plain_http
     }
 }
 
-/// The address that `listen.<key>` stands for now.
+/// Resolves the address of `listen.<key>`.
 pub(super) async fn resolve(key: &str, address: &HostPort) -> Result<SocketAddr, Error> {
     let host = address.host();
     let resolved = address.resolve().await.map_err(|error| Error::Setting {

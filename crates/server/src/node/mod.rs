@@ -58,22 +58,22 @@ pub use check::check;
 pub use error::{Error, Fault};
 use listen::AllBound;
 
-/// How often a node looks whether its engines run.
+/// How often a node polls itself for fatal faults.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// What a node takes from its process or test, and not from its configuration.
+/// The dependencies that the process or a test injects into a node, apart from its configuration.
 pub struct Environment {
     /// The machine's clock.
     pub clock: Arc<dyn Clock>,
-    /// Where randomness comes from.
+    /// The source of randomness.
     pub entropy: Arc<dyn Entropy>,
-    /// What a password's verifier costs.
+    /// The Argon2 cost of new password hashes.
     pub params: Params,
-    /// How soon a mail that failed is tried again.
+    /// The backoff for retrying failed notices.
     pub mail_pace: post::Pace,
     /// Peer addresses to dial instead of the registered ones, by node slot.
     pub peer_overrides: BTreeMap<NodeId, String>,
-    /// Called once the listeners are bound, if the start may then wait for peers without a limit.
+    /// Called after the listeners are bound, if the start may then wait indefinitely for peers.
     pub on_joining: fn(),
 }
 
@@ -105,17 +105,17 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node. When this returns, its listeners are bound and answer.
+    /// Starts a node. When this returns, its listeners are bound and serving.
     ///
     /// # Errors
-    /// [`Error`], with the file or address that is at fault; nothing is left running.
+    /// [`Error`], which names the faulty file or address. Nothing is left running.
     #[consensus::boxed]
     pub async fn start(config: Config) -> Result<Self, Error> {
-        // On the heap: what starts a node holds its whole configuration across many awaits.
+        // Box the future, because it holds the whole configuration across many awaits.
         Box::pin(Self::start_in(config, Environment::default())).await
     }
 
-    /// As `start`, with another clock, randomness or cost of verifiers.
+    /// Like `start`, with an injected environment.
     ///
     /// # Errors
     /// As `start`.
@@ -124,7 +124,8 @@ impl Node {
         DescriptorBudget::raise_limit();
         let founding = read_founding(&config.founding)?;
         let keyring = read_keys(&config.keys)?;
-        // Before anything is made: with another key file every password would look damaged.
+        // Check the keys before creating anything: with the wrong key file, every password hash
+        // would look damaged.
         check_keys(&config, &founding, &keyring)?;
         let files = CertificateFiles::read(&config)?;
         let breached = match &config.breached_passwords {
@@ -173,7 +174,7 @@ impl Node {
             versions: consensus::replication::transport::versions::Versions::default(),
         })
         .await?;
-        // After the folder is known to be ours, and before anything is answered from it.
+        // Check the data folder after opening has confirmed its owner, and before serving from it.
         if let Err(error) = check_folder(&config, &founding, &keyring, &node) {
             node.stop().await;
             return Err(error);
@@ -305,32 +306,32 @@ impl Node {
         Ok(())
     }
 
-    /// Where it listens.
+    /// The addresses of the node's listeners.
     #[must_use]
     pub fn addresses(&self) -> Addresses {
         self.addresses
     }
 
-    /// Its lines.
+    /// The consensus node that runs this node's lines.
     #[must_use]
     pub fn lines(&self) -> &consensus::Node {
         self.edge.node()
     }
 
-    /// Reads the node's certificate, its private key and all trust anchors again, from the paths
-    /// that it was started with. Established connections stay open.
+    /// Reloads the node's certificate, private key and all trust anchors from the configured paths.
+    /// Established connections stay open.
     ///
     /// # Errors
-    /// Names the file that cannot be used. The node then keeps everything that it had.
+    /// Names the file that cannot be used. The node then keeps all its previous certificates.
     #[consensus::boxed]
     pub async fn reload_certificates(&self) -> Result<(), Error> {
         self.certificates.reload(&self.edge).await
     }
 
-    /// Resolves once the node can do no more what it is there for, and says why.
+    /// Waits for a fatal fault, and returns it.
     #[consensus::boxed]
     pub async fn failed(&self) -> Fault {
-        // Branches come and go, and an engine tells its end to nobody who came later.
+        // Poll: branches come and go, and an engine that has already stopped sends no notification.
         let mut look = tokio::time::interval(LOOK_EVERY);
         loop {
             look.tick().await;
@@ -364,7 +365,8 @@ impl Node {
             return Some(Fault::Task(failure));
         }
         let main = Some(node.main()).filter(|_| !node.failover().stands_still());
-        // One that is over is kept for its mail: the node does not stop for it, again and again.
+        // A finished branch is kept only to send its mail. Ignore its faults, or the node would
+        // stop after every restart.
         let branch = node.branch().filter(|branch| !is_over(node, branch));
         main.into_iter().chain(branch).find_map(|line| {
             if let Some(failure) = line.tasks().failure() {
@@ -430,7 +432,7 @@ fn read_founding(path: &Path) -> Result<Founding, Error> {
     })
 }
 
-/// What the main line begins with.
+/// Reads the main line's initial state.
 async fn read_base(path: &Path, founding: &Founding) -> Result<domain::State, Error> {
     let (path, founding) = (base::path(path), founding.clone());
     let read = tokio::task::spawn_blocking(move || base::read(&path, &founding)).await;
@@ -455,14 +457,14 @@ fn read_keys(path: &Path) -> Result<Keyring, Error> {
     })
 }
 
-/// Whether the line's state was founded from another record.
+/// Whether the main line was initialised from a different bootstrap record.
 fn is_of_another(main: &Line, founding: &Founding) -> bool {
     main.state()
         .founding()
         .is_some_and(|found| found != founding)
 }
 
-/// Compares what the data folder holds with the founding record and the key file.
+/// Checks the data folder's content against the bootstrap record and the key file.
 fn check_folder(
     config: &Config,
     founding: &Founding,
@@ -498,8 +500,8 @@ fn check_folder(
         })
 }
 
-/// Compares the key file with what the node's last run left in its data folder, or before its
-/// first with the founding record.
+/// Checks the key file against the proofs that the last run saved in the data folder. On the first
+/// start, uses the proofs in the bootstrap record.
 fn check_keys(config: &Config, founding: &Founding, keyring: &Keyring) -> Result<(), Error> {
     let left = key_watcher::left(&config.data).map_err(|source| Error::Read {
         path: config.data.clone(),

@@ -25,7 +25,7 @@ impl Node {
         self.serving.stop(CALLS_GRACE).await;
         refused_attempts::note_outside_session(&self.edge);
         self.tasks.join().await;
-        // Lines before the peer listener, which would wait for the open replication streams.
+        // Stop the lines first: the peer listener would wait for their open replication streams.
         self.edge.node().stop().await;
         self.peer_listener.stop(PEERS_GRACE).await;
         self.edge.parts().outbox.flush_codes(MAIL_GRACE).await;
@@ -47,7 +47,7 @@ impl Node {
         for node in &nodes {
             node.tasks.join().await;
         }
-        // Lines before listeners: a listener would wait for the open replication streams.
+        // Stop the lines first: a listener would wait for their open replication streams.
         join_all(nodes.iter().map(|node| node.lines().stop())).await;
         join_all(nodes.into_iter().map(|node| async move {
             node.serving.stop(CALLS_GRACE).await;

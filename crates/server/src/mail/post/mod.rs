@@ -1,8 +1,8 @@
-//! Sends the notices that wait in each line's outbox.
+//! Sends the notices in each line's outbox.
 //!
-//! The leader of a line sends its notices and then commits which ones were sent. A notice leaves
-//! the state only then, so it is delivered at least once, always with the same Message-ID. Each
-//! delivery is a task of its own, and the loop never waits for a particular one.
+//! The leader of a line sends its notices, and then commits which ones were sent. Only that commit
+//! removes a notice from the state, so delivery is at least once, always with the same Message-ID.
+//! Each delivery is a separate task, so a slow one does not block the loop.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,7 @@ mod schedule;
 pub use schedule::Pace;
 use schedule::{LineProgress, RelayHealth};
 
-/// The most deliveries of one line in progress at once.
+/// The maximum number of concurrent deliveries per line.
 const IN_FLIGHT_MAX: usize = 64;
 /// How often the lines are checked when nothing happens.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,7 +30,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const COLLECT_FOR: Duration = Duration::from_millis(100);
 /// How long a failing notice is retried (RFC 5321 §4.5.4.1), by the line's clock.
 pub const REFUSED_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
-/// The same for a refused notice on a closed branch, which should not stay for days because of it.
+/// How long a rejected notice is retried on a closed branch, so that it does not delay the branch's
+/// deletion for days.
 pub const REFUSED_AFTER_CLOSE_MS_MAX: u64 = 10 * 60_000;
 
 /// Sends notices until the node stops.
@@ -74,7 +75,7 @@ struct NoticeAttempt {
 }
 
 impl NoticeAttempt {
-    /// Whether to give the notice up after a failure that concerns it alone.
+    /// Whether to abandon the notice after a failure that affects only this notice.
     fn is_final(&self, error: &DeliveryError) -> bool {
         let age_ms_max = match self.line_closed && error.is_refusal() {
             true => REFUSED_AFTER_CLOSE_MS_MAX,
@@ -89,7 +90,7 @@ struct NoticeSender {
     outbox: Outbox,
     pace: Pace,
     relay: RelayHealth,
-    /// By [`line_key`].
+    /// The delivery progress of each line, by [`line_key`].
     lines: BTreeMap<String, LineProgress>,
     tasks: JoinSet<DeliveryResult>,
     attempts: BTreeMap<task::Id, NoticeAttempt>,
@@ -139,7 +140,7 @@ impl NoticeSender {
             if !begun || !line.is_leader() || state.outbox().is_empty() {
                 continue;
             }
-            // A notice reports a change, so it waits for replication as a response does.
+            // A notice reports a change, so it must wait for replication, just as a response does.
             if line.reference().line == LineId::Main && line.read_index().await.is_err() {
                 continue;
             }
@@ -217,7 +218,7 @@ impl NoticeSender {
     /// Removes finished notices from the line's outbox. A failed proposal is repeated later.
     async fn commit(&self, line: &Line, state: &State, progress: &LineProgress) {
         if state.header().ended {
-            // A closed branch takes no entries, so the result is only kept in memory.
+            // A closed branch accepts no entries, so the result is kept only in memory.
             if let LineId::Branch { session, .. } = &state.header().line
                 && progress.finished_all(state.outbox())
             {

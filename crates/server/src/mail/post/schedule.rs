@@ -6,7 +6,7 @@ use std::time::Duration;
 use domain::directory::notice::{Kind, Notice, NoticeId, Outbox};
 use tokio::time::Instant;
 
-/// How many notices are started at a time until a failed mail server works again.
+/// The number of notices started at a time while probing a failed mail server.
 const PROBES_MAX: usize = 4;
 
 /// Exponential backoff between attempts.
@@ -53,7 +53,7 @@ impl Backoff {
     }
 }
 
-/// Whether the mail server is usable, going by the latest attempts.
+/// Whether the mail server is usable, based on the latest attempts.
 #[derive(Debug, Default)]
 pub(super) struct RelayHealth {
     backoff: Backoff,
@@ -66,9 +66,9 @@ impl RelayHealth {
         self.updated_at = Some(Instant::now());
     }
 
-    /// Pauses all notices, unless there is a newer result than the start of this attempt. So one
-    /// outage counts once, and one dead connection does not stop a working server. Returns whether
-    /// the failure counted.
+    /// Pauses all notices, unless a result was recorded after this attempt began. One outage then
+    /// counts once, and one dead connection does not pause a working server. Returns whether the
+    /// failure counted.
     pub(super) fn record_failure(&mut self, attempt_began: Instant, pace: Pace) -> bool {
         let counts = self.updated_at.is_none_or(|at| at <= attempt_began);
         if counts {

@@ -27,7 +27,7 @@ struct SmtpReply {
 /// One connection, before or after its TLS handshake.
 pub(super) struct CommandChannel<S> {
     stream: BufReader<S>,
-    /// The time limit of one command and its reply.
+    /// The timeout for one command and its reply.
     pub(super) timeout: Duration,
 }
 
@@ -95,7 +95,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CommandChannel<S> {
 }
 
 impl SmtpReply {
-    /// The leading `5.7.1`, if the text has one.
+    /// The enhanced status code, such as `5.7.1`, if the reply starts with one.
     fn enhanced_status(&self) -> Option<String> {
         let word = self.lines.first()?.split(' ').next()?;
         let is_number = |part: &str| part.len() <= 3 && part.parse::<u16>().is_ok();
@@ -103,7 +103,7 @@ impl SmtpReply {
     }
 }
 
-/// Runs the I/O of one step within its time limit.
+/// Runs the I/O of one step with a timeout.
 pub(super) async fn run_step<T>(
     step: DeliveryStep,
     timeout: Duration,

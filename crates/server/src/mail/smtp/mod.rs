@@ -34,7 +34,7 @@ pub(super) struct SmtpRelay {
 
 #[derive(Default)]
 struct IdleSessions {
-    /// Each with the time at which it is closed, earliest first.
+    /// The idle sessions with their closing times, earliest first.
     sessions: Vec<(Instant, SmtpSession)>,
     /// Whether [`close_when_idle`] is running.
     watched: bool,
@@ -82,7 +82,7 @@ impl SmtpRelay {
             && session.reset().await
         {
             match self.send_on(session, message, &settings).await {
-                // Servers limit the messages per connection. A new connection is not affected.
+                // Servers limit the messages per connection, so retry on a new connection.
                 Err(error) if error.step == DeliveryStep::MailFrom && error.is_transient() => {}
                 result => return result,
             }

@@ -23,7 +23,7 @@ const ADDRESSES_MAX: usize = 4;
 /// The final reply may take this many times longer than other steps. Servers scan the message
 /// first, and a timeout here can cause a duplicate.
 const CONTENT_TIMEOUT_FACTOR: u32 = 3;
-/// The time limit of `RSET` and `QUIT`. A new connection is cheaper than a long wait.
+/// The timeout for `RSET` and `QUIT`. A new connection is cheaper than a long wait.
 const HOUSEKEEPING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An encrypted connection that is ready for `MAIL FROM`.
@@ -134,7 +134,7 @@ impl SmtpSession {
         reply.await.is_ok()
     }
 
-    /// Closes the connection in an orderly way. Errors no longer matter.
+    /// Sends `QUIT` and closes the connection, ignoring errors.
     pub(super) async fn quit(mut self) {
         let close = async {
             let _reply = self
@@ -167,7 +167,8 @@ impl ServerExtensions {
     }
 }
 
-/// Each address has its own time limit, so that one dead address does not hide the others.
+/// Tries the host's addresses in turn, each with its own timeout, so that a dead one does not block
+/// the others.
 async fn connect(settings: &RelaySettings) -> Result<TcpStream, DeliveryError> {
     let lookup = lookup_host((settings.host.to_str().into_owned(), settings.port));
     let addresses = run_step(Step::Connect, settings.timeout, lookup).await?;

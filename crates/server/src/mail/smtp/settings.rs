@@ -28,7 +28,7 @@ pub(super) struct RelaySettings {
     pub(super) tls: TlsConnector,
     /// User and password.
     pub(super) login: Option<(String, Zeroizing<String>)>,
-    /// The time limit of one step.
+    /// The timeout for one step.
     pub(super) timeout: Duration,
     pub(super) connections: usize,
     ehlo_name: Option<String>,
@@ -76,8 +76,8 @@ impl RelaySettings {
     }
 }
 
-/// RFC 5321 §4.1.4 asks for the fully qualified host name, or else an address literal. A loopback
-/// address identifies nothing, so a short host name is preferred to that.
+/// RFC 5321 §4.1.4 requires the fully qualified host name, or else an address literal. A short host
+/// name is still better than a loopback address, which identifies nothing.
 fn default_ehlo_name(host_name: &str, local: IpAddr) -> String {
     let usable = |name: &String| {
         local.is_loopback() || (is_qualified(name) && !name.starts_with("localhost."))

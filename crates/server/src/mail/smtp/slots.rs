@@ -31,7 +31,8 @@ pub(super) struct SlotPermit<'a> {
 /// The connection slots of one node.
 pub(super) struct ConnectionSlots {
     shared: Semaphore,
-    /// Taken before a shared slot by all but login codes, which so keep one slot to themselves.
+    /// All mail except login codes needs this permit first, which reserves one shared slot for
+    /// logins.
     background: Semaphore,
     login: WaitQueue,
     activation: WaitQueue,
@@ -96,7 +97,7 @@ impl ConnectionSlots {
         Err(DeliveryStep::Queue.failed(FailureCause::Timeout))
     }
 
-    /// Never `None`, because the semaphores are never closed.
+    /// Waits for a shared slot. Never returns `None`, because the semaphores are never closed.
     async fn acquire_shared(&self, priority: Priority) -> Option<SlotPermit<'_>> {
         let background = match priority {
             Priority::Login => None,
@@ -115,7 +116,8 @@ impl<'a> QueueEntry<'a> {
         Self { queue, queued_at }
     }
 
-    /// The newest messages go first: the older a message is, the likelier it is to be stuck.
+    /// Tries to take an extra connection. The newest messages go first: the older a message is, the
+    /// likelier it is to be stuck.
     fn try_acquire_extra(&self) -> Option<SlotPermit<'a>> {
         let waiting = lock(&self.queue.waiting);
         let newer = waiting.iter().filter(|at| **at > self.queued_at).count();
