@@ -14,8 +14,7 @@ use domain::primitives::id::{BackEndId, FrontEndId, NodeId, OperatorId, ScriptId
 use domain::topology::cluster::Founding;
 use domain::{Actor, State};
 
-/// A node's four listeners. Each has its own trust anchors and accepts one role. Scripts use the
-/// operator listener.
+/// A node's listeners. Each has its own trust anchors and one role; scripts use `Operator`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Listener {
     /// For front ends.

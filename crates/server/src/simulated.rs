@@ -44,17 +44,17 @@ pub fn params() -> Params {
     Params::new(64, 1, 1).unwrap_or(Params::STANDARD)
 }
 
-/// The inputs of a simulated edge.
+/// The inputs for building a simulated `Edge`.
 pub struct Given {
     /// The node and its lines.
     pub node: Node,
-    /// The keys.
+    /// The cluster's secret keys.
     pub keyring: Keyring,
     /// Randomness derived from the seed.
     pub entropy: Arc<dyn Entropy>,
     /// Receives the node's mail.
     pub taken: crate::mail::MailSink,
-    /// True once the node stops.
+    /// Becomes true when the node starts to shut down.
     pub stopping: watch::Receiver<bool>,
 }
 
@@ -121,7 +121,7 @@ where
     Ok(())
 }
 
-/// A request to `method` (`Service/Method`) of the operator API, as the gate would pass it on.
+/// Builds a request to the operator RPC `method` (`Service/Method`), as the gate would pass it on.
 pub fn operator_request<B>(
     edge: &Edge,
     operator: OperatorId,

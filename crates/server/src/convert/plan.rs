@@ -9,7 +9,6 @@ use proto::operator::v1 as operator;
 
 use crate::convert;
 
-/// Converts a plan's phase to its protobuf enum.
 pub(crate) fn stage(phase: Phase) -> operator::PlanStage {
     match phase {
         Phase::Opening => operator::PlanStage::Opening,

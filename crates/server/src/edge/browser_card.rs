@@ -75,8 +75,7 @@ impl CardCipher<'_> {
         self.read(text, &Associated::card_ticket())
     }
 
-    /// Issues the proof that `card` answered the ticket's challenge. `None` if its chain is too
-    /// large.
+    /// Issues a proof that `card` answered the ticket's challenge. `None` if the chain is too big.
     pub(crate) fn issue_proof(
         &self,
         ticket: &CardTicket,

@@ -30,8 +30,7 @@ pub(crate) struct CardVerdict {
 }
 
 impl CardVerdict {
-    /// Verifies the certificate chain, signature and revocation. `challenge` is the pending one, if
-    /// any.
+    /// Verifies the card's chain, signature and revocation status, for the pending `challenge`.
     pub(crate) fn verify(
         edge: &Edge,
         state: &State,
@@ -55,8 +54,7 @@ impl CardVerdict {
         Self { result, audited }
     }
 
-    /// Builds a command's proof with the constructor `card`, or with `rejected` for an audited
-    /// failure.
+    /// Builds a command's proof with `card`, or with `rejected` if the failure can be audited.
     pub(crate) fn into_proof<P>(
         self,
         card: fn(Option<CardProof>) -> P,

@@ -76,9 +76,8 @@ impl ClaimedUser {
     }
 }
 
-/// Returns the keyed digest under which failures of an unknown user id are counted. Prefers a
-/// former key's digest that has failures, so that the count survives key rotation as an account's
-/// does (S23).
+/// Returns the keyed digest under which an unknown user id's failures are counted. A former key's
+/// digest is reused if it has failures, so the count survives key rotation like an account's (S23).
 fn unknown(edge: &Edge, state: &State, user_id: &str) -> Digest {
     let now = edge.now(state);
     let counted = |digest: &Digest| {
@@ -93,8 +92,7 @@ fn unknown(edge: &Edge, state: &State, user_id: &str) -> Digest {
     former.into_iter().find(counted).unwrap_or(digest)
 }
 
-/// Returns the id to which encrypted values are bound. Without an account it is a placeholder,
-/// whose values are never decrypted.
+/// The id that encrypted values are bound to: the account's, or a never-decrypted placeholder.
 #[must_use]
 pub fn row(account: Option<&Account>) -> AccountId {
     match account {

@@ -178,12 +178,10 @@ impl Edge {
         &self.inner.parts.reads
     }
 
-    /// The rate limits.
     pub(crate) fn throttle(&self) -> &Throttle {
         &self.inner.throttle
     }
 
-    /// The state of this node's keys.
     pub(crate) fn keys(&self) -> &KeyStatus {
         &self.inner.keys
     }
@@ -215,8 +213,7 @@ impl Edge {
         &self.inner.tally
     }
 
-    /// Queues a mail with the code that log entry `entry` recorded. `state` must include that
-    /// entry.
+    /// Queues the mail for a code that log entry `entry` stored. `state` must include that entry.
     pub fn mail(&self, to: &Email, letter: Letter, state: &State, entry: LogId) {
         let about = About::of(state, entry);
         self.parts().outbox.post(&to.address, letter, about);
@@ -341,8 +338,7 @@ impl Edge {
         let now = self.now(&state);
         let mut state = State::clone(&state);
         let mut at = state.header().applied;
-        // Advance the clock first, as the leader does before it timestamps an entry on an idle
-        // line.
+        // Advance the clock first, as the leader does for an entry on an idle line.
         let advance = Envelope {
             at: now,
             actor: Actor::Node(self.node().id()),

@@ -226,8 +226,7 @@ impl ReadLog {
         let head = self.0.trail.head();
         row.sequence = head.sequence;
         row.previous = head.hash;
-        // Concurrent calls may arrive slightly out of order. A larger step back is a corrected
-        // clock.
+        // Calls may arrive slightly out of order. A larger step back is a corrected clock.
         let was_ahead = last.since(now) > domain::schedule::clock_repair::TOLERANCE_MS;
         row.at = if was_ahead { now } else { now.max(*last) };
         self.0.trail.append(std::slice::from_ref(&row))?;

@@ -60,8 +60,7 @@ impl<B> RpcCall<B> {
     /// Splits a tonic request into caller, metadata and message.
     ///
     /// # Errors
-    /// `Internal` if the call did not pass the gate; `MALFORMED_REASON` for an invalid reason
-    /// header.
+    /// `Internal` if the call bypassed the gate; `MALFORMED_REASON` for a bad reason header.
     pub fn from_request(request: Request<B>) -> Result<Self, Refusal> {
         let (metadata, extensions, body) = request.into_parts();
         let CallContext {
@@ -117,8 +116,7 @@ impl<B> RpcCall<B> {
             .ok_or(Refusal::TokenExpired)
     }
 
-    /// Refuses all callers except operators and scripts. The gate has already refused scripts'
-    /// writes.
+    /// Admits only operators and scripts. The gate has already refused scripts' writes.
     pub(crate) fn require_operator(&self, why: &str) -> Result<(), Refusal> {
         match self.caller {
             Caller::Operator(_) | Caller::Script(_) => Ok(()),
@@ -188,9 +186,8 @@ impl<B> RpcCall<B> {
 }
 
 impl<B: Message> RpcCall<B> {
-    /// Returns a write's idempotency key: the request id, and a digest of the RPC, token and
-    /// message. The digest is keyed, because it goes into the log and the message may hold a
-    /// password.
+    /// Returns a write's idempotency key: its id and a digest of the RPC, token and message. The
+    /// digest is keyed, because it is stored in the log and the message may hold a password.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` with `MALFORMED_REQUEST_ID` if the id is not a UUIDv7.
@@ -216,15 +213,13 @@ impl<B: Message> RpcCall<B> {
         // The same message with a different token is a different request.
         bytes.extend_from_slice(&self.token.map_or([0; 32], |token| token.0));
         bytes.extend_from_slice(&zeroize::Zeroizing::new(body.encode_to_vec()));
-        // Use the key that was active at the id's timestamp, so that a retry matches after key
-        // rotation.
+        // Use the key active at the id's timestamp, so a retry still matches after key rotation.
         let body = keyring.digest_at(minted, "request", &bytes).digest;
         Ok(Key { id, body })
     }
 }
 
-/// Rejects characters in a name or reason that could mislead an operator who reads it before
-/// signing.
+/// Rejects characters in a name or reason that could mislead an operator who is about to sign.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`, naming the field.

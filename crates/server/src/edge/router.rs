@@ -337,8 +337,7 @@ impl LineRouter {
                 let session = session.clone();
                 self.rejected(Rejection::BranchOpen { session }, state)
             }
-            // The main line is paused until the rollover, but after the session no centre serves
-            // logins.
+            // The pause lasts until rollover, but outside the session no centre serves logins.
             (None, Caller::FrontEnd(..) | Caller::Node(_)) => {
                 let next = next_opening(state, now);
                 self.refused_outside(ask, Rejection::SessionClosed { next }, state)

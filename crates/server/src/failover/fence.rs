@@ -35,7 +35,6 @@ pub enum Fencing {
     None,
 }
 
-/// The result of fencing.
 pub(super) struct FenceOutcome {
     pub(super) fencing: Fencing,
     /// The nodes that confirmed that they have stopped.
@@ -242,7 +241,6 @@ impl<'a> OldPrimary<'a> {
         replies
     }
 
-    /// Returns whether the fence hook succeeded.
     async fn run_hook(&self, hook: &Path) -> bool {
         let mut command = Command::new(hook);
         let run = command.arg(self.name.as_str()).kill_on_drop(true).status();

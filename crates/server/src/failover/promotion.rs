@@ -111,8 +111,7 @@ impl Coordinator<'_> {
             let (main, is_own) = (self.node.main(), terms.centre == centre.name);
             let is_contested = standing.conflicting.is_some() || standing.apart >= terms.epoch;
             if is_own && !is_contested && main.state().header().epoch < terms.epoch {
-                // The order is already accepted. Wait for the new line, which starts unless too
-                // many nodes are lost.
+                // Already promoted. The new line starts unless too many nodes were lost since.
                 drop(self.started(terms, Instant::now() + START_TIMEOUT).await);
             }
         }
@@ -271,8 +270,7 @@ impl Coordinator<'_> {
         centre.ok_or_else(|| not_promoted(format!("node {id} is not a member of a centre")))
     }
 
-    /// Whether `centre` is the primary, with no switchover or rival line. It then needs no
-    /// promotion.
+    /// Whether `centre` needs no promotion: it is the primary, with no switchover or rival line.
     fn is_settled_primary(&self, centre: &Centre) -> bool {
         let centres = self.node.centres();
         let is_settled = centres.switch.is_none() && rival_order(self.node).is_none();
@@ -287,8 +285,7 @@ impl Coordinator<'_> {
         Ok(())
     }
 
-    /// Refuses at a fenced node, whose state predates the promotion and may still name it as
-    /// primary.
+    /// Refuses at a fenced node, whose stale state may still name its centre as the primary.
     fn refuse_if_fenced(&self, centre: &Centre) -> Result<(), Refusal> {
         let epoch = self.node.main().reference().epoch;
         match self.node.failover().standing().accepted {

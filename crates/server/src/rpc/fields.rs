@@ -18,7 +18,6 @@ pub(crate) fn read_mask(mask: Option<&FieldMask>, known: &[&str]) -> Result<(), 
     Err(Refusal::malformed(Field::Other("update_mask"), &should_be))
 }
 
-/// Reads an optional timestamp field.
 pub(crate) fn read_optional_time(
     at: Option<&Timestamp>,
     field: &'static str,

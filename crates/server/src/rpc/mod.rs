@@ -185,8 +185,7 @@ impl RouteSet {
                 name if table.follows_sessions(name) => {
                     Some(health::probes::open_session(&edge).is_ok())
                 }
-                // Only this service reports a key file problem: the others work until the next
-                // restart.
+                // A key file problem fails only this service; the rest work until a restart.
                 name if name == KeyServiceServer::<Edge>::NAME => Some(
                     edge.keys().problem().is_none()
                         && edge.router().has_leader(&edge.node().main()),

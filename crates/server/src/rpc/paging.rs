@@ -5,9 +5,7 @@ use std::str::FromStr;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 
-/// The page size if the request gives none.
 pub(crate) const PAGE_DEFAULT: usize = 50;
-/// The largest page size.
 pub(crate) const PAGE_MAX: usize = 500;
 
 /// Reads `page_size` with the standard limits.

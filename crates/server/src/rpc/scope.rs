@@ -10,14 +10,14 @@ use crate::identity::Caller;
 
 /// The accounts that a caller may administer.
 pub(crate) enum AdminScope {
-    /// Everybody's: an operator.
+    /// All accounts, for operators and scripts.
     All,
-    /// The users of one participant: a delegated administrator.
+    /// The users of one participant, for a delegated administrator.
     UsersOf(ParticipantId),
 }
 
 impl AdminScope {
-    /// What the caller may look after, by its certificate or the token it shows.
+    /// Derives the scope from the caller's certificate, or from the token for a front end.
     ///
     /// # Errors
     /// `TokenExpired` or `NOT_ALLOWED`.
@@ -27,7 +27,7 @@ impl AdminScope {
         now: UnixMs,
     ) -> Result<Self, Refusal> {
         match &ask.caller {
-            // A script reads what an operator does; what it changes, the gate refuses.
+            // A script may read the same data as an operator. The gate refuses its writes.
             Caller::Operator(_) | Caller::Script(_) => Ok(Self::All),
             Caller::FrontEnd(..) => {
                 let token = ask.live_token(state, now)?;
@@ -46,7 +46,7 @@ impl AdminScope {
         }
     }
 
-    /// Whether the account is among them.
+    /// Whether the account is in this scope.
     pub(crate) fn holds(&self, account: &Account) -> bool {
         match self {
             Self::All => true,
@@ -56,7 +56,7 @@ impl AdminScope {
         }
     }
 
-    /// Whether an account of this name would be among them.
+    /// Whether an account with this name would be in this scope.
     pub(crate) fn may_name(&self, name: &convert::Name) -> bool {
         match self {
             Self::All => true,
@@ -66,7 +66,7 @@ impl AdminScope {
         }
     }
 
-    /// What the caller is told of an account that it may not see, or that is not there.
+    /// The refusal for an account that is outside the scope or does not exist. Both look the same.
     pub(crate) fn absent(&self, clock: UnixMs) -> Refusal {
         let rejection = match self {
             Self::All => Rejection::NoSuchAccount,
@@ -75,10 +75,10 @@ impl AdminScope {
         Refusal::Rejected { rejection, clock }
     }
 
-    /// The firm that a list is asked for; all for none.
+    /// Parses the `parent` of a list request. Returns `None` for all participants.
     ///
     /// # Errors
-    /// `OTHER_PARTICIPANT` for another than the caller's own.
+    /// `OTHER_PARTICIPANT` unless a delegated administrator names their own participant.
     pub(crate) fn participant(
         &self,
         parent: &str,
@@ -93,8 +93,8 @@ impl AdminScope {
     }
 }
 
-/// The accounts of a firm, or of all, from an id on, as far as the caller may see them.
-/// Canaries are left out.
+/// Iterates over the accounts in scope after the id `after`, for one participant or for all. Omits
+/// canaries and deleted accounts.
 pub(crate) fn accounts<'a>(
     state: &'a State,
     scope: &'a AdminScope,

@@ -386,8 +386,7 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
     }
 }
 
-/// The error for an operation that the plan's current phase forbids. The reason depends on the
-/// phase.
+/// The error for an operation that is not allowed in the plan's current phase.
 fn wrong_phase(phase: Phase) -> Shape {
     let (reason, message) = match phase {
         Phase::Opening => (

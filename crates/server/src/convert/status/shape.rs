@@ -20,7 +20,7 @@ const WORDS_BYTES_MAX: usize = 128;
 /// Maximum length of the joined list in the error message, in bytes.
 const LIST_BYTES_MAX: usize = 1_024;
 
-/// Truncates `text` to `bytes_max` and appends an ellipsis, if it is longer.
+/// Truncates a text that exceeds `bytes_max`, and appends an ellipsis.
 fn shorten(text: &mut String, bytes_max: usize) {
     if text.len() > bytes_max {
         let end = text.floor_char_boundary(bytes_max);

@@ -64,7 +64,6 @@ pub(super) fn chinese(reason: &str) -> Option<&'static str> {
     found.map(|(_, text)| *text)
 }
 
-/// Lists the reasons that have a translation.
 #[cfg(test)]
 pub(super) fn reasons() -> impl Iterator<Item = &'static str> {
     CHINESE.iter().map(|(reason, _)| *reason)

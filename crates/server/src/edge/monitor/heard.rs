@@ -326,8 +326,7 @@ pub(crate) fn differing_from(
             let of = convert::line_reference(&line.reference);
             let entry = at_entries.entry((of.line, of.epoch, at)).or_default();
             entry.entry(digests.full).or_default().push(node.id);
-            // Nodes are rarely at the same entry, so also compare this node's digest at the peer's
-            // entry.
+            // Nodes are rarely at the same entry, so add this node's digest at the peer's entry.
             if let Some(here) = here(&line.reference, at) {
                 let known = entry.entry(here).or_default();
                 if !known.contains(&own) {

@@ -90,8 +90,7 @@ impl ProgressTracker {
                 if applied >= target {
                     continue;
                 }
-                // Allow for the age of the peer's report, so that a silent peer does not look
-                // stalled.
+                // Subtract the report's age, so that a silent peer does not look stalled.
                 let age = Duration::from_millis(node.heard_ms.unwrap_or(0));
                 let seen = now.checked_sub(age).unwrap_or(now);
                 let mut earlier = lags.iter();

@@ -211,8 +211,7 @@ impl Rows {
         }
     }
 
-    /// Reports every row that conflicts with the state, for a dry run. A real import is checked in
-    /// `apply`.
+    /// Reports all rows that conflict with the state, for a dry run. `apply` checks a real import.
     fn compare(&mut self, state: &State) {
         let mut wrong = Vec::new();
         let mut imported = Vec::new();

@@ -15,8 +15,7 @@ use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::rpc::fields::read_optional_time;
 
-/// The error for non-operators. They are refused before the proposal, so they leave no audit
-/// record.
+/// The error for non-operators, who are refused before the proposal and leave no audit record.
 pub(super) const OPERATORS_ONLY: &str =
     "only operators can manage the migration; use the operator listener";
 

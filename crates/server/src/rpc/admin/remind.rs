@@ -15,7 +15,6 @@ use crate::edge::{self, Edge};
 use crate::rpc::paging;
 use crate::rpc::scope::{AdminScope, accounts};
 
-/// An account that is due a reminder: its user id and resource name.
 struct Person {
     id: AccountId,
     name: String,
@@ -88,8 +87,7 @@ pub(super) async fn send(
     let Answer::Reminded { count, through } = settled.answer else {
         return Err(edge::unexpected(&settled.answer));
     };
-    // Continue after the last account in the committed entry. On a retry, `page` may hold other
-    // accounts.
+    // Continue after the committed entry's last account. A retry may compute a different page.
     let more = !from(through.as_ref(), 1).is_empty();
     Ok(admin::SendRemindersResponse {
         reminded_count: count,

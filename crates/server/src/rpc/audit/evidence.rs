@@ -268,7 +268,6 @@ fn participants(state: &State, subject: &BundleSubject) -> BTreeMap<ParticipantI
         .collect()
 }
 
-/// Handles `ExportEvidence`.
 pub(super) async fn export(
     edge: &Edge,
     ask: RpcCall<wired::ExportEvidenceRequest>,
@@ -363,7 +362,6 @@ pub(super) async fn export(
     Ok(stream::iter([Ok(opening)]).chain(parts.flatten()).boxed())
 }
 
-/// An export in progress.
 struct BundleExport {
     edge: Edge,
     has_gaps: bool,

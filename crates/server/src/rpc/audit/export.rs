@@ -228,7 +228,6 @@ impl ExportPlan {
     }
 }
 
-/// An export in progress.
 struct Export {
     edge: Edge,
     section: Section,
@@ -317,8 +316,7 @@ impl Export {
         }
     }
 
-    /// Whether the checkpoint is for this trail, and its signature is valid. The signature is not
-    /// checked if its key has left the keyring.
+    /// Whether the checkpoint is for this trail and, if its key is still held, correctly signed.
     fn is_ours(&self, signed: &Checkpoint) -> bool {
         let keyring = self.edge.keyring();
         let mut keys = keyring.checkpoint_keys();

@@ -16,7 +16,6 @@ use crate::edge::request::RpcCall;
 use crate::rpc::fields::read_optional_time;
 use crate::rpc::scope::AdminScope;
 
-/// Maximum number of event kinds in one filter.
 const KINDS_MAX: usize = 64;
 
 /// The request's filter, restricted to the events that the caller may read.
@@ -101,7 +100,6 @@ impl Filter {
         }
     }
 
-    /// The account that the filter selects, if any.
     pub(super) fn account(&self) -> Option<AccountId> {
         self.account.clone()
     }

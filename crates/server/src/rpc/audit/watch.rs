@@ -69,7 +69,6 @@ enum Progress {
 
 type Messages = Vec<wired::WatchAuditEventsResponse>;
 
-/// A running watch stream.
 struct AuditWatch {
     edge: Edge,
     ask: RpcCall<()>,
@@ -117,8 +116,7 @@ fn read_position(edge: &Edge, text: &str) -> Result<Vec<Cursor>, Refusal> {
             let epoch: u64 = epoch.parse().map_err(|_| malformed())?;
             let next = next.parse().map_err(|_| malformed())?;
             let source = match source {
-                // An earlier epoch is valid: `follow_promotion` moves the cursor to the current
-                // one.
+                // `follow_promotion` moves a cursor of an earlier epoch to the current one.
                 Source::Line(main) if main.line == LineId::Main && epoch <= main.epoch => {
                     Source::Line(LineRef { epoch, ..main })
                 }
@@ -161,7 +159,6 @@ fn cursor(edge: &Edge, name: &str, from_start: bool) -> Result<Cursor, Refusal> 
     Ok(Cursor::new(name.to_owned(), source, next))
 }
 
-/// Handles `WatchAuditEvents`.
 pub(super) async fn watch(
     edge: &Edge,
     ask: RpcCall<wired::WatchAuditEventsRequest>,
@@ -299,8 +296,7 @@ impl AuditWatch {
             self.ended = true;
             return Ok((told, false));
         }
-        // Announce a branch only after the main line has caught up, so that its boundary is sent
-        // first.
+        // Announce a branch only once the main line has caught up, so its boundary comes first.
         if let Some((session, source)) = running(&self.edge).filter(|_| self.all && caught_up)
             && self.cursors.iter().all(|at| at.source != source)
         {
@@ -410,8 +406,7 @@ impl AuditWatch {
         })
     }
 
-    /// Waits for or skips a gap between the cursor and the first stored row. `None` if there is
-    /// none.
+    /// Waits for or skips a gap between the cursor and the first stored row. `None` if no gap.
     async fn pass_gap(
         &mut self,
         index: usize,

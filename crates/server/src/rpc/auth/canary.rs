@@ -190,8 +190,7 @@ async fn disable(
     Ok(operator::DisableCanariesResponse {})
 }
 
-/// Handles `BeginCanaryInitiation`. Both halves of the activation code, which a person would get by
-/// mail and by voice, stay inside this handler.
+/// Starts a canary's initiation. Its activation code never leaves this handler.
 async fn begin_initiation(
     edge: &Edge,
     ask: RpcCall<operator::BeginCanaryInitiationRequest>,

@@ -251,8 +251,7 @@ pub(super) async fn verify(
         return Err(edge::rejected_or_unexpected(&settled.answer));
     };
     edge.throttle().refund(&ask, address, &issued.account);
-    // Take the scopes from the login: the token may already have ended, for example with the
-    // session.
+    // Take the scopes from the login, because the token may already have ended with the session.
     let scopes = login.map_or_else(Vec::new, |login| {
         state.policy().institution().scopes(login.option).to_vec()
     });
@@ -312,8 +311,7 @@ fn prove(
                 nonce: login.nonce,
                 expires_at: login.ends_at,
             };
-            // Verify for unknown user ids too, so that the timing is the same (S23), but drop the
-            // result.
+            // Verify for unknown user ids too, for equal timing (S23), but discard the result.
             let holder = account.and_then(|id| state.account(id));
             let verdict = CardVerdict::verify(edge, state, holder, proof, Some(&challenge), now);
             Ok(match account {

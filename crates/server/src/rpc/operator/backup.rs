@@ -62,8 +62,7 @@ async fn take(edge: &Edge, ask: RpcCall<operator::TakeBackupRequest>) -> Result<
     if validity == WriteMode::ValidateOnly {
         return Ok(stream::empty().boxed());
     }
-    // Like any read, this returns only state that the secondary has too. It includes the backup's
-    // entry.
+    // This state includes the backup's own entry, and nothing that the secondary could still lose.
     let state = line.read_state().await?;
     let taken = Taken {
         id,

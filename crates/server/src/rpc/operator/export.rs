@@ -17,20 +17,20 @@ use crate::convert::status::Refusal;
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 
-/// Bytes in one part.
+/// The size of one streamed chunk, in bytes.
 const PART_BYTES: usize = 256 * 1024;
-/// How the names of exports in the data folder begin; nothing else's do.
+/// The name prefix of export files in the data folder. No other file has it.
 const PREFIX: &str = "export-";
 
 type Exported = Pin<Box<dyn Stream<Item = Result<operator::ExportLogResponse, Status>> + Send>>;
 
-/// Writes the log up to the last entry applied here to a file, and streams that.
+/// Writes the log to a file, up to this node's last applied entry, and streams the file.
 pub(super) async fn log(
     edge: &Edge,
     ask: RpcCall<operator::ExportLogRequest>,
 ) -> Result<Exported, Refusal> {
     let line = running(edge, &ask.body.line)?;
-    // Its end is noted when the export is dropped, told to its end or not.
+    // Dropping `watch` records the end of the export in the read log, even if it is incomplete.
     let watch =
         edge.reads()
             .record_watch(&ask, &line.state(), format!("line={}", ask.body.line))?;
@@ -54,10 +54,10 @@ pub(super) async fn log(
     Ok(parts.boxed())
 }
 
-/// The log as an open file that has no name any more: it is gone once it was read.
+/// Exports the log to a file that is open but unlinked, so that it disappears when closed.
 async fn unnamed(node: &Node, line: &Line) -> Result<File, consensus::cluster::node::Error> {
     let (node, line) = (node.clone(), line.clone());
-    // A task of its own: what a caller that goes away began is removed all the same.
+    // Use a separate task, so that the file is removed even if the caller disconnects.
     let written = tokio::spawn(async move {
         let name = format!("{PREFIX}{}", Uuid::new_v4());
         let path = node.data().join(&name);
@@ -73,12 +73,12 @@ async fn unnamed(node: &Node, line: &Line) -> Result<File, consensus::cluster::n
     written.await.map_err(std::io::Error::other)?
 }
 
-/// Removes exports that a crash left behind. Nothing may be exporting yet.
+/// Removes export files that a crash left behind. Call it before any export can start.
 pub(crate) fn sweep(data: &Path) -> std::io::Result<()> {
     remove(data, PREFIX)
 }
 
-/// Removes the files whose names begin so; an export that was not finished has a longer one.
+/// Removes the files whose names start with `prefix`. An unfinished export's name has a suffix.
 fn remove(data: &Path, prefix: &str) -> std::io::Result<()> {
     for entry in std::fs::read_dir(data)? {
         let entry = entry?;
@@ -162,8 +162,8 @@ mod tests {
     }
 
     #[test]
-    fn an_export_whose_caller_goes_away_leaves_no_file() {
-        // One thread for what blocks: the second export is written after the first.
+    fn cancelled_export_leaves_no_file() {
+        // With one blocking thread, the second export is written after the first.
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .max_blocking_threads(1)
@@ -175,7 +175,7 @@ mod tests {
             let line = node.main();
             let mut first = Box::pin(unnamed(&node, &line));
             assert!(futures::poll!(&mut first).is_pending());
-            // It has begun once this task has let others run.
+            // Yield, so that the export task starts.
             tokio::task::yield_now().await;
             drop(first);
             let mut file = unnamed(&node, &line).await.unwrap();
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_crash_left_of_exports_is_swept_and_nothing_else() {
+    fn sweep_removes_only_leftover_export_files() {
         let folder = tempfile::tempdir().unwrap();
         for name in ["export-1", "export-2.unfinished", "keys.json"] {
             std::fs::write(folder.path().join(name), "x").unwrap();

@@ -25,7 +25,7 @@ service! {
     fn retire_key(operator::RetireKeyRequest) -> operator::RetireKeyResponse = retire;
 }
 
-/// Who of the registered nodes holds an announced key, as far as this node can tell.
+/// The registered nodes, grouped by whether they have proved that they hold a key.
 struct KeyHolders {
     proved: Vec<NodeId>,
     missing: Vec<NodeId>,
@@ -39,7 +39,7 @@ impl KeyHolders {
             let code = key.proofs.get(&node);
             let fits = code.and_then(|code| fits(edge, key, node, code));
             match (key.stage, code, fits) {
-                // Without it none of them started.
+                // A node cannot start without a key that is or was in use.
                 (Stage::InUse | Stage::Old, _, _) => proved.push(node),
                 (_, Some(_), Some(false)) => {
                     refuted.push(node);
@@ -57,7 +57,7 @@ impl KeyHolders {
     }
 }
 
-/// Whether a node's code is of this very key; none if this node does not hold it.
+/// Verifies a node's proof that it holds `key`. `None` if this node lacks the key.
 fn fits(edge: &Edge, key: &Key, node: NodeId, code: &Digest) -> Option<bool> {
     let cluster = edge.node().cluster();
     let keyring = edge.keyring();
@@ -111,7 +111,7 @@ async fn list(
 ) -> Result<operator::ListKeysResponse, Refusal> {
     let (_, state) = edge.router().read_latest(&ask).await?;
     let edge = edge.clone();
-    // Every value is looked at: not where calls are answered.
+    // This scans every encrypted value, so it must not run on the async runtime.
     let counted = tokio::task::spawn_blocking(move || {
         let waiting = state
             .key_in_use(Purpose::Seal)
@@ -128,7 +128,7 @@ async fn list(
         .map_err(|fault| Refusal::Internal(fault.to_string()))
 }
 
-/// The key as the state has it after the call.
+/// Returns the key from the latest local state, as a message.
 fn now_shown(edge: &Edge, key: u32) -> Option<operator::Key> {
     let state = edge.node().main().state();
     state.key(key).map(|key| shown(edge, &state, key))
@@ -178,7 +178,7 @@ async fn use_key(
     let (line, state) = edge.router().read_latest(&ask).await?;
     let checked = match state.key(id) {
         Some(key) if key.stage == Stage::Announced => checked(edge, &state, key)?,
-        // What else is wrong, or that it is a repeat, the line says.
+        // The state machine reports any other error, and recognises a retry.
         Some(_) | None => BTreeMap::new(),
     };
     if ask.body.dry_run {
@@ -196,13 +196,13 @@ async fn use_key(
     })
 }
 
-/// The nodes' codes, each of which is of this key.
+/// Returns the nodes' proofs for `key`, or `KEY_NOT_PROVED` unless every node has a valid one.
 fn checked(edge: &Edge, state: &State, key: &Key) -> Result<BTreeMap<NodeId, Digest>, Refusal> {
     let here = edge.node().id();
     let of = KeyHolders::of(edge, state, key);
     let held = edge.keyring().proof(edge.node().cluster(), key.id) == Some(key.reference());
     let mut nodes = of.missing;
-    // A node that lacks the key cannot tell whether the others hold it.
+    // A node that lacks the key cannot verify the other nodes' proofs.
     if !held && !nodes.contains(&here) {
         nodes.push(here);
     }

@@ -17,7 +17,7 @@ use crate::edge::{self, Edge};
 use crate::failover::membership;
 use crate::rpc::service;
 
-/// The most tail records in a response. The rest can be listed as an audit trail.
+/// Maximum number of tail records in a response. The rest can be listed as an audit trail.
 const RECORDS_MAX: usize = 1_000;
 
 service! {

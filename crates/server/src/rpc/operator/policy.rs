@@ -60,7 +60,7 @@ async fn set(
     check_shown("support_contact", &policy.support_contact)?;
     check_shown("support_contact_zh_hant", &policy.support_contact_zh_hant)?;
     let policy_toml = text(&policy)?;
-    // The line compares, once it knows that the call is no repeat of one that was carried out.
+    // The state machine compares the etag, after it has ruled out a retry of a committed request.
     let command = domain::Command::SetPolicy { policy, seen };
     let (have, need) = approvals::approve(edge, &ask, call, command).await?;
     Ok(operator::SetPolicyResponse {

@@ -37,7 +37,7 @@ service! {
     fn delete_caller(operator::DeleteCallerRequest) -> operator::DeleteCallerResponse = delete;
 }
 
-/// Approves a registration: how many have, and how many it takes.
+/// Approves a registration. Returns the approvals given and the number needed.
 async fn register<B>(
     edge: &Edge,
     ask: &RpcCall<B>,
@@ -132,7 +132,7 @@ async fn register_script(
     })
 }
 
-/// Role and id, as a list shows them.
+/// Parses a caller's name in the form `{role}/{id}`.
 fn read_holder(text: &str) -> Result<Holder, Refusal> {
     text.parse().map_err(|_| {
         let should_be = "operator/{id}, front-end/{id}, back-end/{id} or script/{id}";
@@ -162,7 +162,7 @@ async fn retire(
     })
 }
 
-/// Approves that a retired caller's id be used up.
+/// Approves the deletion of a retired caller, whose id can then never be reused.
 async fn delete(
     edge: &Edge,
     ask: RpcCall<operator::DeleteCallerRequest>,
@@ -270,7 +270,7 @@ fn waiting(edge: &Edge, state: &State, wanted: &RegistrationFilter) -> Vec<opera
         .collect()
 }
 
-/// The role of a caller, as it is written before its id.
+/// The role prefix in a caller's name.
 fn role(of: &Holder) -> &'static str {
     match of {
         Holder::Operator(_) => "operator",
@@ -280,7 +280,6 @@ fn role(of: &Holder) -> &'static str {
     }
 }
 
-/// Which callers a list is to show.
 struct RegistrationFilter {
     role: Option<&'static str>,
     omit_retired: bool,
@@ -308,7 +307,7 @@ impl RegistrationFilter {
         self.is(&known.holder) && !(self.omit_retired && known.retired.is_some())
     }
 
-    /// As the record of the read has it.
+    /// Describes the filter for the read log.
     fn said(&self) -> String {
         let role = self.role.unwrap_or("all");
         match self.omit_retired {

@@ -1,5 +1,5 @@
-//! `RevocationListService`: verifies the revocation lists of smartcards against the configured
-//! anchors, and stores them on the main line (S36), and on a branch too while one is open.
+//! `RevocationListService`: verifies smartcard revocation lists against the trust anchors, and
+//! stores them on the main line (S36), and also on a branch while one is open.
 
 use credential::pki::revocation::LIST_BYTES_MAX;
 use domain::auth::revocation::List;
@@ -13,7 +13,7 @@ use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
 use crate::rpc::service;
 
-/// Largest request to this service: a list, and room for the other fields.
+/// Maximum request size for this service: one list, plus room for the other fields.
 pub(crate) const REQUEST_BYTES_MAX: usize = LIST_BYTES_MAX + 1024;
 
 service! {
@@ -60,7 +60,7 @@ async fn get(
     })
 }
 
-/// Reads the file and verifies its signature, on a blocking thread: a large list takes long.
+/// Parses a list and verifies its signature. Runs on a blocking thread, because lists can be large.
 async fn read(edge: &Edge, file: &[u8]) -> Result<List, Refusal> {
     let (file, anchors) = (file.to_vec(), edge.parts().anchors_pem.get());
     let read =
@@ -73,14 +73,14 @@ async fn read(edge: &Edge, file: &[u8]) -> Result<List, Refusal> {
     })
 }
 
-/// What a call says, whichever line it speaks to.
+/// The request fields that the main-line and branch RPCs share.
 struct SetListFields<'a> {
     request_id: &'a str,
     list: &'a [u8],
     validity: WriteMode,
 }
 
-/// Sets the list on the line that the call speaks to, once that line is known to be right.
+/// Stores the list on the call's line, if `check_line` accepts that line.
 async fn set_on<B: prost::Message>(
     edge: &Edge,
     ask: &RpcCall<B>,

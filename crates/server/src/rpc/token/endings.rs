@@ -1,6 +1,6 @@
 //! Streams token revocations to back ends and operators.
 //!
-//! A client honours a token until it hears otherwise, so silence is unsafe. The stream sends a
+//! A client accepts a token until it is notified, so a silent stream is unsafe. The stream sends a
 //! heartbeat every second, and fails once the leader's last confirmation is over a second old
 //! (S32). Any node can resume it from its position.
 
@@ -22,32 +22,32 @@ use crate::edge::Edge;
 use crate::edge::read_log;
 use crate::edge::request::RpcCall;
 
-/// How often a watch looks again when nothing was applied: a branch may have come or gone.
+/// The poll interval while no entry is applied. A branch may start or end in that time.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// Oldest state that a watch or a local answer rests on (accounts.md, "Login", 5).
+/// Maximum age of the state behind a watch or a local introspection (accounts.md, "Login", 5).
 pub(super) const AGE_MAX: Duration = Duration::from_secs(1);
-/// The time from the start of one confirmation to the start of the next, unless the first takes
-/// longer. All watches of a node share its rounds.
+/// The interval between the starts of two leader confirmations, unless one takes longer. All
+/// watches on a node share the confirmation rounds.
 const CONFIRM_EVERY: Duration = Duration::from_millis(250);
-/// How often a watch says how far it is when nothing ended.
+/// The heartbeat interval while no token ends.
 const BEAT_EVERY: Duration = Duration::from_secs(1);
 
-/// What ended.
+/// The tokens that a revocation event ends.
 #[derive(Debug, Clone)]
 pub(in crate::rpc) enum Ended {
     /// One token.
     One(TokenId),
-    /// All of a firm's people's that were issued before.
+    /// All tokens issued so far to one participant's accounts.
     Participant(ParticipantId),
-    /// All of them; tokens live on this line from now.
+    /// All tokens. New tokens belong to this line.
     All(LineRef),
 }
 
-/// A position, and what ended just before it; nothing where it only says how far the watch is.
+/// A stream position, and the revocation just before it. `None` is a heartbeat.
 pub(in crate::rpc) type WatchEvent = (String, Option<Ended>);
 
-/// Where a watch is: on which line, in which generation of short-lived things, and how many
-/// endings it has told.
+/// A watch's position: the line, the generation of its short-lived state (such as tokens), and the
+/// number of revocations so far.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Position {
     line: String,
@@ -85,16 +85,16 @@ impl Position {
     }
 }
 
-/// How new the state here is known to be.
+/// Tracks how recently the leader confirmed that the local state is current.
 struct FreshnessCheck {
-    /// The line that this is about.
+    /// The line being checked.
     line: String,
-    /// Whether the line has confirmed anything yet.
+    /// Whether any confirmation has succeeded yet.
     confirmed: bool,
-    /// Everything that was committed anywhere before is in the state; until the first answer, when
-    /// the line was first asked.
+    /// The local state includes every entry committed before this time. Until the first
+    /// confirmation, it is the time at which the check began.
     since: Instant,
-    /// When the line was asked again, once it answers.
+    /// The pending confirmation. It resolves to the time at which it was requested.
     asked: Pin<Box<dyn Future<Output = Result<Instant, line::Error>> + Send>>,
 }
 
@@ -129,11 +129,11 @@ struct Watch {
     beat: Option<Instant>,
 }
 
-/// What ends from a position on, until the node stops or cannot say it any more.
+/// Streams revocations from `position`, until the node stops or its state is no longer current.
 ///
 /// # Errors
-/// `MALFORMED_POSITION`; what an introspection would be refused with; `Internal` when the watch
-/// cannot be noted.
+/// `MALFORMED_POSITION`; the same routing errors as an introspection; `Internal` if the watch
+/// cannot be recorded in the read log.
 pub(in crate::rpc) fn endings(
     edge: &Edge,
     ask: RpcCall<()>,
@@ -171,14 +171,14 @@ pub(in crate::rpc) fn endings(
         Some((stream::iter(told), watch))
     });
     let stopped = async move {
-        // The sender is gone only when the node is.
+        // An error means that the sender was dropped, so the node has stopped too.
         let _stopped = stopping.wait_for(|stop| *stop).await;
     };
     Ok(told.flatten().take_until(stopped))
 }
 
 impl Watch {
-    /// Waits until something ended, or it is time to say that nothing did.
+    /// Waits for the next revocations, or until a heartbeat is due.
     async fn next(&mut self) -> Result<Vec<WatchEvent>, Refusal> {
         loop {
             let line = self.edge.router().serving_line();
@@ -189,11 +189,11 @@ impl Watch {
             if now.line != self.fresh.line {
                 self.fresh = FreshnessCheck::of(&line, &now);
             }
-            // Before the first answer this node may be behind the one that told the position.
+            // Before the first confirmation, this node may lag the node that issued the position.
             if now != self.position && self.fresh.confirmed {
                 return Ok(self.advance(&line, &state, now));
             }
-            // Where tokens are not checked nothing is known of those that end.
+            // Fail if this node does not serve token checks now, because it would miss revocations.
             self.edge.router().line(&self.ask)?;
             if self.fresh.since.elapsed() > AGE_MAX {
                 return Err(self.edge.router().line_error(&line, line::Error::NoLeader));
@@ -213,13 +213,13 @@ impl Watch {
                     }
                     self.fresh.asked = FreshnessCheck::ask(line, pause);
                 }
-                // Either something is applied, or it is time to see whether the line is another.
+                // Wake when an entry is applied, or to check whether the serving line has changed.
                 _either = tokio::time::timeout(LOOK_EVERY, applied.changed()) => {}
             }
         }
     }
 
-    /// Tells what ended up to a position, which is the watch's from now.
+    /// Moves the watch to position `to`, and returns the revocations up to it.
     fn advance(&mut self, line: &Line, state: &State, to: Position) -> Vec<WatchEvent> {
         let told = events(line, state, &self.position, &to);
         self.position = to;
@@ -239,7 +239,7 @@ fn events(line: &Line, state: &State, from: &Position, to: &Position) -> Vec<(St
     let Some((ended, _)) = ended else {
         return vec![(to.text(), Ended::All(line.reference()))];
     };
-    // A token that is named twice is told once.
+    // Number each revocation, to give it its own position.
     let ended: BTreeMap<u64, Ending> = (from.ended.saturating_add(1)..).zip(ended).collect();
     ended
         .into_iter()

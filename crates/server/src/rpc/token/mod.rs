@@ -25,7 +25,7 @@ use crate::edge::request::RpcCall;
 
 pub(super) mod endings;
 
-/// Most tokens in one call.
+/// Maximum number of tokens in one call.
 const BATCH_MAX: usize = 500;
 
 service! {
@@ -64,7 +64,7 @@ async fn introspect_batch(
     })
 }
 
-/// What tokens are, as new as the caller wants it.
+/// Introspects the tokens, with the freshness that the caller requested.
 async fn introspections<B>(
     edge: &Edge,
     ask: &RpcCall<B>,
@@ -81,7 +81,7 @@ async fn introspections<B>(
         found.push(introspection(edge, ask, &line, &state, request).await?);
     }
     if local && found.iter().any(|one| !one.active) {
-        // Who logged in just now is not in what was read before.
+        // A token issued just now may be missing from the recent state, so recheck in the latest.
         let (line, state) = edge.router().read_latest(ask).await?;
         for (one, request) in found.iter_mut().zip(requests) {
             if !one.active {
@@ -103,7 +103,7 @@ fn is_local(freshness: i32) -> Result<bool, Refusal> {
     }
 }
 
-/// What a token is. Whatever is wrong with it, the answer is that it is not active.
+/// Introspects one token. An invalid token is reported as inactive, whatever the cause.
 async fn introspection<B>(
     edge: &Edge,
     ask: &RpcCall<B>,
@@ -113,7 +113,7 @@ async fn introspection<B>(
 ) -> Result<wired::Introspection, Refusal> {
     let portal = convert::required_portal(request.portal)?;
     let (scope, policy) = (&request.scope, state.policy());
-    // Where operators can remove a scope, a check for it must not fail the rest of its batch.
+    // Where operators can remove scopes, an unknown scope must not fail the rest of the batch.
     if scope.is_empty() || (policy.institution.is_none() && !policy.institution().has_scope(scope))
     {
         return Err(Refusal::malformed(
@@ -128,7 +128,7 @@ async fn introspection<B>(
     let token = token
         .and_then(|id| state.tokens().get(&id, now))
         .filter(|token| now < token.idle_until)
-        // On a branch too: its own copy of who may call is as old as its boundary.
+        // Check the main line even on a branch, whose registrations date from its boundary.
         .filter(|token| registered(edge, &token.front_end))
         .filter(|token| token.option.portal() == portal && token.scopes(state).contains(scope));
     let Some(token) = token else {
@@ -168,13 +168,13 @@ async fn introspection<B>(
     })
 }
 
-/// Whether the front end that obtained a token may still call.
+/// Whether the front end that obtained a token is still registered.
 fn registered(edge: &Edge, front_end: &FrontEndId) -> bool {
     let holder = Holder::FrontEnd(front_end.clone());
     edge.node().main().state().registered(&holder).is_some()
 }
 
-/// Notes activity, at most once a minute. False if the token ended in the meantime.
+/// Records activity on the token, at most once a minute. Returns false if the token has ended.
 async fn touch<B>(
     edge: &Edge,
     ask: &RpcCall<B>,

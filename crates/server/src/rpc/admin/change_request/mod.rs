@@ -95,8 +95,7 @@ async fn create(
     let (line, state) = edge.router().read_latest(&ask).await?;
     let now = edge.now(&state);
     let scope = AdminScope::of_caller(&ask, &state, now)?;
-    // Reject a name that does not match the account or the caller's scope, before any work on
-    // secrets.
+    // Reject a mismatched or out-of-scope account name before any secret is processed.
     let there = state.account(&name.id);
     let fits = there.is_none_or(|account| name.is_of(account)) && scope.may_name(&name);
     if !fits {
@@ -138,7 +137,6 @@ async fn create(
     })
 }
 
-/// Returns the new card in the requested change, if any.
 fn card(asked: &Asked) -> Option<&admin::NewCard> {
     match asked {
         Asked::Create(new) => new.card.as_ref(),
@@ -378,8 +376,7 @@ async fn approve(
     let command = domain::Command::ChangeRequest(Command::Approve { id, token });
     let (line, state) = edge.router().read_latest(&ask).await?;
     let command = match (&ask.caller, &body.approval) {
-        // A delegated administrator does not sign. The state machine checks their token and
-        // step-up.
+        // Delegated administrators do not sign. The state machine checks their token and step-up.
         (Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_), None) => command,
         (Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_), Some(_)) => {
             let should_be = "omitted: only operators sign approvals";

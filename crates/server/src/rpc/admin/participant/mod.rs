@@ -53,7 +53,6 @@ fn shown(of: &Participant, terms: Option<&Terms>) -> admin::Participant {
     }
 }
 
-/// Converts a participant's status to its protobuf enum.
 pub(super) fn state(of: &Participant) -> admin::ParticipantState {
     match of.status {
         Status::Active => admin::ParticipantState::Active,

@@ -136,8 +136,7 @@ pub(super) async fn begin(
         &body.activation_code,
     )?;
     let given = body.proof.as_ref().map(SubmittedProof::read).transpose()?;
-    // Without the mailed code, the second proof is not checked: it reveals nothing and costs no
-    // hashing.
+    // If the mailed code is wrong, skip the second proof, so it leaks nothing and costs no hash.
     let second = match (account, activation, given) {
         (Some(account), Some(activation), Some(given)) if code_matched => {
             let holder = Holder {
@@ -350,7 +349,6 @@ pub(super) fn confirmed(
     }
 }
 
-/// Parses a procedure id from the request field `field`.
 pub(super) fn read_procedure(text: &str, field: &'static str) -> Result<ProcedureId, Refusal> {
     text.parse()
         .map_err(|_| Refusal::malformed(Field::Other(field), "an id returned by an earlier call"))

@@ -60,8 +60,7 @@ impl Holder<'_> {
     /// Verifies the second proof.
     ///
     /// # Errors
-    /// `RATE_LIMITED` during the delay after failed passwords; `HASHING_QUEUE_FULL` if too many
-    /// passwords are queued.
+    /// `RATE_LIMITED` during a delay after failed passwords, or `HASHING_QUEUE_FULL`.
     pub(super) async fn second<B>(
         &self,
         edge: &Edge,

@@ -10,8 +10,7 @@ use proto::operator::v1 as operator;
 
 use crate::edge::monitor::heard::Known;
 
-/// Estimates the outlook. `None` if there is no secondary with nodes, or a switchover is in
-/// progress.
+/// Estimates the outlook. `None` without secondary nodes, or during a switchover.
 pub(super) fn of(
     centres: &Centres,
     state: &State,

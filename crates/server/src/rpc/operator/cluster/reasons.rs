@@ -481,8 +481,7 @@ mod tests {
             is_fenced: true,
             ..known
         };
-        // The second node will wipe its disk by itself. The third has not received the promotion
-        // order yet.
+        // The second node will wipe its own disk. The third has not received the promotion order.
         let known = [
             fenced(node(1_001, 1_001, 1)),
             fenced(node(1_002, 2, 1)),
@@ -504,8 +503,7 @@ mod tests {
                     main line: tidemark node replace 6";
         assert_eq!(reasons, [(Verdict::Warning, text.to_owned())]);
 
-        // The machine receives entries, so it is a member; the local node has not applied that
-        // change yet.
+        // The machine receives entries, so it is a member. The local node's state is behind.
         known[0].lines[0].applied = Some(LogId::default());
         assert_eq!(left_behind(&known[0], 2), None);
     }

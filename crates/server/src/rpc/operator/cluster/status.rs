@@ -73,7 +73,7 @@ pub(super) async fn status(
             .filter(|known| known.id == node.id())
             .flat_map(|own| own.lines.iter().map(heard::Heard::message))
             .collect(),
-        // A node that a promotion has stopped does not know which session is open now.
+        // A node that was stopped by a promotion does not know which session is open.
         session: current
             .as_ref()
             .filter(|_| superseded.is_none())
@@ -96,7 +96,7 @@ pub(super) async fn status(
             .standing()
             .releasable()
             .map_or(0, |seal| seal.epoch),
-        // A line that stands still knows no more of what another centre has.
+        // After a promotion, this node's stopped line has no current data for an outlook.
         promotion: match &superseded {
             None => outlook::of(&centres, &state, &known, is_contested(node)),
             Some(_) => None,
@@ -114,7 +114,7 @@ fn backup(node: &consensus::Node) -> operator::BackupStatus {
     }
 }
 
-/// The plan of the branch that stands, open or waiting for its rollover.
+/// The plan of the branch that pauses the main line. It is open or awaits its rollover.
 pub(super) fn waiting(state: &State) -> Option<&Plan> {
     let fence = state.header().fence.as_ref()?;
     state.plan(fence)
@@ -163,7 +163,7 @@ fn protection(edge: &Edge, state: &State, now: UnixMs) -> Option<operator::Prote
     })
 }
 
-/// `promoted` overrides the roles in this node's state, which stopped before the promotion.
+/// `promoted` overrides the roles in this node's state, which predates the promotion.
 fn centre(
     of: &Centre,
     primary: &Centre,

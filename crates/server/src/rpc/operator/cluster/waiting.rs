@@ -7,14 +7,14 @@ use proto::operator::v1 as operator;
 use crate::convert;
 use crate::edge::Edge;
 
-/// What waits to be mailed on the lines here.
+/// Summarises the notices queued for mailing on this node's lines.
 pub(super) fn mail(edge: &Edge) -> operator::MailStatus {
     let node = edge.node();
     let mut told = operator::MailStatus::default();
     let mut oldest: Option<UnixMs> = None;
     for line in std::iter::once(node.main()).chain(node.branch()) {
         let (state, name) = (line.state(), line.reference().line);
-        // A branch before its first entry still shows the main line's.
+        // Until its first entry, a branch's state still holds the main line's outbox.
         if state.header().line != name {
             continue;
         }
@@ -28,10 +28,10 @@ pub(super) fn mail(edge: &Edge) -> operator::MailStatus {
     told
 }
 
-/// Acts that too few operators have approved yet; a promotion's terms wait at this node alone.
+/// Lists the operations that need more approvals. A pending promotion is known only to this node.
 pub(super) fn pending_acts(edge: &Edge, state: &State, now: UnixMs) -> Vec<operator::PendingAct> {
     let count = |approvals: usize| u32::try_from(approvals).unwrap_or(u32::MAX);
-    // An approved import stays in the table, because its rows are checked against it.
+    // Hide an approved import. It stays pending only so that its rows can be checked against it.
     let acts = state.pending(now).filter(|pending| {
         !matches!(pending.act, Act::Import(_)) || count(pending.by.len()) < state.policy().approvals
     });
@@ -60,7 +60,7 @@ pub(super) fn pending_acts(edge: &Edge, state: &State, now: UnixMs) -> Vec<opera
     acts.chain(proposals).chain(promotion).collect()
 }
 
-/// Acts by which one person took access away, as long as another is to look at them.
+/// Describes the removals of access that await review by a second person, if there are any.
 pub(super) fn reviews(state: &State, now: UnixMs) -> Option<String> {
     let unreviewed = state.reviews(now).filter(|act| act.reviewed.is_none());
     let acts = match unreviewed.count() {
@@ -73,7 +73,7 @@ pub(super) fn reviews(state: &State, now: UnixMs) -> Option<String> {
     ))
 }
 
-/// Whose access waits for an answer.
+/// The number of holds that wait for an operator to repeat or waive their items.
 pub(super) fn held_count(state: &State) -> u32 {
     u32::try_from(state.holds().count()).unwrap_or(u32::MAX)
 }

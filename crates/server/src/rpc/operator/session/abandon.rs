@@ -31,7 +31,7 @@ pub(super) async fn abandon(
     let state = line.read_state().await?;
     let refused = match state.plan(&session) {
         Some(plan) if !is_over(edge, &state, plan) => {
-            // A refusal to start is permanent, so validate the command before requesting one.
+            // A node's refusal to start the branch is permanent, so validate the command first.
             let voters = voters(edge, plan);
             let judged = (&line, state.clone());
             edge.validate(&ask, judged, Some(key), command(voters.clone()))?;
@@ -62,7 +62,7 @@ pub(super) async fn abandon(
     })
 }
 
-/// Whether the session has ended on every clock, so that no refusals are needed.
+/// Whether the session has ended even allowing for clock skew, so that no refusals are needed.
 fn is_over(edge: &Edge, state: &State, plan: &Plan) -> bool {
     plan.session.closes.plus(state.policy().clock_skew_ms) <= edge.now(state)
 }
@@ -72,7 +72,7 @@ fn voters(edge: &Edge, plan: &Plan) -> Vec<NodeId> {
     state.nodes_of(&plan.session.centre).collect()
 }
 
-/// A branch that runs on a majority cannot be refused; it must be closed instead.
+/// Fails if so many voters run the branch that no majority can refuse it. Close it instead.
 fn check_not_running(edge: &Edge, session: &SessionId, voters: &[NodeId]) -> Result<(), Refusal> {
     let runs_at = |node: NodeId| {
         let runs_here = || edge.node().branch().map(|branch| branch.reference());
@@ -104,7 +104,7 @@ fn check_not_running(edge: &Edge, session: &SessionId, voters: &[NodeId]) -> Res
     })
 }
 
-/// Adds the nodes that did refuse to the error, when they were too few.
+/// If too few nodes refused to start the branch, converts the error to one that lists them.
 fn still_open(refusal: Refusal, session: &SessionId, refused: &[NodeId]) -> Refusal {
     match refusal.rejection() {
         Some(Rejection::OutsideSession { closes, .. }) => Refusal::NotRefused {

@@ -25,9 +25,9 @@ use crate::edge::request::RpcCall;
 
 /// How long a call waits for this node to apply the requested entry.
 const APPLIED_WITHIN: Duration = Duration::from_secs(5);
-/// Audit records that are read at a time.
+/// The number of audit records in one read.
 const PAGE_ROWS: usize = 10_000;
-/// The most audit records that one check of initiations reads. It reads the latest ones.
+/// Maximum number of audit records that the initiations check reads. It reads the latest ones.
 const HISTORY_ROWS_MAX: u64 = 10_000_000;
 
 pub(super) async fn attest(
@@ -84,7 +84,7 @@ fn no_branch(state: &State) -> Refusal {
     }
 }
 
-/// Does not need the main line's leader: the primary may be off.
+/// Collects the digests at a session's boundary. Needs no main-line leader: the primary may be off.
 fn boundary(edge: &Edge, session: &SessionId) -> Result<Finding, Refusal> {
     let node = edge.node();
     let main = node.main();
@@ -118,7 +118,8 @@ fn finalised(plan: &Plan) -> Option<&domain::schedule::session::Evidence> {
     plan.sealed.as_ref()?.evidence.as_ref()
 }
 
-/// The main line's digests at this entry, or at one that includes every acknowledged write.
+/// Waits for `entry` and returns the main line's digests there. The default is the latest entry,
+/// which includes every acknowledged write.
 async fn applied(edge: &Edge, entry: Option<LogId>) -> Result<(LogId, Digests), Refusal> {
     let main = edge.node().main();
     let entry = match entry {
@@ -161,7 +162,8 @@ async fn replayed(edge: &Edge, entry: Option<LogId>) -> Result<Finding, Refusal>
     })
 }
 
-/// Reads the audit trail from the previous drill's boundary on. That drill covered the rest.
+/// Checks the initiations in the audit trail since the previous drill's boundary. That drill
+/// checked the earlier ones.
 async fn initiations(edge: &Edge, session: Option<&SessionId>) -> Result<Finding, Refusal> {
     let state = edge.node().main().read_state().await?;
     let opened_at = session.and_then(|id| Some(state.plan(id)?.opened_at));
@@ -195,7 +197,8 @@ async fn initiations(edge: &Edge, session: Option<&SessionId>) -> Result<Finding
     ))
 }
 
-/// Compares states too while this node has the closed branch, which is until the rollover.
+/// Checks a session's discarded changes. Also compares states while this node still has the closed
+/// branch, which is until the rollover.
 async fn discards(edge: &Edge, session: &SessionId) -> Result<Finding, Refusal> {
     let node = edge.node();
     let state = node.main().state();
@@ -219,7 +222,7 @@ async fn discards(edge: &Edge, session: &SessionId) -> Result<Finding, Refusal> 
     let (mut next, end) = (evidence.audit_from, evidence.audit.sequence);
     let mut check = DiscardCheck::default();
     while next < end {
-        // Never empty, and without gaps.
+        // The returned rows are never empty and have no gaps, so `next` advances.
         let rows = node.audit().closed_branch_rows(&branch, next).await;
         for row in rows.map_err(unavailable)? {
             if row.sequence < end {
@@ -235,7 +238,7 @@ async fn discards(edge: &Edge, session: &SessionId) -> Result<Finding, Refusal> 
     Ok(Finding::Discards(off_runtime(compare).await?))
 }
 
-/// Runs work that grows with the number of accounts, without delaying logins.
+/// Runs work that grows with the number of accounts on a blocking thread, so logins do not wait.
 async fn off_runtime<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Refusal> {

@@ -1,4 +1,4 @@
-//! Reports a session's evidence: its discarded changes, and the items that needed an answer.
+//! Reports a session's evidence: its discarded changes and its must-repeat items.
 
 use consensus::cluster::node;
 use consensus::cluster::session::reconcile::EvidenceGoal;
@@ -19,9 +19,8 @@ use crate::edge::request::RpcCall;
 
 /// How long a report waits for evidence that the main line does not hold yet.
 const GATHER_MAX: Duration = Duration::from_secs(3);
-/// Default number of changes in a page.
 const PAGE_DEFAULT: usize = 1_000;
-/// Keeps a response within its 4 MiB limit.
+/// Maximum number of changes in a page. Keeps a response within its 4 MiB limit.
 const PAGE_MAX: usize = 5_000;
 
 pub(super) async fn evidence(
@@ -98,7 +97,7 @@ pub(super) async fn evidence_of(
     shown.audit_head = kept.audit.hash.to_string();
     shown.audit_count = kept.audit.sequence.saturating_sub(kept.audit_from);
     shown.closed_time = Some(convert::time(kept.closed_at));
-    // The rows may be lost. The count then shows that the list is incomplete.
+    // If the audit rows are lost, `forgotten_count` shows that the list is incomplete.
     let found = forgotten(edge, &kept, page).await.unwrap_or_default();
     shown.forgotten = found.changes;
     shown.next_page_token = found.next_page_token;
@@ -137,7 +136,7 @@ fn answered_item(of: &MustRepeat, reply: Option<&Reply>) -> operator::AnsweredIt
     }
 }
 
-/// Describes an item. The text is also stored as the reason of a repeated change.
+/// Describes a must-repeat item. The text is also stored as the reason of the repeated change.
 pub(super) fn repeat_reason(of: &MustRepeat) -> String {
     if let Some(changes) = of.stands_for {
         return format!(
@@ -226,7 +225,7 @@ impl Page {
 #[derive(Default)]
 pub(super) struct DiscardedChanges {
     pub(super) changes: Vec<operator::Change>,
-    /// Where the next page begins; empty after the last.
+    /// The token for the next page. Empty on the last page.
     pub(super) next_page_token: String,
 }
 
@@ -262,7 +261,7 @@ pub(super) async fn forgotten(
     Ok(found)
 }
 
-/// How many changes the rollover discards.
+/// The number of changes that the rollover discards.
 pub(super) fn count(evidence: &Evidence) -> u64 {
     evidence.forgotten.values().sum()
 }

@@ -32,7 +32,7 @@ pub(super) mod unplanned;
 
 const PAGE_DEFAULT: usize = 50;
 const PAGE_MAX: usize = 500;
-/// Sessions are listed this far before and after now.
+/// Sessions are listed up to this far in the past and in the future, in milliseconds.
 const LISTED_MS: u64 = 35 * 24 * 3_600_000;
 
 service! {
@@ -62,7 +62,6 @@ fn read_session(text: &str) -> Result<SessionId, Refusal> {
         .map_err(|_| Refusal::malformed(Field::Other("session"), "a session id from the timetable"))
 }
 
-/// The current state of a session, as a message.
 pub(super) fn shown(edge: &Edge, id: &SessionId) -> Option<operator::Session> {
     let main = edge.node().main();
     let state = main.state();
@@ -169,7 +168,8 @@ fn already_open(refusal: Refusal, session: &SessionId) -> Refusal {
     refusal
 }
 
-/// Closes the session on its own line. On a branch this is the last entry, and the main line follows.
+/// Closes the session on the line that serves it. On a branch this is the last entry; the plan on
+/// the main line is closed afterwards.
 async fn close(
     edge: &Edge,
     ask: RpcCall<operator::CloseSessionRequest>,

@@ -158,8 +158,8 @@ fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Ve
         }
     };
     let command = match (item.kind, item.method) {
-        // A card's password or an address cannot be revoked alone, and a deletion or a new address
-        // needs two people. Suspend the account until they act.
+        // A card's password or an e-mail address cannot be revoked by itself, and a deletion or a
+        // new address needs two people. Suspend the account until they decide.
         (
             Repeat::Suspension
             | Repeat::ParticipantSuspension
@@ -235,12 +235,12 @@ async fn repeat<B>(
     Ok(())
 }
 
-/// When to stop waiting for the branch's records: early enough for the caller to get a response.
+/// The deadline for gathering the branch's records. Leaves time to respond before the caller's.
 fn gather_deadline<B>(ask: &RpcCall<B>) -> Instant {
     let now = Instant::now();
     let wait = ask.deadline.map_or(WAIT_MAX, |deadline| {
         let left = deadline.saturating_duration_since(now);
-        // A short timeout still gets a wait.
+        // With a short timeout, still wait for half of the remaining time.
         left.saturating_sub(ANSWER_WITHIN).max(left / 2)
     });
     now + wait.min(WAIT_MAX)

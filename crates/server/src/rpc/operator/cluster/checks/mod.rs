@@ -208,8 +208,7 @@ fn keys(there: &[&Known]) -> Check {
     }
 }
 
-/// Checks the earliest certificate expiry on the target nodes. `now` is the machine time, as in
-/// TLS.
+/// Checks the earliest certificate expiry on the target nodes. `now` is machine time, as in TLS.
 fn certificates(now: UnixMs, there: &[&Known]) -> Check {
     let all = there.iter().flat_map(|node| {
         let certificates = node.facts.certificates.iter();
