@@ -1,4 +1,5 @@
-//! Signed approvals, scripts and registrations through the API and the verbs, on six nodes.
+//! Tests signed approvals, scripts and caller registration through the API and the CLI, on six
+//! nodes.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -37,7 +38,7 @@ use tidemark::render::refusal::reason;
 use tidemark::render::{Format, Output};
 use tonic::Status;
 
-/// Operator `sender` hands in an approval.
+/// Submits an approval as operator `sender`. Returns the number of approvals so far.
 async fn hand_in(
     cluster: &Cluster,
     sender: usize,
@@ -74,7 +75,7 @@ fn opening(id: &str, plan: &str) -> Act {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s34_over_the_api_an_approval_counts_only_as_the_operators_own_signed_statement() {
+async fn s34_approval_counts_only_if_signed_by_its_sender_for_that_operation() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
     let plan = plan_of(&cluster, S2).await;
@@ -88,7 +89,7 @@ async fn s34_over_the_api_an_approval_counts_only_as_the_operators_own_signed_st
     assert_eq!(refused(unsigned), "APPROVAL_UNSIGNED");
     let anothers = hand_in(&cluster, 2, open, Some(right.clone())).await;
     assert_eq!(refused(anothers), "APPROVAL_OTHER_KEY");
-    // Replayed for giving up, for another session, with other arguments, of another state.
+    // An approval cannot be replayed for another operation, session, plan or line position.
     let giving_up = (PlanAct::Abandon, plan.as_str());
     let replayed = hand_in(&cluster, 1, giving_up, Some(right.clone())).await;
     assert_eq!(refused(replayed), "APPROVAL_DIFFERS");
@@ -134,7 +135,7 @@ async fn s34_over_the_api_an_approval_counts_only_as_the_operators_own_signed_st
     }
     assert_eq!(refused(cluster.open().await), "NOT_APPROVED");
 
-    // The same person twice is one; and who approved for ten minutes did not for eleven.
+    // Two approvals by one operator count once. A ten-minute approval has expired after eleven.
     for _ in 0..2 {
         let short = pen.sign_until(&act, &now, now.now.plus(600_000)).unwrap();
         assert_eq!(hand_in(&cluster, 1, open, Some(short)).await.unwrap(), 1);
@@ -145,12 +146,12 @@ async fn s34_over_the_api_an_approval_counts_only_as_the_operators_own_signed_st
     assert_eq!(cluster.approve(1).await.unwrap(), 2);
     cluster.opened().await;
 
-    // Anybody can check them later, with what the trail holds alone.
+    // The approvals can be verified later from the audit trail alone.
     let trail = cluster.audit(cluster.operators(1), "main").await;
     let kept: Vec<_> = trail
         .iter()
         .filter_map(|event| event.approval.as_ref())
-        // The cast was imported by two before.
+        // Skip the approvals of the test accounts' import.
         .filter(|statement| statement.act != "account.import")
         .collect();
     assert!(kept.len() >= 4, "{}", kept.len());
@@ -251,7 +252,7 @@ async fn grant(cluster: &Cluster, name: &str, runs: u32) -> Result<(), Failure> 
     commands::access::script::run(&script::Script::Grant(flags), output()).await
 }
 
-/// The script's own profile, in which there is nobody else.
+/// The script's profile. It holds no operator's credentials.
 const OWN: &str = "scripts/saturday.profile.toml";
 
 async fn opens(cluster: &Cluster) -> Result<(), Failure> {
@@ -300,7 +301,7 @@ fn told(done: Result<(), Failure>) -> (Exit, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_script_runs_what_two_operators_granted_under_its_own_profile_and_nothing_else() {
+async fn script_can_run_only_the_operations_that_two_operators_granted() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
     let certificate = issued(&cluster, "script/saturday", "scripts");
@@ -314,7 +315,7 @@ async fn a_script_runs_what_two_operators_granted_under_its_own_profile_and_noth
     assert_eq!(told(opens(&cluster).await), refusal);
     grant(&cluster, "bob", 2).await.unwrap();
 
-    // Reading is allowed, writing anything else is not.
+    // The script may read, but may not write outside its grant.
     let identity = Identity {
         cert: "scripts/saturday.pem".into(),
         key: "scripts/saturday.key".into(),
@@ -351,7 +352,7 @@ async fn a_script_runs_what_two_operators_granted_under_its_own_profile_and_noth
     assert_eq!(refused(approve), "SCRIPT_MAY_NOT");
 
     opens(&cluster).await.unwrap();
-    // The clock must not outrun the main line's word that the branch stands.
+    // Wait until the main line confirms the branch, before advancing the clock.
     tests::cluster::until("the branch is confirmed", async || {
         let listed = cluster.sessions().await;
         let mut sessions = listed.iter().filter_map(|entry| entry.session.as_ref());
@@ -361,13 +362,13 @@ async fn a_script_runs_what_two_operators_granted_under_its_own_profile_and_noth
     .await;
     cluster.send_to("west");
     cluster.serves_at("2023-06-10 22:00").await;
-    // The close of the branch is counted on the main line.
-    // A branch that has just begun refuses what was asked before it did.
+    // Closing the branch uses a run of the grant on the main line. Retry, because a new branch
+    // rejects requests that are older than its start.
     tests::cluster::until("the script closes the session", async || {
         closes(&cluster).await.ok()
     })
     .await;
-    // One act more than granted.
+    // The third operation exceeds the grant's two runs.
     let mut spent = told(rolls_over(&cluster).await);
     let deadline = Instant::now() + Duration::from_secs(15);
     while spent.1 != "RUNS_USED" && Instant::now() < deadline {
@@ -382,13 +383,13 @@ async fn a_script_runs_what_two_operators_granted_under_its_own_profile_and_noth
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retired_caller_is_refused_on_every_node_within_a_second_and_its_tokens_end_s32() {
+async fn retired_caller_is_rejected_within_a_second_and_its_tokens_are_revoked_s32() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let token = cluster.with_card(&CHAN).await;
     cluster.with_card(&WONG).await;
 
-    // A key is pinned once.
+    // Registration fails if the approval is for another key, or the key is already registered.
     let key = KeyPin([7; 32]);
     let holder = Holder::Script("night".parse().unwrap());
     let act = Act::Register(Registering {
@@ -431,7 +432,7 @@ async fn a_retired_caller_is_refused_on_every_node_within_a_second_and_its_token
         "NO_SUCH_CALLER"
     );
 
-    // A front end that was registered later calls everywhere, and no more once it is retired.
+    // A newly registered front end can call every node, until it is retired.
     registered(&cluster, "front-end/web-3", "front-ends").await;
     let identity = Identity {
         cert: "front-ends/web-3.pem".into(),
@@ -466,7 +467,7 @@ async fn a_retired_caller_is_refused_on_every_node_within_a_second_and_its_token
     }
     assert!(retired.elapsed() < Duration::from_secs(1));
 
-    // The token of another one ends with it.
+    // Retiring a front end revokes the tokens issued through it.
     assert!(cluster.good(&token, token.scope()).await);
     let ended = retire(&cluster, "front-end/web-1").await.unwrap();
     assert!(ended >= 2, "{ended} tokens");

@@ -1,6 +1,5 @@
-//! The audit through the gRPC API: a delegated administrator reads about its own participant, a
-//! watch tells the lines that begin and end, reads are noted once a call, and what a node signs is
-//! believed by its public key.
+//! Tests the audit API: filters, delegated administrators' access, watches across lines, the read
+//! log, and signed checkpoints.
 
 use std::time::Duration;
 
@@ -18,7 +17,7 @@ use tests::cluster::{S1, S2, refused, until};
 use tests::{Cluster, Token};
 use tonic::{Request, Status, Streaming};
 
-/// How long a watch may take to tell something.
+/// The time limit for a watch to deliver an event.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 async fn list(
@@ -45,7 +44,7 @@ async fn list(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_filter_leaves_the_records_that_fit_and_no_other() {
+async fn each_filter_returns_exactly_the_matching_records() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.with_card(&NG).await;
@@ -131,7 +130,7 @@ async fn each_filter_leaves_the_records_that_fit_and_no_other() {
             .collect();
         assert_eq!(found, expected, "{filter:?}");
     }
-    // What no record can be is told, and is no empty list.
+    // A malformed filter is an error, not an empty list.
     for bad in [
         AuditFilter {
             kinds: vec!["Nonsense".into()],
@@ -164,7 +163,7 @@ async fn watch(door: &Endpoint, position: &str) -> Streaming<WatchAuditEventsRes
     answer.unwrap().into_inner()
 }
 
-/// Waits until the watch tells what is waited for.
+/// Returns the watch's next response that satisfies the predicate.
 async fn told(
     watch: &mut Streaming<WatchAuditEventsResponse>,
     what: &str,
@@ -192,7 +191,7 @@ fn event_of(line: &str, kind: &str) -> impl Fn(&str, &What) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_administrator_reads_about_its_own_participant_alone_and_each_read_is_noted_once() {
+async fn administrator_reads_only_own_participant_and_each_read_is_recorded_once() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let token = cluster.with_card(&CHEUNG).await;
@@ -226,7 +225,7 @@ async fn an_administrator_reads_about_its_own_participant_alone_and_each_read_is
         .await;
     assert_eq!(refused(exported), "NOT_ALLOWED");
 
-    // The two lists that were answered are noted at the node that answered them, with the person.
+    // The serving node records both successful lists in its read log, with the reader's id.
     let here = |door: &&Endpoint| door.node == front.node;
     let door = cluster.operators(1).iter().find(here).unwrap();
     let noted = list(door, None, "reads", none()).await.unwrap().events;
@@ -241,7 +240,7 @@ async fn an_administrator_reads_about_its_own_participant_alone_and_each_read_is
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_goes_on_where_it_was_and_tells_the_lines_that_begin_and_end() {
+async fn watch_resumes_from_its_position_and_reports_branch_start_and_end() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let door = cluster.operators_at("west").into_iter().next().unwrap();
@@ -299,7 +298,7 @@ async fn a_watch_goes_on_where_it_was_and_tells_the_lines_that_begin_and_end() {
         .iter()
         .filter(|event| event.kind == "WatchBegun");
     assert_eq!(begun.count(), 2);
-    // That nobody listens any more the node notices soon after.
+    // The node detects a dropped watch after a short delay.
     let ended = until("the ends of both watches are noted", async || {
         let noted = list(&door, None, "reads", AuditFilter::default()).await;
         let mut noted = noted.unwrap().events;
@@ -317,7 +316,7 @@ async fn a_watch_goes_on_where_it_was_and_tells_the_lines_that_begin_and_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_checkpoint_is_believed_by_the_clusters_public_key() {
+async fn checkpoint_verifies_with_the_cluster_public_key() {
     let cluster = Box::pin(Cluster::start()).await;
     let mut seen = Vec::new();
     for door in cluster.operators(1) {
@@ -337,12 +336,12 @@ async fn a_checkpoint_is_believed_by_the_clusters_public_key() {
         assert_eq!(signed.seen.head.hash.to_string(), answer.hash);
         seen.push(key);
     }
-    // Every node signs with the same key, the one that founding the cluster made.
+    // Every node signs with the key that was created at initialisation.
     assert!(seen.windows(2).all(|two| two[0] == two[1]));
     cluster.end().await;
 }
 
-/// The first error of an export.
+/// Exports a line's audit trail, and returns the first error, if any.
 async fn damage(door: &Endpoint, line: &str) -> Option<Status> {
     let message = ExportAuditRequest {
         line: line.to_owned(),
@@ -363,7 +362,7 @@ async fn damage(door: &Endpoint, line: &str) -> Option<Status> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_signature_is_told_with_the_folder_where_it_is() {
+async fn export_error_for_a_damaged_checkpoint_names_its_folder() {
     let cluster = Box::pin(Cluster::start()).await;
     let door = &cluster.operators(1)[0];
     let trails = cluster

@@ -1,5 +1,5 @@
-//! A backup is taken while a cluster goes on, and another one begins with it: people log in there
-//! as before, nothing single-use comes back to life, and nobody of the old cluster gets in.
+//! Restores a new cluster from a backup taken under load. Logins must work as before. Old tokens,
+//! one-time codes and the old cluster's certificates must not.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,7 @@ use tests::cluster::{refused, settled, until};
 use tests::{By, Cluster};
 use tidemark::exit::Exit;
 
-/// What is in a backup, opened with a cluster's key file.
+/// Decrypts a backup with the cluster's key file. Returns its metadata and state.
 fn opened(cluster: &Cluster, file: &[u8]) -> (Backup, State) {
     let keys = fs::read_to_string(cluster.key_file(1)).unwrap();
     let keys = Keyring::parse(&keys).ok().unwrap();
@@ -30,7 +30,7 @@ fn opened(cluster: &Cluster, file: &[u8]) -> (Backup, State) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_begins_with_a_backup_that_was_taken_while_another_went_on() {
+async fn backup_taken_under_load_restores_into_a_working_cluster() {
     let old = Box::pin(Cluster::start()).await;
     old.serves_at("2023-06-10 18:00").await;
     old.sets_up_app(&WONG).await;
@@ -40,7 +40,7 @@ async fn a_cluster_begins_with_a_backup_that_was_taken_while_another_went_on() {
     let begun = begun.unwrap();
     let code = old.mailed(&LEE, "login-code").await;
 
-    // People log in all the while.
+    // Take backups while people log in.
     let mut files = Vec::new();
     let (_, ()) = tokio::join!(
         async {
@@ -56,7 +56,7 @@ async fn a_cluster_begins_with_a_backup_that_was_taken_while_another_went_on() {
     );
     let file = files.pop().unwrap();
     let (backup, state) = opened(&old, &file);
-    // It is what every node had after that very entry.
+    // The backup's digests match every node's at the same log entry.
     for node in 1..=6 {
         let line = old.node(node).lines().main();
         assert_eq!(line.digests_at(backup.log), Some(backup.digests), "{node}");
@@ -74,7 +74,7 @@ async fn a_cluster_begins_with_a_backup_that_was_taken_while_another_went_on() {
     assert_eq!(digests.account, backup.digests.account.to_string());
     assert_ne!(new.profile().cluster(), old.profile().cluster());
 
-    // What counts once is over here, and goes on there.
+    // Tokens and pending logins are invalid in the new cluster. The token still works in the old.
     new.serves_at("2023-06-10 18:30").await;
     assert!(old.good(&token, token.scope()).await);
     new.dead(&token).await;
@@ -82,7 +82,7 @@ async fn a_cluster_begins_with_a_backup_that_was_taken_while_another_went_on() {
     let late = new.verify(&new.front(), &begun.login_id, factor).await;
     assert_eq!(refused(late), "CREDENTIALS_REJECTED");
 
-    // People come as they did before.
+    // Existing credentials work in the new cluster.
     let again = new.with_app(&WONG).await;
     assert!(new.good(&again, again.scope()).await);
     new.with_card(&CHAN).await;
@@ -92,7 +92,7 @@ async fn a_cluster_begins_with_a_backup_that_was_taken_while_another_went_on() {
     assert_eq!(refused(wrong.await), "CREDENTIALS_REJECTED");
     new.sets_up_app(&CHEUNG).await;
 
-    // The audit goes on where the backup's ended, and says where it came from.
+    // The audit trail continues from the backup's, and its first record names the source.
     let events = new.audit(&new.operators_at("east"), "main").await;
     let first = &events[0];
     assert_eq!(first.sequence, backup.audit.sequence);
@@ -105,7 +105,7 @@ async fn a_cluster_begins_with_a_backup_that_was_taken_while_another_went_on() {
         "{said}"
     );
 
-    // A replay needs what the line began with, and then gives the same.
+    // Replaying the log needs the restored image, and then gives the same digests.
     let log = new.export(4).await;
     let lacking = export::replay(&log, None).unwrap_err().to_string();
     assert!(lacking.contains("restored.image"), "{lacking}");
@@ -123,13 +123,13 @@ async fn a_cluster_begins_with_a_backup_that_was_taken_while_another_went_on() {
     old.end().await;
 }
 
-/// A kind without its spelling.
+/// Normalises an event kind to lower-case letters only.
 fn plain(kind: &str) -> String {
     let letters = kind.chars().filter(char::is_ascii_alphabetic);
     letters.map(|letter| letter.to_ascii_lowercase()).collect()
 }
 
-/// Neither nodes nor operators, though somebody hands them the new cluster's anchors.
+/// Asserts that the old cluster's nodes and operators are rejected, even if they trust the new CA.
 async fn nobody_of_the_old_cluster_gets_in(old: &Cluster, new: &Cluster) {
     let founding = new.node(1).lines().founding().clone();
     let address = founding.primary.nodes[0].address.clone();
@@ -149,7 +149,7 @@ async fn nobody_of_the_old_cluster_gets_in(old: &Cluster, new: &Cluster) {
     let mut theirs = PeerServiceClient::new(member(old));
     let believed = theirs.get_node_status(asked(new)).await;
     assert!(believed.is_err(), "an old node's certificate is believed");
-    // A node of the new one that speaks for the old one is told so.
+    // A new node's request with the old cluster's id is rejected.
     let mut ours = PeerServiceClient::new(member(new));
     let wrong = ours.get_node_status(asked(old)).await.unwrap_err();
     assert!(wrong.message().contains("cluster"), "{wrong:?}");
@@ -175,7 +175,7 @@ async fn nobody_of_the_old_cluster_gets_in(old: &Cluster, new: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_starts_on_what_its_cluster_was_restored_from_and_on_nothing_else() {
+async fn restored_node_starts_only_with_its_own_image_and_data() {
     let mut old = Box::pin(Cluster::start()).await;
     let first = settled(|| old.backup("one")).await.unwrap();
     old.serves_at("2023-06-10 18:00").await;
@@ -192,7 +192,7 @@ async fn a_node_starts_on_what_its_cluster_was_restored_from_and_on_nothing_else
     let image = node.join("restored.image");
     let whole = fs::read(&image).unwrap();
 
-    // Not without it, not with an altered one, not with that of another restore.
+    // The node does not start if the image is missing, altered or from another backup.
     fs::remove_file(&image).unwrap();
     assert!(starts(&node).await.contains("restored.image"));
     let mut altered = whole.clone();
@@ -203,7 +203,7 @@ async fn a_node_starts_on_what_its_cluster_was_restored_from_and_on_nothing_else
     assert!(starts(&node).await.contains("not what was asked for"));
     fs::write(&image, &whole).unwrap();
 
-    // Nor with what an old member had on its disk.
+    // It does not start on the old cluster's data folder either.
     let data = node.join("data");
     fs::rename(&data, node.join("mine")).unwrap();
     fs::rename(old.folder().join("nodes/6/data"), &data).unwrap();
@@ -232,7 +232,7 @@ async fn a_node_starts_on_what_its_cluster_was_restored_from_and_on_nothing_else
     old.end().await;
 }
 
-/// What the node of a folder says when it does not start.
+/// Starts the node in this folder, which must fail, and returns the error message.
 async fn starts(node: &Path) -> String {
     let config = server::Config::read(&node.join("node.toml")).unwrap();
     match Box::pin(server::Node::start(config)).await {
@@ -245,7 +245,7 @@ async fn starts(node: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_of_a_fenced_main_line_ends_its_session_where_it_is_restored() {
+async fn restoring_a_backup_of_a_paused_main_line_abandons_the_session() {
     let old = Box::pin(Cluster::start()).await;
     old.serves_at("2023-06-10 18:00").await;
     old.sets_up_app(&WONG).await;
@@ -269,7 +269,7 @@ async fn a_backup_of_a_fenced_main_line_ends_its_session_where_it_is_restored() 
     let s2: Vec<_> = s2.filter(|one| one.session == tests::cluster::S2).collect();
     let stage = s2[0].stage();
     assert_eq!(stage, proto::operator::v1::PlanStage::Abandoned);
-    // Monday opens.
+    // Monday's session opens.
     new.serves_at("2023-06-12 08:00").await;
     let _token = new.with_app(&WONG).await;
     new.end().await;

@@ -1,4 +1,4 @@
-//! Canary accounts and the prober, used by a script against six nodes.
+//! Tests canary accounts and the prober, as a script uses them against six nodes.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -53,13 +53,13 @@ async fn grant(cluster: &Cluster) {
     }
 }
 
-/// A new object each time, as after a restart of the runner.
+/// Opens a new `Canary` on each call, as a restarted runner would.
 fn canary(cluster: &Cluster, dir: &Path) -> Canary {
     let flags = connection(cluster, "scripts/saturday.profile.toml", None);
     Canary::open(&flags, dir).unwrap()
 }
 
-/// The script's client at the node with this index in the profile.
+/// The script's gRPC client for the node at `index` in the profile.
 fn raw(cluster: &Cluster, index: usize) -> CanaryServiceClient<Channel> {
     let identity = Identity {
         cert: "scripts/saturday.pem".into(),
@@ -77,7 +77,7 @@ fn reset(cluster: &Cluster, user_id: &str) -> BeginCanaryInitiationRequest {
     }
 }
 
-/// Registers the script, enables canaries and grants them.
+/// Registers the script, enables canaries, and grants the script their use.
 pub(super) async fn prepare(cluster: &Cluster) {
     Box::pin(registered(cluster, "script/saturday", "scripts")).await;
     enable(cluster, "alice").await;
@@ -120,7 +120,7 @@ pub(super) async fn write_on_branch(cluster: &Cluster) {
     client.change_canary_password(message).await.unwrap();
 }
 
-/// Waits until the prober has recorded a successful login that began at the cluster's time or later.
+/// Waits until the prober records a successful login at the current cluster time or later.
 async fn logged_in(cluster: &Cluster, prober: &Prober, dir: &Path) {
     let since = cluster.now().await.minus(1_000);
     assert!(prober.wait_for_login(LIMIT).await);
@@ -145,7 +145,7 @@ async fn canary_and_prober_follow_a_drill_across_restarts() {
     Box::pin(prepare(&cluster)).await;
     cluster.at("2023-06-10 20:03").await;
 
-    // No session is open. A spawned task shows that the future is Send.
+    // No session is open. Spawning the task also checks that the future is `Send`.
     let first = canary(&cluster, dir);
     first.pre_check().await.unwrap();
     let set_up = tokio::spawn(async move { first.set_up().await });
@@ -168,7 +168,7 @@ async fn canary_and_prober_follow_a_drill_across_restarts() {
     let prober = Prober::start(&canary(&cluster, dir), Prober::INTERVAL).unwrap();
     logged_in(&cluster, &prober, dir).await;
 
-    // The runner dies after the password change, before it has saved the result.
+    // Simulate a runner that dies after the password change, before saving the result.
     let on_branch = canary(&cluster, dir).exercise_branch().await.unwrap();
     assert!(on_branch.passed, "{on_branch:?}");
     let secrets = std::fs::read(&secrets_path).unwrap();
@@ -178,7 +178,7 @@ async fn canary_and_prober_follow_a_drill_across_restarts() {
     let again = canary(&cluster, dir).exercise_branch().await.unwrap();
     assert_eq!((again.passed, again.detail), (true, on_branch.detail));
 
-    // The live token opens nothing, and front ends do not know the account.
+    // The canary's token grants no access, and front ends see the account as unknown.
     let token = Token {
         person: &CHAN,
         text: secrets["branch_token"][0].as_str().unwrap().to_owned(),
@@ -282,7 +282,7 @@ async fn canary_calls_need_two_operators_and_a_grant_and_reach_no_real_account()
     assert!(claimed.starts_with("MALFORMED"), "{claimed}");
     assert_eq!(cluster.agreed_digests().await.account, before);
 
-    // One operator stops the canaries on an open branch too.
+    // One operator can disable canaries, even on an open branch.
     cluster.session_2().await;
     Box::pin(write_on_branch(&cluster)).await;
     let flags = command::Canary::Disable(switch(&cluster, "carol"));

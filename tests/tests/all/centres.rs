@@ -1,4 +1,5 @@
-//! The primary's role moves, planned and not (replication.md, "Switchover", "Promotion"; I11, I12).
+//! Tests switchover and promotion through the API (replication.md, "Switchover", "Promotion"; I11,
+//! I12).
 
 use client::{Endpoint, request};
 use domain::NodeId;
@@ -72,15 +73,15 @@ pub(crate) async fn switch(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_switchover_moves_logins_and_a_token_stays_good() {
+async fn switchover_moves_logins_and_keeps_tokens_valid() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     protected(&cluster).await;
     let token = cluster.with_card(&CHAN).await;
-    // Each node's word is a second old at most.
+    // Peer status can be one second old.
     until("every check holds", async || {
         let found = checks(&cluster, WEST).await;
-        // A machine that runs tests may have little room.
+        // Allow warnings: a test machine may be low on disk space.
         let well = found.iter().all(|check| check.verdict() != Verdict::Error);
         well.then_some(())
     })
@@ -93,14 +94,14 @@ async fn a_switchover_moves_logins_and_a_token_stays_good() {
         "nothing was lost"
     );
     cluster.with_card(&WONG).await;
-    // People are told so, and that what they change stays.
+    // The landing response shows the new centre, and that changes are permanent.
     let told = landing(&cluster).await.session.unwrap();
     assert_eq!(told.centre, WEST);
     assert_eq!(told.carry_forward(), CarryForward::CarriedForward);
     cluster.send_to(EAST);
     let there = cluster.log_in(&LEE, LEE.card_option(), CARD, By::Card);
     assert_eq!(refused(there.await), "CENTRE_NOT_SERVING");
-    // It is so already; and back.
+    // Repeating the switchover is rejected. Then switch back.
     assert_eq!(refused(switch(&cluster, 5, WEST).await), "ALREADY_SO");
     protected(&cluster).await;
     assert_eq!(switch(&cluster, 5, EAST).await.unwrap().primary, EAST);
@@ -116,7 +117,7 @@ async fn a_switchover_is_refused_while_a_check_fails_and_changes_nothing() {
     protected(&cluster).await;
     cluster.stop(5).await;
     cluster.stop(6).await;
-    // Nobody waits until the last word of each is old.
+    // Switch immediately, while the stopped nodes' last status is still recent.
     assert_eq!(refused(switch(&cluster, 1, WEST).await), "CHECK_FAILED");
     let found = checks(&cluster, WEST).await;
     let failed = found
@@ -176,7 +177,7 @@ async fn two_operators_promote_the_other_centre_when_the_primary_is_lost() {
         "{found:?}"
     );
     let shown = found.terms.unwrap();
-    // What is sync may have been degraded since: nobody here can know.
+    // Synchronous replication may have degraded without the secondary knowing.
     assert_eq!(shown.accepted_loss(), Loss::Unknown);
     let wanted = PromotionTerms {
         reason: "the east is on fire".to_owned(),
@@ -193,7 +194,7 @@ async fn two_operators_promote_the_other_centre_when_the_primary_is_lost() {
     );
     let claimed = promote(&cluster, 2, 4, &claims).await;
     assert_eq!(refused(claimed), "NOT_PROMOTED");
-    // The old primary cannot say that it has stopped.
+    // The old primary is down, so it cannot acknowledge fencing.
     assert_eq!(
         promote(&cluster, 1, 4, &wanted)
             .await
@@ -222,7 +223,7 @@ async fn two_operators_promote_the_other_centre_when_the_primary_is_lost() {
         !cluster.good(&token, token.scope()).await,
         "tokens have ended"
     );
-    // Back, the old primary is shown the certificate, and serves nobody.
+    // After a restart, the old primary receives the promotion order and stops serving.
     cluster.restart(1).await;
     cluster.restart(2).await;
     until("the old primary has stopped", async || {
@@ -235,7 +236,7 @@ async fn two_operators_promote_the_other_centre_when_the_primary_is_lost() {
     .await;
     cluster.with_card(&LEE).await;
 
-    // It shows nobody as serving there, knows of no promotion more, and names who goes on.
+    // Its status shows no serving centre and no pending promotion, and names the promoted centre.
     let told = status(&cluster, 1).await;
     assert!(
         told.centres.iter().all(|centre| !centre.serving),
@@ -249,7 +250,7 @@ async fn two_operators_promote_the_other_centre_when_the_primary_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_status_names_nobody_as_serving_where_no_leader_is_heard() {
+async fn status_shows_no_serving_centre_when_no_leader_is_reachable() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     protected(&cluster).await;
@@ -264,7 +265,7 @@ async fn a_status_names_nobody_as_serving_where_no_leader_is_heard() {
     .await;
 }
 
-/// Takes the seals back at a node's centre; which nodes had one.
+/// Unfreezes the nodes of `node`'s centre. Returns the nodes that were frozen.
 pub(crate) async fn release(cluster: &Cluster, node: u64) -> Result<Vec<u64>, Status> {
     CentreServiceClient::new(door(cluster, 1, node).channel.clone())
         .release_seals(request(ReleaseSealsRequest::default()))
@@ -273,7 +274,7 @@ pub(crate) async fn release(cluster: &Cluster, node: u64) -> Result<Vec<u64>, St
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_assessment_can_be_taken_back_and_the_primary_never_noticed() {
+async fn releasing_a_promotion_assessment_leaves_the_primary_unaffected() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     protected(&cluster).await;
@@ -285,7 +286,7 @@ async fn an_assessment_can_be_taken_back_and_the_primary_never_noticed() {
     protected(&cluster).await;
     cluster.with_card(&TAM).await;
 
-    // What was never sealed is not touched, and a primary without a seal is told so.
+    // A release does not disturb unfrozen nodes. At an unfrozen primary, it is rejected.
     let began: Vec<_> = (4..=6)
         .map(|node| cluster.node(node).lines().main())
         .collect();
@@ -299,11 +300,11 @@ async fn an_assessment_can_be_taken_back_and_the_primary_never_noticed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_primary_that_a_lost_promotion_left_sealed_is_released_at_home_and_serves() {
+async fn primary_frozen_by_an_interrupted_promotion_serves_again_after_release() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     protected(&cluster).await;
-    // The second signature has the old primary read, and the node where it was given is lost then.
+    // Freeze the primary as the second approval does, then stop the node that runs the promotion.
     let nodes = (1..=3).map(NodeId).collect();
     let node = cluster.node(4).lines();
     let read = node

@@ -1,4 +1,4 @@
-//! What many callers at once cannot do.
+//! Tests concurrent logins: a code is accepted only once, and no token outlives its session.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use tests::{By, Cluster};
 use tidemark::render::refusal;
 use tonic::Status;
 
-/// Submits each message at once, spread over the doors.
+/// Submits all messages concurrently, spread over the endpoints.
 async fn submit(
     doors: &[Endpoint],
     messages: Vec<VerifyFactorRequest>,
@@ -39,17 +39,17 @@ async fn one_of_a_hundred_submissions_of_a_valid_code_succeeds_s5_s6() {
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
     let front = cluster.front();
-    // Those of the centre that does not serve as well.
+    // Include the nodes of the centre that is not serving.
     let everywhere = [front.clone(), cluster.front_at(WEST)].concat();
     assert_eq!(everywhere.len(), 6);
 
-    // A hundred tries of one login.
+    // A hundred attempts on one login.
     let begun = cluster.begin(&front, &WONG, CCMS_OTP, OTP).await.unwrap();
     let code = cluster.app_code(&WONG, APP).await;
     let tries = (0..100).map(|_| cluster.verification(&begun.login_id, Factor::Code(code.clone())));
     one_succeeded(&everywhere, &submit(&everywhere, tries.collect()).await);
 
-    // One code for each of ten logins, ten times.
+    // The same code on ten logins, ten times each.
     let mut logins = Vec::new();
     for _ in 0..10 {
         let begun = cluster.begin(&front, &WONG, CCMS_OTP, OTP).await.unwrap();
@@ -62,14 +62,14 @@ async fn one_of_a_hundred_submissions_of_a_valid_code_succeeds_s5_s6() {
     });
     one_succeeded(&everywhere, &submit(&everywhere, tries.collect()).await);
 
-    // And not afterwards either (S5).
+    // The code is also rejected afterwards (S5).
     let again = cluster.log_in(&WONG, CCMS_OTP, OTP, By::Code(code)).await;
     assert_eq!(refused(again), "CREDENTIALS_REJECTED");
     cluster.with_app(&WONG).await;
     cluster.end().await;
 }
 
-/// One submission of a hundred passed, and each node that does not serve said so.
+/// Asserts that exactly one of 100 submissions succeeded, and the rest failed for the right reason.
 fn one_succeeded(doors: &[Endpoint], answers: &[Result<VerifyFactorResponse, Status>]) {
     assert_eq!(answers.len(), 100);
     let passed = answers.iter().filter(|answer| answer.is_ok()).count();
@@ -90,7 +90,7 @@ fn one_succeeded(doors: &[Endpoint], answers: &[Result<VerifyFactorResponse, Sta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_in_flight_at_the_close_has_a_dead_token_or_a_clear_refusal() {
+async fn login_racing_a_session_close_is_rejected_or_its_token_is_revoked() {
     let cluster = Arc::new(Box::pin(Cluster::start()).await);
     cluster.session_2().await;
     let mut tokens = vec![cluster.with_card(&CHAN).await];

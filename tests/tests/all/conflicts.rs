@@ -1,5 +1,5 @@
-//! Two operators who give conflicting orders at the same time: one wins, and the other is told.
-//! Whichever it is, the cluster is as the winner wants it, at every node.
+//! Tests conflicting operations that two operators start concurrently. One wins and the other gets
+//! an error. Every node must then agree on the winner's result.
 #![allow(clippy::print_stdout, reason = "it says what was told")]
 
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::centres::{assess, promote, protected};
 
 const ALICE: usize = 1;
 const BOB: usize = 2;
-/// How often the old primary is let go while a promotion is decided, each time a step later.
+/// The number of attempts to race a release against a promotion, each one `STEP` later.
 const RELEASES: u32 = 12;
 const STEP: Duration = Duration::from_millis(8);
 
@@ -45,7 +45,7 @@ fn primary(cluster: &Cluster, node: u64) -> String {
     state(cluster, node).primary().unwrap().name.to_string()
 }
 
-/// Waits until every node has this centre as the primary, and no switchover is under way.
+/// Waits until every node sees `centre` as the primary, with no switchover in progress.
 async fn settled(cluster: &Cluster, centre: &str) {
     until("every node knows the primary", async || {
         (1..=6)
@@ -59,7 +59,7 @@ async fn settled(cluster: &Cluster, centre: &str) {
     .await;
 }
 
-/// Waits until every node finds that a switchover could begin.
+/// Waits until the switchover checks pass on every node.
 async fn free(cluster: &Cluster, to: &str) {
     until("every check holds", async || {
         for node in 1..=6 {
@@ -71,7 +71,7 @@ async fn free(cluster: &Cluster, to: &str) {
                 .await
                 .ok()?
                 .into_inner();
-            // A machine that runs tests may have little room.
+            // Allow warnings: a test machine may be low on disk space.
             let failed = |check: &Check| check.verdict() == Verdict::Error;
             if found.checks.iter().any(failed) {
                 return None;
@@ -115,7 +115,7 @@ async fn open(
         .map(tonic::Response::into_inner)
 }
 
-/// An operator signs that node 6 goes. The second one does it.
+/// Approves the removal of node 6. The second approval executes it.
 async fn remove(
     cluster: &Cluster,
     operator: usize,
@@ -155,7 +155,7 @@ fn told(refusal: Status, reasons: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_operators_who_order_the_same_switchover_one_is_told_that_it_is_so() {
+async fn one_of_two_identical_concurrent_switchovers_gets_already_so() {
     let cluster = Box::pin(Cluster::start()).await;
     free(&cluster, WEST).await;
     let (alice, bob) = tokio::join!(
@@ -174,10 +174,10 @@ async fn of_two_operators_who_order_the_same_switchover_one_is_told_that_it_is_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_operators_who_order_the_primary_to_different_ends_the_loser_is_told_why() {
+async fn opposite_concurrent_switchovers_are_serialised_or_one_is_rejected() {
     let cluster = Box::pin(Cluster::start()).await;
     let (mut home, mut other) = (EAST, WEST);
-    // Each in turn is the centre that the role leaves.
+    // Alternate the direction of the switchover.
     for _ in 0..4 {
         free(&cluster, other).await;
         let (goes, stays) = tokio::join!(
@@ -186,9 +186,9 @@ async fn of_two_operators_who_order_the_primary_to_different_ends_the_loser_is_t
         );
         assert_eq!(goes.unwrap().primary, other);
         match stays {
-            // It was there still, or the role was on its way from there.
+            // `home` was still the primary, or the other switchover was in progress.
             Err(refusal) => told(refusal, &["ALREADY_SO", "CENTRE_CHANGING"]),
-            // It came after the other order was carried out, and moved the role back.
+            // This request arrived after the other completed, and moved the primary back.
             Ok(done) => {
                 assert_eq!(done.primary, home);
                 settled(&cluster, home).await;
@@ -201,7 +201,7 @@ async fn of_two_operators_who_order_the_primary_to_different_ends_the_loser_is_t
     cluster.end().await;
 }
 
-/// Bob opens session 2 while alice moves the primary to where it is held.
+/// Races bob's opening of session 2 against alice's switchover to the session's centre.
 async fn opens_against_switchover(is_first: bool) {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
@@ -220,7 +220,7 @@ async fn opens_against_switchover(is_first: bool) {
             assert!((1..=6).all(|node| state(&cluster, node).standing_branch().is_none()));
         }
         (Err(refusal), Ok(_)) => {
-            // A request from before the boundary is told that the line is another now.
+            // A request from before the boundary gets `LINE_CHANGED`.
             told(refusal, &["BRANCH_OPEN", "CHECK_FAILED", "LINE_CHANGED"]);
             settled(&cluster, EAST).await;
             until("every node knows of the session", async || {
@@ -235,13 +235,13 @@ async fn opens_against_switchover(is_first: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_an_opening_and_a_switchover_one_is_done_and_the_other_told() {
+async fn only_one_of_a_concurrent_session_open_and_switchover_succeeds() {
     Box::pin(opens_against_switchover(true)).await;
     Box::pin(opens_against_switchover(false)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_a_switchover_and_a_change_of_nodes_one_waits_for_the_other() {
+async fn concurrent_switchover_and_node_removal_leave_all_nodes_in_agreement() {
     let cluster = Box::pin(Cluster::start()).await;
     free(&cluster, WEST).await;
     let first = remove(&cluster, ALICE, 1).await.unwrap();
@@ -273,7 +273,7 @@ async fn of_a_switchover_and_a_change_of_nodes_one_waits_for_the_other() {
     cluster.end().await;
 }
 
-/// Both operators promote the west at one of its nodes, which are sealed for that first.
+/// Freezes west's nodes, then promotes west through `node` as both operators.
 async fn promoted(cluster: &Cluster, node: u64) -> Result<PromoteResponse, Status> {
     let found = assess(cluster, node).await?;
     let terms = PromotionTerms {
@@ -286,7 +286,7 @@ async fn promoted(cluster: &Cluster, node: u64) -> Result<PromoteResponse, Statu
     promote(cluster, BOB, node, &terms).await
 }
 
-/// Takes the seals back, at a node of the west.
+/// Unfreezes the nodes of `node`'s centre.
 async fn release(cluster: &Cluster, node: u64) -> Result<Vec<u64>, Status> {
     let message = ReleaseSealsRequest {
         reason: "the east is back".to_owned(),
@@ -297,8 +297,7 @@ async fn release(cluster: &Cluster, node: u64) -> Result<Vec<u64>, Status> {
     Ok(answer?.into_inner().node_ids)
 }
 
-/// Whether the west is the primary of the second epoch, for all of its nodes, and the old primary
-/// has stopped.
+/// Whether all of west's nodes see west as the primary of epoch 2, and the old primary has stopped.
 fn is_promoted(cluster: &Cluster) -> bool {
     let west = |node| state(cluster, node).header().epoch == 2 && primary(cluster, node) == WEST;
     let stopped = |node| cluster.node(node).lines().main().running().is_err();
@@ -306,7 +305,7 @@ fn is_promoted(cluster: &Cluster) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_a_promotion_and_a_switchover_one_is_done_and_the_other_told() {
+async fn only_one_of_a_concurrent_promotion_and_switchover_succeeds() {
     let cluster = Box::pin(Cluster::start()).await;
     free(&cluster, WEST).await;
     let (promotion, moves) = tokio::join!(promoted(&cluster, 4), switch(&cluster, BOB, 3, WEST));
@@ -348,7 +347,7 @@ async fn of_a_promotion_and_a_switchover_one_is_done_and_the_other_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_promotions_at_two_nodes_one_is_done_and_the_other_told() {
+async fn concurrent_promotions_at_two_nodes_produce_one_promotion_order() {
     let cluster = Box::pin(Cluster::start()).await;
     free(&cluster, WEST).await;
     let both = tokio::join!(promoted(&cluster, 4), promoted(&cluster, 5));
@@ -356,7 +355,7 @@ async fn of_two_promotions_at_two_nodes_one_is_done_and_the_other_told() {
     let mut done = 0;
     for answer in <[_; 2]>::from(both) {
         match answer {
-            // The same terms, so that it is one promotion, which both have seen through.
+            // With identical terms, both calls join one promotion, so both may succeed.
             Ok(promoted) => {
                 assert_eq!(promoted.primary, WEST);
                 done += 1;
@@ -376,9 +375,9 @@ async fn of_two_promotions_at_two_nodes_one_is_done_and_the_other_told() {
     cluster.end().await;
 }
 
-/// Bob takes the seals back as both begin to promote.
+/// Bob unfreezes the nodes while both operators start a promotion.
 #[tokio::test(flavor = "multi_thread")]
-async fn of_a_promotion_and_a_release_one_is_done_and_the_other_told() {
+async fn promotion_racing_a_release_completes_or_leaves_all_nodes_unfrozen() {
     let cluster = Box::pin(Cluster::start()).await;
     free(&cluster, WEST).await;
     let (released, promotion) = tokio::join!(release(&cluster, 5), promoted(&cluster, 4));
@@ -396,8 +395,8 @@ async fn of_a_promotion_and_a_release_one_is_done_and_the_other_told() {
         }
         Err(refusal) => {
             told(refusal, &["NOT_PROMOTED"]);
-            // A node may have been sealed after the release. Who has accepted already goes on, and
-            // so does then the one that was released.
+            // A node may have been frozen after the release. If any node has accepted the promotion
+            // order, the promotion completes, even on released nodes.
             let _released = release(&cluster, 5).await;
             let is_promoted = until("it is the one or the other", async || {
                 if is_promoted(&cluster) {
@@ -422,10 +421,10 @@ async fn of_a_promotion_and_a_release_one_is_done_and_the_other_told() {
     cluster.end().await;
 }
 
-/// Someone at the east lets its nodes go: before they are read, between that and the certificate, and
-/// after it. What they answered then is within what the promotion claims.
+/// Releases east's nodes at varying times: before the promotion reads them, before the promotion
+/// order, and after it. The reported loss must cover every write that east acknowledged alone.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_promotion_claims_no_less_than_is_lost_where_the_old_primary_is_let_go_meanwhile_i11() {
+async fn reported_loss_is_an_upper_bound_when_old_primary_is_released_concurrently_i11() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     protected(&cluster).await;

@@ -1,5 +1,5 @@
-//! A centre is lost for good in the middle of a drill, over the API (replication.md, "A real disaster
-//! during a drill", "Abandon").
+//! Tests the permanent loss of a centre during a drill (replication.md, "A real disaster during a
+//! drill", "Abandon").
 #![allow(clippy::print_stdout, reason = "it says what it measured")]
 
 use std::time::Duration;
@@ -21,11 +21,10 @@ use tonic::Status;
 
 use crate::centres::{assess, promote, protected};
 
-/// What two runs of the same differ by on a machine that runs tests.
+/// The allowed timing difference between two identical runs on a test machine.
 const SCATTER: Duration = Duration::from_secs(2);
 
-/// The primary is lost for good, and two operators promote the west: from the first command to the
-/// first login.
+/// Stops the primary and promotes west. Returns the time from the first command to the first login.
 async fn promoted(cluster: &mut Cluster) -> Duration {
     for node in 1..=3 {
         cluster.stop(node).await;
@@ -54,7 +53,7 @@ async fn by_card(cluster: &Cluster, person: &'static Person, password: &str) -> 
         .map(|_| ())
 }
 
-/// The evidence, once the new main line has sealed it.
+/// Waits until the new main line has finalised the branch's evidence, and returns it.
 async fn sealed(cluster: &Cluster) -> Evidence {
     until("the branch's evidence is sealed", async || {
         let evidence = cluster.evidence().await;
@@ -70,7 +69,7 @@ async fn sealed(cluster: &Cluster) -> Evidence {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_promotion_in_the_middle_of_session_2_is_as_fast_as_any_and_seals_what_was_done_there() {
+async fn promotion_during_a_drill_is_no_slower_and_finalises_the_branch_evidence() {
     let mut outside = Box::pin(Cluster::start()).await;
     outside.serves_at("2023-06-10 18:00").await;
     protected(&outside).await;
@@ -97,13 +96,13 @@ async fn a_promotion_in_the_middle_of_session_2_is_as_fast_as_any_and_seals_what
         "{in_a_drill:?} against {without_a_drill:?}"
     );
 
-    // What was true before the drill is true again.
+    // The state from before the drill applies again.
     assert!(!cluster.good(&token, token.scope()).await, "I6");
     by_card(&cluster, &WONG, CARD).await.unwrap();
     let new = by_card(&cluster, &WONG, CARD_S2).await;
     assert_eq!(refused(new), "CREDENTIALS_REJECTED", "R44");
 
-    // What was done in it is told, and waits for an answer where it took access away.
+    // The evidence lists the drill's changes. A removal of access needs an operator's decision.
     let evidence = sealed(&cluster).await;
     let told: Vec<(&str, &str)> = evidence
         .forgotten
@@ -149,7 +148,7 @@ async fn a_promotion_in_the_middle_of_session_2_is_as_fast_as_any_and_seals_what
     let suspended = state.account(&AccountId::parse(NG.id).unwrap()).unwrap();
     assert!(!suspended.active(), "it is repeated on the main line");
 
-    // The session ends by its timetable, and Monday is as every day.
+    // The session ends on schedule, and Monday's session opens normally.
     cluster.shut_at("2023-06-10 23:01").await;
     cluster.serves_at("2023-06-12 08:00").await;
     cluster.with_card(&LEE).await;
@@ -157,8 +156,7 @@ async fn a_promotion_in_the_middle_of_session_2_is_as_fast_as_any_and_seals_what
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_secondary_lost_for_good_in_the_middle_of_a_drill_is_given_up_and_monday_opens_without_it()
- {
+async fn drill_is_abandoned_and_monday_opens_after_the_secondary_is_lost() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.session_2().await;
     let token = cluster.with_card(&WONG).await;
@@ -190,7 +188,7 @@ async fn a_secondary_lost_for_good_in_the_middle_of_a_drill_is_given_up_and_mond
     assert_eq!(have, 2);
     let done = abandon(&cluster).await.unwrap();
     assert_eq!(done.session.unwrap().stage(), PlanStage::Abandoned);
-    // Nobody knows what was done there: that is not the same as nothing.
+    // The evidence reports the branch's changes as unavailable, not as empty.
     let evidence = cluster.evidence().await;
     assert!(!evidence.not_available.is_empty());
     assert_eq!(evidence.gap_accepted, "the west is on fire");

@@ -1,6 +1,6 @@
-//! Every replication mode and every role change works with 300 ms between the centres.
+//! Checks every replication mode and role change with a 300 ms round trip between the centres.
 //!
-//! A busy machine can slow down any one call, so limits on time need to hold only once.
+//! A busy machine can delay any single call, so each time limit has to be met only once.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ use crate::centres::{assess, promote, protected, status, switch};
 
 /// The longest supported round trip.
 const FAR: Duration = Duration::from_millis(300);
-/// Longer than openraft waits for a heartbeat.
+/// A round trip longer than openraft's heartbeat timeout.
 const BEYOND_HEARTBEATS: Duration = Duration::from_millis(550);
 
 /// A cluster in an open session. The link has no delay yet, so that the set-up is quick.
@@ -48,7 +48,7 @@ fn is_degraded(cluster: &Cluster, node: u64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strict_serves_logins_token_checks_and_watches_and_status_shows_the_round_trip() {
+async fn strict_mode_serves_clients_and_status_shows_the_round_trip() {
     let (cluster, link) = serving(Mode::Strict).await;
     link.set_round_trip(FAR);
     let token = cluster.with_card(&CHAN).await;
@@ -99,7 +99,7 @@ async fn a_strict_read_takes_one_round_trip_even_behind_another_read() {
         }
     })
     .await;
-    // This takes two round trips, which is more than the wait on a fast link.
+    // This takes two round trips, which is longer than the timeout on a fast link.
     until(
         "an operator's read at the secondary is confirmed",
         async || {
@@ -190,7 +190,7 @@ async fn a_switchover_and_a_promotion_back_lose_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drill_opens_is_counted_from_the_primary_and_rolls_over() {
+async fn drill_opens_reports_changes_to_the_primary_and_rolls_over() {
     let (cluster, link) = serving(Mode::Strict).await;
     link.set_round_trip(FAR);
     cluster.shut_at("2023-06-10 20:01").await;
@@ -220,7 +220,7 @@ async fn a_leader_that_stops_finishes_the_writes_that_wait_for_the_secondary() {
         let node = cluster.node(leader).lines();
         let main = node.main();
         let before = main.last_log_index();
-        // Without a request id, it cannot be repeated at the next leader.
+        // The write has no request id, so it cannot be retried at the next leader.
         let write = main.propose(Proposal {
             actor: Actor::Node(NodeId(leader)),
             request: None,

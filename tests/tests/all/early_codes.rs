@@ -1,4 +1,4 @@
-//! A phone that runs a few seconds fast logs in, over the API (S8).
+//! Checks that an authenticator whose clock is a few seconds fast can log in (S8).
 
 use domain::UnixMs;
 use domain::auth::totp::{STEP_MS, step};

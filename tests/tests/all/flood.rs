@@ -1,7 +1,7 @@
-//! A flood of logins, at what a password costs in service: it is shed with when to come again.
-//! Through one front end, the people of another log in meanwhile; on one account, or from one address
-//! on many, everybody else does, through the same front end too (accounts.md, "Login"). What an address
-//! asks beyond its allowance leaves nothing in the log.
+//! Floods a node with logins at the production hashing cost (accounts.md, "Login").
+//!
+//! Excess calls are shed with a retry delay. A flood through one front end, on one account or from
+//! one address must not block other users. Rate-limited calls must not fill the log.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -24,15 +24,15 @@ use tidemark::render::refusal;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-/// Connections of the flood, and calls at once on each: more than may wait.
+/// The flood's connections, and concurrent calls on each. Together they exceed the hashing queue.
 const CONNECTIONS: usize = 4;
 const CALLS: usize = 120;
-/// What a login of the other front end may take while the flood's own waits are many seconds.
+/// The time limit for a normal login, while the flood's calls wait for many seconds.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Logins of the other front end.
+/// The number of normal logins during the flood.
 const LOGINS: usize = 12;
 
-/// Where the flood comes from, and where the others are.
+/// The client addresses of the flood and of the normal users.
 const FLOOD: &str = "198.51.100.7";
 const OTHERS: &str = "192.0.2.1";
 
@@ -56,8 +56,8 @@ async fn begin(
         .map(drop)
 }
 
-/// Floods node 1 through `web-1`, as `named` says whose logins they are; meanwhile somebody logs
-/// in there through `others`. Returns how many of the flood were served, and why others were not.
+/// Floods node 1 through `web-1` with the user ids from `named`, while a normal user logs in
+/// through `others`. Returns the number of flood calls served, and the rejections by reason.
 async fn beside_a_flood(
     cluster: &Cluster,
     others: &Channel,
@@ -106,7 +106,7 @@ async fn beside_a_flood(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_through_one_front_end_is_shed_and_another_s_people_log_in() {
+async fn flood_through_one_front_end_does_not_block_another_front_end() {
     let cluster = Box::pin(Cluster::with_cost(TIMETABLE, Params::STANDARD)).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let other = cluster.dial_front("web-2", 1);
@@ -119,7 +119,7 @@ async fn a_flood_through_one_front_end_is_shed_and_another_s_people_log_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_walk_through_user_ids_from_one_address_leaves_room_for_others_of_the_same_front_end() {
+async fn flood_from_one_address_does_not_block_the_same_front_end() {
     let cluster = Box::pin(Cluster::with_cost(TIMETABLE, Params::STANDARD)).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let same = cluster.dial_front("web-1", 1);
@@ -132,7 +132,7 @@ async fn a_walk_through_user_ids_from_one_address_leaves_room_for_others_of_the_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_on_one_account_leaves_room_for_others_of_the_same_front_end() {
+async fn flood_on_one_account_does_not_block_the_same_front_end() {
     let cluster = Box::pin(Cluster::with_cost(TIMETABLE, Params::STANDARD)).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let same = cluster.dial_front("web-1", 1);
@@ -140,7 +140,7 @@ async fn a_flood_on_one_account_leaves_room_for_others_of_the_same_front_end() {
     let (served, refused) = beside_a_flood(&cluster, &same, one).await;
     assert!(served > 0, "{refused:?}");
     assert!(refused.contains_key("HASHING_QUEUE_FULL"), "{refused:?}");
-    // Beside what waits for a thread, an account's guesses are slowed.
+    // Guesses on one account can also hit the account's rate limit.
     let known = ["HASHING_QUEUE_FULL", "RATE_LIMITED"];
     let unknown = refused
         .keys()
@@ -149,9 +149,9 @@ async fn a_flood_on_one_account_leaves_room_for_others_of_the_same_front_end() {
     cluster.end().await;
 }
 
-/// An id that no login and no procedure has.
+/// An id that matches no login or initiation.
 const INVENTED: &str = "07070707070707070707070707070707";
-/// More calls than one address may make at once.
+/// More calls than one address's rate limit allows in a burst.
 const TOO_MANY: usize = 800;
 
 async fn ask_activation(cluster: &Cluster, channel: Channel, from: &str) -> Result<(), Status> {
@@ -169,7 +169,7 @@ async fn ask_activation(cluster: &Cluster, channel: Channel, from: &str) -> Resu
         .map(drop)
 }
 
-/// Asks at once for so many activation codes from one address; how many calls were served.
+/// Sends concurrent activation requests from one address. Returns how many were served.
 async fn flood_with_activations(cluster: &Cluster, from: &str, calls: usize) -> usize {
     let channels: Vec<_> = (0..CONNECTIONS)
         .map(|_| cluster.dial_front("web-1", 1))
@@ -194,8 +194,7 @@ fn why_refused<T>(answer: Result<T, Status>) -> Option<String> {
     refusal::reason(&answer.err()?)
 }
 
-/// Whatever somebody without a token can ask, one after the other, with what is invented; why each
-/// was refused, if it was.
+/// Calls each unauthenticated RPC once, with made-up values. Returns each rejection reason, if any.
 async fn everything(cluster: &Cluster, channel: &Channel, who: &str) -> Vec<Option<String>> {
     let mut client = AuthServiceClient::new(channel.clone());
     let address = || FLOOD.to_owned();
@@ -247,14 +246,14 @@ async fn everything(cluster: &Cluster, channel: &Channel, who: &str) -> Vec<Opti
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_that_spent_its_allowance_fills_no_log_and_others_log_in_s13_s23() {
+async fn rate_limited_address_neither_fills_the_log_nor_blocks_others_s13_s23() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let channel = cluster.dial_front("web-1", 1);
     let served = flood_with_activations(&cluster, FLOOD, TOO_MANY).await;
     assert!((1..TOO_MANY).contains(&served), "{served}");
 
-    // One call comes back in two seconds: what did is spent, and at most one more is served below.
+    // The limit refills one call every two seconds. Use it up, so at most one call passes below.
     while flood_with_activations(&cluster, FLOOD, 20).await > 0 {}
     for who in [CHAN.id, "NOBODY"] {
         let reasons = everything(&cluster, &channel, who).await;
@@ -282,7 +281,7 @@ async fn an_address_that_spent_its_allowance_fills_no_log_and_others_log_in_s13_
 
     let desk = (CHAN.id.to_owned(), OTHERS);
     begin(&channel, cluster.id(), desk, CARD).await.unwrap();
-    // What was refused is counted by address, with the end of the minute or of the node.
+    // Rejected calls are counted per address, and recorded each minute or when the node stops.
     cluster.stop(1).await;
     let events = cluster.audit(cluster.operators(1), "main").await;
     let counted = events
@@ -294,7 +293,7 @@ async fn an_address_that_spent_its_allowance_fills_no_log_and_others_log_in_s13_
     cluster.end().await;
 }
 
-/// Node 1 alone, whose allowances are spent here.
+/// An endpoint for node 1 only, because rate limits are per node.
 fn first_door(cluster: &Cluster) -> [Endpoint; 1] {
     [Endpoint {
         node: 1,
@@ -304,7 +303,7 @@ fn first_door(cluster: &Cluster) -> [Endpoint; 1] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_office_that_came_before_the_session_opened_logs_in_when_it_does() {
+async fn attempts_before_the_session_opens_do_not_use_up_the_rate_limit() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.at("2023-06-10 17:59").await;
     let door = first_door(&cluster);
@@ -326,7 +325,7 @@ async fn an_office_that_came_before_the_session_opened_logs_in_when_it_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_begun_a_login_ends_it_though_others_spent_the_address_s_allowance() {
+async fn started_login_completes_after_its_address_is_rate_limited() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let door = first_door(&cluster);

@@ -1,5 +1,5 @@
-//! Who can give access over the API, tried by caller: no token alone, no operator alone, and nobody
-//! by a password that it chose (accounts.md, "Administration"; S24, S25, S34; R9).
+//! Tests who can grant access. A token alone or one operator alone is not enough, and nobody may
+//! choose another person's password (accounts.md, "Administration"; S24, S25, S34; R9).
 
 use proto::account::v1::AccountClass;
 use proto::admin::v1::change_act::Act;
@@ -14,7 +14,7 @@ use tests::import::{terms, verifier};
 const PLAIN: Plain = Plain {};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_administrator_s_token_alone_gives_nobody_access_s24_s34() {
+async fn administrator_cannot_grant_access_without_a_step_up_s24_s34() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
@@ -33,7 +33,7 @@ async fn an_administrator_s_token_alone_gives_nobody_access_s24_s34() {
         assert_eq!(refused(approved), "STEP_UP_REQUIRED");
     };
     required(&names[0]).await;
-    // For another request, by the maker's own token, for a channel: none of it is for this one.
+    // A step-up for another request, or with the maker's token, does not count.
     cluster.step_up(&checker, approve, &names[1]).await.unwrap();
     required(&names[0]).await;
     cluster.step_up(&maker, approve, &names[0]).await.unwrap();
@@ -41,12 +41,12 @@ async fn an_administrator_s_token_alone_gives_nobody_access_s24_s34() {
     cluster.step_up(&checker, approve, &names[0]).await.unwrap();
     cluster.check_as_it_is(with, &names[0]).await.unwrap();
     cluster.with_card(&NG).await;
-    // It was used up.
+    // The earlier step-up does not cover the second request.
     required(&names[1]).await;
     cluster.check(with, &names[1]).await.unwrap();
     cluster.with_card(&CHAN).await;
 
-    // The half of a code is no less.
+    // Issuing an activation code also needs a step-up for that account.
     let other = cluster.with_card(&MAK).await;
     let issued = cluster.issue_as_it_is(Admin::Token(&other), &YIP).await;
     assert_eq!(refused(issued), "STEP_UP_REQUIRED");
@@ -58,7 +58,7 @@ async fn an_administrator_s_token_alone_gives_nobody_access_s24_s34() {
     let issued = cluster.issue_as_it_is(Admin::Token(&other), &YIP).await;
     assert_eq!(refused(issued), "STEP_UP_REQUIRED");
     cluster.issue_half(&other, &YIP).await.unwrap();
-    // A step-up says what it is for.
+    // A step-up must name a valid resource.
     for resource in ["", "changeRequests/1", "participants/C00002/users/"] {
         let begun = cluster.step_up(&other, approve, resource).await;
         assert!(refused(begun).starts_with("MALFORMED"), "{resource}");
@@ -67,7 +67,7 @@ async fn an_administrator_s_token_alone_gives_nobody_access_s24_s34() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_administrator_sends_a_verifier_and_two_operators_do_s25() {
+async fn only_two_operators_can_register_a_card_password_hash_s25() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
@@ -88,7 +88,7 @@ async fn no_administrator_sends_a_verifier_and_two_operators_do_s25() {
             assert_eq!(refused(made), "NOT_ALLOWED");
         }
     }
-    // What an operator asks for, another one approves, and no administrator.
+    // An operator's request needs another operator's approval, not an administrator's.
     let card = Act::RegisterCard(NewCard {
         number: "K13B".to_owned(),
         ..card()
@@ -106,14 +106,14 @@ async fn no_administrator_sends_a_verifier_and_two_operators_do_s25() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_issues_no_code_for_a_user_with_an_administrator_r9() {
+async fn operator_cannot_issue_a_code_for_a_user_who_has_an_administrator_r9() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let operator = Admin::Operator(1);
     let issued = cluster.issue_as_it_is(operator, &YIP).await;
     assert_eq!(refused(issued), "LOOKED_AFTER_BY_ADMINS");
-    // C00003 has none; and administrators are the operators' to look after: of one who had no part
-    // in the import that chose their addresses (S24).
+    // Operators issue codes for administrators, and for users of C00003, which has none. The issuer
+    // must not have approved the import that set the address (S24).
     for person in [&TAM, &MAK] {
         for importer in [1, 2] {
             let issued = cluster.issue_as_it_is(Admin::Operator(importer), person);
@@ -126,7 +126,7 @@ async fn an_operator_issues_no_code_for_a_user_with_an_administrator_r9() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_operator_alone_imports_nobody_s34() {
+async fn import_needs_two_operators_to_approve_the_same_rows_s34() {
     let cluster = Box::pin(Cluster::start()).await;
     let firms = vec![ParticipantRow {
         line: 1,
@@ -155,7 +155,7 @@ async fn one_operator_alone_imports_nobody_s34() {
         assert_eq!(cluster.approve_import(1, &wanted).await.unwrap(), 1);
         assert_eq!(refused(import(1, &rows).await), "NOT_APPROVED");
     }
-    // The second one's approval of other rows, a verifier among them, is of another import.
+    // An approval of different rows (here, another password hash) belongs to another import.
     let others = vec![row(&verifier(CARD, cheap()))];
     let other = terms(&firms, &others);
     assert_ne!(other.id(), wanted.id());
@@ -164,7 +164,7 @@ async fn one_operator_alone_imports_nobody_s34() {
     assert_eq!(refused(import(2, &rows).await), "NOT_APPROVED");
     assert_eq!(cluster.approve_import(2, &wanted).await.unwrap(), 2);
     assert_eq!(import(1, &rows).await.unwrap(), 1);
-    // A password in clear is no verifier, whoever approved it.
+    // A plaintext password is rejected as a hash, even with both approvals.
     let clear = vec![AccountRow {
         user_id: "C00004A2".to_owned(),
         card_number: "K42".to_owned(),

@@ -1,4 +1,5 @@
-//! Initiations over the API: what goes with the mailed code, and who has one mailed.
+//! Tests initiation through the API: the proof that accompanies the mailed code, and who may
+//! request a code.
 
 use client::rpc;
 use domain::auth::attempts::FREE_FAILURES;
@@ -18,7 +19,7 @@ use tidemark::commands::access::caller::args;
 use crate::approvals::{change, connection, output};
 use crate::metrics::figures;
 
-/// What all nodes have hashed.
+/// The total number of passwords hashed on all nodes.
 async fn hashed(cluster: &Cluster) -> f64 {
     let mut all = 0.0;
     for node in cluster.running() {
@@ -28,7 +29,7 @@ async fn hashed(cluster: &Cluster) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_hashed_without_the_mailed_code_nor_during_a_wait_s13() {
+async fn no_password_is_hashed_without_the_mailed_code_or_during_back_off_s13() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let card = cluster.with_card(&CHAN).await;
@@ -46,7 +47,7 @@ async fn nothing_is_hashed_without_the_mailed_code_nor_during_a_wait_s13() {
     assert_eq!(refused(confirmed.await), "PROCEDURE_ENDED");
     assert_eq!(hashed(&cluster).await, before, "where nothing was begun");
 
-    // The desk's own failures, so that its address waits, too.
+    // Fail enough logins from this address to start the back-off delay.
     let front = cluster.front();
     for _ in 0..FREE_FAILURES {
         let begun = cluster.begin(&front, &CHAN, CHAN.card_option(), CARD_S2);
@@ -62,7 +63,7 @@ async fn nothing_is_hashed_without_the_mailed_code_nor_during_a_wait_s13() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_card_signs_in_place_of_its_password_for_one_mailed_code_s24() {
+async fn card_signature_replaces_the_card_password_for_one_mailed_code_s24() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let app = Channel::Authenticator;
@@ -70,7 +71,7 @@ async fn a_card_signs_in_place_of_its_password_for_one_mailed_code_s24() {
     let code = cluster.mailed(&WONG, "activation-code").await;
     let challenge = asked.card_challenge.as_ref();
     let signed = |person| Proof::Card(cluster.sign(person, challenge));
-    // Nobody's card but the person's, and not without the code.
+    // Both the person's own card and the mailed code are required.
     let begun = cluster.begin_initiation(&WONG, &code, signed(&CHAN), app);
     assert_eq!(refused(begun.await), "CREDENTIALS_REJECTED");
     let begun = cluster.begin_initiation(&WONG, "ABCDE-12345", signed(&WONG), app);
@@ -84,7 +85,7 @@ async fn a_card_signs_in_place_of_its_password_for_one_mailed_code_s24() {
     cluster.confirm_initiation(id, &shown, OTP).await.unwrap();
     cluster.with_app(&WONG).await;
 
-    // What was signed for one code goes with no other.
+    // A signature for one code's challenge is not valid for a later code.
     let former = cluster.ask_activation(&NG).await.unwrap();
     cluster.mailed(&NG, "activation-code").await;
     cluster.ask_activation(&NG).await.unwrap();
@@ -93,13 +94,13 @@ async fn a_card_signs_in_place_of_its_password_for_one_mailed_code_s24() {
     let begun = cluster.begin_initiation(&NG, &code, signed, app);
     assert_eq!(refused(begun.await), "CREDENTIALS_REJECTED");
 
-    // Who has no card is answered a challenge too.
+    // A user without a card also gets a challenge.
     let asked = cluster.ask_activation(&YIP).await.unwrap();
     assert_eq!(asked.card_challenge.unwrap().nonce.len(), 16);
     cluster.end().await;
 }
 
-/// Two operators say that a front end is for users alone.
+/// Restricts a front end to the users' portal, with both operators' approval.
 async fn is_for_users_alone(cluster: &Cluster, front_end: &str) {
     let certificate = format!("front-ends/{front_end}.pem");
     for name in ["alice", "bob"] {
@@ -116,7 +117,7 @@ async fn is_for_users_alone(cluster: &Cluster, front_end: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_front_end_for_users_alone_does_nothing_for_an_administrator_r50() {
+async fn front_end_restricted_to_users_does_not_serve_administrators_r50() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     is_for_users_alone(&cluster, "web-2").await;
@@ -126,7 +127,7 @@ async fn a_front_end_for_users_alone_does_nothing_for_an_administrator_r50() {
     let begun = cluster.begin(&users, &CHEUNG, CHEUNG.card_option(), CARD);
     assert_eq!(refused(begun.await), "PORTAL_NOT_REGISTERED");
 
-    // It is answered as ever and no code leaves: the three of the hour are not touched.
+    // The response looks normal, but no code is mailed, and the limit of three an hour is unused.
     for _ in 0..3 {
         let message = RequestActivationRequest {
             request_id: cluster.id(),

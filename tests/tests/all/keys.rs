@@ -1,5 +1,6 @@
-//! Keys rotate online over six nodes: proved by every one, used, sealed anew, retired (accounts.md,
-//! "Keys"; S22, S39).
+//! Tests online key rotation on six nodes. Every node proves that it holds the new key; then the
+//! key is used, secrets are re-encrypted, and the old key is retired (accounts.md, "Keys"; S22,
+//! S39).
 
 use credential::keys::key_file::Purpose;
 use domain::access::keys;
@@ -13,7 +14,7 @@ use tests::cluster::{refused, until};
 use tests::import::verifier;
 use tests::{By, Cluster};
 
-/// Every way of logging in works.
+/// Asserts that login by card, app and e-mail all work.
 async fn all_log_in(cluster: &Cluster) {
     cluster.with_card(&CHAN).await;
     cluster.with_app(&WONG).await;
@@ -30,13 +31,13 @@ async fn set_up() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s22_s39_a_key_is_used_once_all_proved_it_and_the_former_one_goes() {
+async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
     let mut cluster = set_up().await;
     all_log_in(&cluster).await;
     let unknown = cluster.use_key(3).await;
     assert_eq!(refused(unknown), "NO_SUCH_KEY");
 
-    // Node 6 is left out, and then gets another key of that id.
+    // Node 6 first lacks the key, then gets a different key with the same id.
     let file = cluster.with_new_key(3, Purpose::Seal);
     cluster.bring_keys(&file, 1..=5);
     cluster.announced(1, 3).await;
@@ -69,7 +70,7 @@ async fn s22_s39_a_key_is_used_once_all_proved_it_and_the_former_one_goes() {
     let early = cluster.retire_key(3).await;
     assert_eq!(refused(early), "KEY_IN_USE");
 
-    // During, and after.
+    // Logins work during and after re-encryption.
     all_log_in(&cluster).await;
     cluster.sealed_anew().await;
     all_log_in(&cluster).await;
@@ -80,7 +81,7 @@ async fn s22_s39_a_key_is_used_once_all_proved_it_and_the_former_one_goes() {
     assert_eq!(retired.stage(), KeyStage::Retired);
     all_log_in(&cluster).await;
 
-    // A file without the key in use stops a node at its start; one without the retired one does not.
+    // A node cannot start without the active key, but can start without the retired one.
     let left = cluster.folder().join("nodes/5/data/keys.json");
     until("node 5 has heard that key 1 is retired", async || {
         let left = std::fs::read_to_string(&left).unwrap();
@@ -104,7 +105,7 @@ async fn s22_s39_a_key_is_used_once_all_proved_it_and_the_former_one_goes() {
     cluster.end().await;
 }
 
-/// Tries to start a stopped node with this key file; what it says when it does not.
+/// Tries to start a stopped node with this key file. Returns the error message on failure.
 async fn start_with(cluster: &Cluster, node: u64, file: &str) -> Result<(), String> {
     cluster.bring_keys(file, [node]);
     let path = cluster.folder().join(format!("nodes/{node}/node.toml"));
@@ -119,7 +120,7 @@ async fn start_with(cluster: &Cluster, node: u64, file: &str) -> Result<(), Stri
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_down_holds_a_key_back_until_it_is_there() {
+async fn new_key_cannot_be_used_while_a_node_is_down() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.stop(5).await;
     let file = cluster.with_new_key(3, Purpose::Seal);
@@ -138,7 +139,7 @@ async fn a_node_that_is_down_holds_a_key_back_until_it_is_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_cannot_prove_a_key_for_another_nor_without_it() {
+async fn node_cannot_prove_a_key_for_another_node_or_without_holding_it() {
     let cluster = Box::pin(Cluster::start()).await;
     let file = cluster.with_new_key(3, Purpose::Seal);
     cluster.bring_keys(&file, [1, 2, 3]);
@@ -171,14 +172,14 @@ async fn a_node_cannot_prove_a_key_for_another_nor_without_it() {
     let guess = Digest::of("a guess", &[]);
     let other = say(6, 5, guess).await.unwrap_err();
     assert_eq!(other.code(), tonic::Code::PermissionDenied, "{other:?}");
-    // In its own name it may say what it likes: whoever holds the key sees that it is a lie.
+    // A node can submit a false proof for itself, but the nodes that hold the key refute it.
     say(6, 6, guess).await.unwrap();
     until("the lie is seen", async || {
         let key = cluster.key(3).await;
         (key.refuted_node_ids == [6] && key.proved_node_ids == [1, 2, 3]).then_some(())
     })
     .await;
-    // Nor is another node's code its own.
+    // A proof copied from another node is refuted too.
     let state = cluster.node(1).lines().main().state();
     let copied = state.key(3).unwrap().proofs[&NodeId(1)];
     say(6, 6, copied).await.unwrap();
@@ -192,7 +193,7 @@ async fn a_node_cannot_prove_a_key_for_another_nor_without_it() {
     cluster.end().await;
 }
 
-/// Many accounts with a card, so that sealing them anew takes many entries.
+/// Imports `count` accounts with cards, so that re-encryption takes many log entries.
 async fn crowd(cluster: &Cluster, count: usize) {
     let verifier = verifier(CARD, cluster.params());
     let row = |index: usize| AccountRow {
@@ -212,7 +213,7 @@ async fn crowd(cluster: &Cluster, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_may_go_while_it_seals_anew_and_the_next_goes_on() {
+async fn re_encryption_continues_after_the_leader_stops() {
     let mut cluster = set_up().await;
     crowd(&cluster, 2_500).await;
     cluster.rotate(3, Purpose::Seal).await;
@@ -241,12 +242,12 @@ async fn a_leader_may_go_while_it_seals_anew_and_the_next_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn i10_a_branch_opened_before_a_key_is_used_is_rolled_over_after() {
+async fn i10_branch_serves_and_rolls_over_across_a_key_rotation() {
     let cluster = set_up().await;
     cluster.session_2().await;
     cluster.rotate(3, Purpose::Seal).await;
     cluster.sealed_anew().await;
-    // The branch reads what its boundary had, and seals what is new with the key in use.
+    // The branch can still decrypt the values that it inherited under the old key.
     all_log_in(&cluster).await;
     let branch = cluster.branch_leader().await;
     let branch = cluster.node(branch).lines().branch().unwrap().state();
@@ -263,7 +264,7 @@ async fn i10_a_branch_opened_before_a_key_is_used_is_rolled_over_after() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_digest_key_leaves_what_was_asked_and_signed_before_it_good() {
+async fn digest_key_rotation_keeps_logins_working_and_retains_the_old_key() {
     let cluster = set_up().await;
     let before = cluster.key(2).await.checkpoint_key;
     assert_eq!(before.len(), 64);

@@ -1,4 +1,4 @@
-//! A revocation list of real size passes every limit on its way: gRPC, the log, a branch's
+//! Checks that a production-size revocation list fits every size limit: gRPC, the log, the branch's
 //! evidence and the rollover.
 
 use credential::pki::authority::Validity;

@@ -1,5 +1,5 @@
-//! The node that leads is stopped in each phase of the circular's Saturday, and started again:
-//! the story goes on, and what session 1 set up is there in session 2 and on Monday (I3, I9).
+//! Stops and restarts the leader in each phase of the circular's Saturday drill. 2FA set up in
+//! session 1 must work in session 2 and on Monday (I3, I9).
 
 use client::request;
 use proto::account::v1::Channel;
@@ -26,7 +26,7 @@ async fn the_leader_stops_in_each_phase_and_s1_initiations_work_in_s2_and_on_mon
     cluster.restart(leader).await;
     cluster.sets_up_app(&LAU).await;
 
-    // The gap, before the boundary and after it.
+    // Between the sessions, before and after the boundary.
     cluster.shut_at("2023-06-10 20:01").await;
     cluster.approved().await;
     let leader = cluster.main_leader().await;
@@ -39,7 +39,7 @@ async fn the_leader_stops_in_each_phase_and_s1_initiations_work_in_s2_and_on_mon
     let leader = cluster.branch_leader().await;
     cluster.stop(leader).await;
 
-    // Session 2: the branch's leader, and the main line's.
+    // Session 2: stop the branch's leader, then the main line's.
     cluster.serves_at("2023-06-10 22:00").await;
     cluster.restart(leader).await;
     let token = cluster.with_app(&WONG).await;
@@ -86,7 +86,7 @@ async fn the_leader_stops_in_each_phase_and_s1_initiations_work_in_s2_and_on_mon
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_initiation_whose_leader_stops_half_way_is_whole_or_not_there_r30_r31() {
+async fn initiation_is_atomic_when_the_leader_stops_r30_r31() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     for (person, option) in [(&WONG, CCMS_OTP), (&CHEUNG, DMS_OTP), (&LAU, CCMS_OTP)] {
@@ -100,7 +100,7 @@ async fn an_initiation_whose_leader_stops_half_way_is_whole_or_not_there_r30_r31
         let code = cluster.channel_code(person, APP, enrolment).await;
         let before = cluster.account(person).await.unwrap();
 
-        // Asked of a node that stays, once, while the leader goes.
+        // Send the request once, to a follower, while the leader stops.
         let leader = cluster.main_leader().await;
         let doors = cluster.front();
         let door = doors.into_iter().find(|door| door.node != leader).unwrap();
@@ -134,7 +134,7 @@ async fn an_initiation_whose_leader_stops_half_way_is_whole_or_not_there_r30_r31
     cluster.end().await;
 }
 
-/// The account digest of a replay of the log that a node exports.
+/// Replays a node's exported log, and returns the account digest.
 async fn replayed(cluster: &Cluster, node: u64) -> String {
     let log = cluster.export(node).await;
     let replayed = consensus::storage::export::replay(&log, None).unwrap();
