@@ -16,16 +16,17 @@ use domain::audit::{Head, Row};
 
 use crate::edge::Edge;
 
-/// So many new records are signed at once.
+/// A checkpoint is due immediately after this many new records.
 pub const ROWS_MAX: u64 = 1_000;
-/// New records are signed after this time, however few they are.
+/// A checkpoint is due after this time if there is any new record.
 pub const INTERVAL: Duration = Duration::from_secs(60);
-/// How often a node looks whether something is to be signed.
+/// How often the task checks whether a checkpoint is due.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The size of one read from a checkpoint file.
 const READ_BYTES: u64 = 64 << 10;
 
-/// Whether the end of a trail is to be signed, so long after the last signature.
+/// Whether a new checkpoint is due. `signed` is the last signed sequence number, and `since` is the
+/// time since that signature.
 fn due(signed: Option<u64>, sequence: u64, since: Duration) -> bool {
     match signed {
         None => sequence > 0,
@@ -34,30 +35,30 @@ fn due(signed: Option<u64>, sequence: u64, since: Duration) -> bool {
     }
 }
 
-/// Whether the record before what was signed is the one that is there now. A line that begins with
-/// another one's end may have been signed before its own first record, which follows that end.
+/// Whether `row`, the last row that a checkpoint covers, still matches the signed head. A line that
+/// continues another may be signed before its own first row; that row must then follow the head.
 fn fits(signed: &Head, row: Option<&Row>) -> bool {
     row.is_some_and(|row| row.head() == *signed || row.follows(signed))
 }
 
-/// What was signed of the trail in a folder, oldest first.
+/// Reads the checkpoints of the trail in `folder`, oldest first. Skips a half-written last one.
 ///
 /// # Errors
-/// When the file cannot be read, or is none of checkpoints. One that is half written is left out.
+/// If the file cannot be read, or is not a checkpoint file.
 pub async fn read(folder: PathBuf) -> io::Result<Vec<Checkpoint>> {
     let read = tokio::task::spawn_blocking(move || load(&folder));
     Ok(read.await.map_err(io::Error::other)??.0)
 }
 
-/// The checkpoints, and how long the file is up to the last whole one.
+/// Returns the checkpoints, and the file's length up to the end of the last complete one.
 fn load(folder: &Path) -> io::Result<(Vec<Checkpoint>, u64)> {
     let mut checkpoints = Vec::new();
     let length = visit(folder, |checkpoint| checkpoints.push(checkpoint))?;
     Ok((checkpoints, length))
 }
 
-/// Calls `each` with every whole checkpoint, and returns the file's length up to the last one. The
-/// file grows with the trail, so it is read in parts.
+/// Calls `each` with every complete checkpoint, and returns the file's length up to the last one.
+/// The file grows with the trail, so it is read in chunks.
 fn visit(folder: &Path, mut each: impl FnMut(Checkpoint)) -> io::Result<u64> {
     let file = match File::open(layout::checkpoints(folder)) {
         Ok(file) => file,
@@ -87,11 +88,11 @@ fn visit(folder: &Path, mut each: impl FnMut(Checkpoint)) -> io::Result<u64> {
     Ok(reader.bytes())
 }
 
-/// Adds a checkpoint after `length` bytes, durably; the length afterwards.
+/// Writes a checkpoint at offset `length` and fsyncs it. Returns the new length.
 fn add(folder: &Path, length: u64, checkpoint: &Checkpoint) -> io::Result<u64> {
     let path = layout::checkpoints(folder);
     let mut file = OpenOptions::new().create(true).append(true).open(&path)?;
-    // What a power cut left of another one goes.
+    // Drop any partial checkpoint that a power cut left behind.
     file.set_len(length)?;
     let mut bytes = match length {
         0 => export::BEGINNING.to_vec(),
@@ -106,7 +107,7 @@ fn add(folder: &Path, length: u64, checkpoint: &Checkpoint) -> io::Result<u64> {
     Ok(length + u64::try_from(bytes.len()).unwrap_or(u64::MAX))
 }
 
-/// What is known of a trail's file.
+/// The cached state of a trail's checkpoint file.
 struct CheckpointFile {
     length: u64,
     signed: Option<Head>,
@@ -128,7 +129,7 @@ impl CheckpointFile {
     }
 }
 
-/// Signs what is to be signed, until the node stops.
+/// Signs checkpoints as they become due, until the node stops.
 pub(crate) async fn run(edge: Edge) {
     let mut books = BTreeMap::new();
     let mut stopping = edge.parts().stopping.clone();
@@ -143,7 +144,7 @@ pub(crate) async fn run(edge: Edge) {
             tracing::warn!(%error, "cannot sign a checkpoint of the read log; will retry");
         }
         let stopped = stopping.wait_for(|stop| *stop);
-        // The sender is gone only when the node is.
+        // A dropped sender also means that the node has stopped.
         if tokio::time::timeout(LOOK_EVERY, stopped).await.is_ok() {
             return;
         }
@@ -250,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trail_is_signed_after_so_many_records_or_so_long() {
+    fn checkpoint_is_due_after_enough_records_or_enough_time() {
         let (short, long) = (Duration::ZERO, INTERVAL);
         assert!(!due(None, 0, long));
         assert!(due(None, 1, short));
@@ -262,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_signed_before_a_line_s_first_record_fits_that_one_and_no_other() {
+    fn signed_head_matches_only_its_own_row_or_the_lines_first_row() {
         let end = Head {
             sequence: 7,
             hash: Digest([1; 32]),
@@ -303,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_power_cut_left_of_a_checkpoint_is_written_over() {
+    fn torn_checkpoint_is_ignored_and_overwritten() {
         let file = key_file::found(UnixMs(0), &SeededEntropy::new(1));
         let keyring = Keyring::parse(&file).ok().unwrap();
         let signed = |sequence| {

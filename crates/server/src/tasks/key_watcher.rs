@@ -23,26 +23,26 @@ use zeroize::Zeroizing;
 use crate::config::input_file::InputFile;
 use crate::edge::Edge;
 
-/// How often the key file and the state are looked at.
+/// How often the key file and the state are polled.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// The pause after an entry that sealed values anew, so that logins come in between.
+/// The pause after each re-encryption entry, so that logins are not starved.
 const PACE: Duration = Duration::from_millis(200);
-/// After everything was found sealed with the key in use, the state is searched again: somebody
-/// may have sealed with the former key just before it was told.
+/// How often the state is scanned again after a clean scan. A node may have encrypted a value with
+/// the old key just before it learnt of the new one.
 const SEARCH_EVERY: Duration = Duration::from_secs(5);
-/// The file in the data folder with what the node compares its key file with at its start.
+/// The file in the data folder with the proofs against which the key file is checked at start.
 const KEY_PROOFS: &str = "keys.json";
 
-/// What a node must hold by this state, to compare its key file with.
+/// The proofs of the keys that a node must hold in this state.
 fn needed(state: &State) -> Vec<Proof> {
     let needed = state.keys().filter(|key| key.needed());
     needed.map(Key::reference).collect()
 }
 
-/// What the node's last run left in its data folder, if it ran before.
+/// Reads the key proofs that the node's last run saved. Returns `None` on the first start.
 ///
 /// # Errors
-/// When the file cannot be read.
+/// If the file cannot be read.
 pub(crate) fn left(data: &Path) -> io::Result<Option<Vec<Proof>>> {
     match std::fs::read(data.join(KEY_PROOFS)) {
         Ok(bytes) => match serde_json::from_slice(&bytes) {
@@ -54,8 +54,8 @@ pub(crate) fn left(data: &Path) -> io::Result<Option<Vec<Proof>>> {
     }
 }
 
-/// Leaves them for the next start, whole or not at all, and durably: half a file would stop the
-/// node for good.
+/// Saves the key proofs for the next start, atomically and durably: a partial file would prevent
+/// every later start.
 fn leave(data: &Path, proofs: &[Proof]) -> io::Result<()> {
     let path = data.join(KEY_PROOFS);
     let partial = path.with_extension("partial");
@@ -65,11 +65,11 @@ fn leave(data: &Path, proofs: &[Proof]) -> io::Result<()> {
     layout::rename(&partial, &path)
 }
 
-/// Compares the key file with what this folder's main line uses, before anything is answered, and
-/// uses those keys.
+/// At start, checks the key file against the main line's keys, saves their proofs and activates the
+/// keys. Call this before serving.
 ///
 /// # Errors
-/// The key that is missing or another one, or the file that cannot be written.
+/// The outer error is an I/O error on the proofs file. The inner error is a missing or wrong key.
 pub(crate) fn begin(
     data: &Path,
     keyring: &Keyring,
@@ -90,7 +90,7 @@ pub(crate) fn begin(
     Ok(follow(keyring, state, now))
 }
 
-/// Uses the keys that the state says.
+/// Activates the keys that the state names.
 fn follow(keyring: &Keyring, state: &State, now: UnixMs) -> Result<(), Error> {
     let sealing = state.key_in_use(Purpose::Seal).map(|key| key.id);
     let digesting = state.keys().filter(|key| match key.purpose {
@@ -101,22 +101,22 @@ fn follow(keyring: &Keyring, state: &State, now: UnixMs) -> Result<(), Error> {
     keyring.follow(sealing, digesting.collect(), now)
 }
 
-/// What is remembered between two looks.
+/// The state that the watcher keeps between polls.
 #[derive(Default)]
 struct WatcherState {
-    /// The key file that was taken in last, by its digest, and what was needed then.
+    /// The digest of the key file that was last loaded, and the key ids needed at that time.
     read: Option<(Digest, Vec<u32>)>,
-    /// What is wrong with the file.
+    /// The current problem with the key file, if any.
     file: Option<String>,
-    /// What was left for the next start.
+    /// The proofs that were last saved for the next start.
     left: Vec<Proof>,
-    /// Values that do not open: they stay, and are told of.
+    /// The digests of values that cannot be decrypted. They are left unchanged and reported.
     stuck: BTreeSet<Digest>,
-    /// The key that everything was found sealed with, and when.
+    /// The key and time of the last scan that found nothing to re-encrypt.
     clean: Option<(u32, Instant)>,
 }
 
-/// Sees to the keys until the node stops.
+/// Watches the keys until the node stops.
 pub(crate) async fn run(edge: Edge, file: PathBuf) {
     let mut memory = WatcherState::default();
     let mut stopping = edge.parts().stopping.clone();
@@ -126,7 +126,7 @@ pub(crate) async fn run(edge: Edge, file: PathBuf) {
             return;
         }
         let stopped = stopping.wait_for(|stop| *stop);
-        // The sender is gone only when the node is.
+        // A dropped sender also means that the node has stopped.
         if tokio::time::timeout(pause, stopped).await.is_ok() {
             return;
         }
@@ -184,7 +184,7 @@ async fn look(edge: &Edge, file: &Path, memory: &mut WatcherState) -> Duration {
     if sealed > 0 { PACE } else { LOOK_EVERY }
 }
 
-/// Takes in what is in the key file now, where it is another than before.
+/// Reloads the key file if its content or the set of needed keys has changed.
 async fn read_again(edge: &Edge, file: &Path, needed: &[Proof], memory: &mut WatcherState) {
     let path = file.to_owned();
     let read = tokio::task::spawn_blocking(move || InputFile::Keys.read_text(&path)).await;
@@ -212,7 +212,8 @@ async fn read_again(edge: &Edge, file: &Path, needed: &[Proof], memory: &mut Wat
     memory.read = Some(name);
 }
 
-/// Proves an announced key that is held here, once; says so when it is another key.
+/// Submits this node's proof of an announced key, once. Returns a problem description if the file
+/// holds a different key under that id.
 async fn prove(edge: &Edge, main: &Line, key: &Key) -> Result<Option<String>, line::Error> {
     let (keyring, node) = (edge.keyring(), edge.node());
     let Some(held) = keyring.proof(node.cluster(), key.id) else {
@@ -247,11 +248,11 @@ fn proposal(edge: &Edge, command: keys::Command) -> Proposal {
     }
 }
 
-/// Seals some values anew, where this node leads; says how many.
+/// On the leader, re-encrypts one batch of values. Returns the batch's size.
 async fn reseal(edge: &Edge, main: &Line, memory: &mut WatcherState) -> Result<usize, line::Error> {
     let state = main.state();
     let used = state.key_in_use(Purpose::Seal);
-    // The founding's own key has nothing before it.
+    // The bootstrap key has no predecessor, so there is nothing to re-encrypt.
     let used = used.filter(|key| key.used_from > Some(UnixMs(0)));
     let Some(key) = used.map(|key| key.id).filter(|_| main.is_leader()) else {
         memory.clean = None;
@@ -317,7 +318,7 @@ fn seal_anew(
             .reencrypt(sealed, &associated, edge.entropy())
         {
             Ok(Some(sealed)) if sealed.key == key => values.push(Resealed { place, was, sealed }),
-            // The key changed meanwhile: the next look has the new one.
+            // The active key changed meanwhile. The next poll uses the new one.
             Ok(Some(_) | None) => {}
             Err(_) => more_stuck.push((place, was)),
         }

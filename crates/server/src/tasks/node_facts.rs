@@ -11,10 +11,10 @@ use crate::config::reloadable::Reloadable;
 use crate::edge::Edge;
 use crate::transport::caller_certificates::CallerCertificates;
 
-/// How often a node looks at its disk, its key file and its fence hook.
+/// How often a node checks its disk, key file and fence hook.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// Notes them until the node stops.
+/// Updates the node's facts periodically, until the node stops.
 pub(crate) async fn run(
     edge: Edge,
     expiries: Reloadable<Vec<Certificate>>,
@@ -25,7 +25,7 @@ pub(crate) async fn run(
     loop {
         let data = edge.node().data().to_owned();
         let hook = edge.parts().fence_hook.clone();
-        // A disk that hangs must not hold up anything else.
+        // Use a blocking thread, so that a hung disk does not stall other tasks.
         let looked = tokio::task::spawn_blocking(move || (room(data), fence_hook(hook.as_deref())));
         let (room, fence_hook) = looked.await.unwrap_or_default();
         let mut certificates = expiries.get().to_vec();
@@ -39,7 +39,7 @@ pub(crate) async fn run(
         tokio::select! {
             () = tokio::time::sleep(LOOK_EVERY) => {}
             _ = reloads.changed() => {}
-            // The sender is gone only when the node is.
+            // A dropped sender also means that the node has stopped.
             _ = stopping.wait_for(|stop| *stop) => return,
         }
     }
@@ -55,7 +55,7 @@ fn room(data: PathBuf) -> Option<DiskSpace> {
     })
 }
 
-/// What would keep a promotion from running the hook. What it does once it runs is not tried.
+/// Checks that a promotion could execute the fence hook. Does not run the hook.
 pub(crate) fn fence_hook(path: Option<&Path>) -> FenceHook {
     let Some(path) = path else {
         return FenceHook::None;

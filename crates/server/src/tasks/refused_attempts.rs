@@ -15,7 +15,7 @@ use crate::edge::Edge;
 
 const RECORDED_EVERY: Duration = Duration::from_secs(60);
 
-/// Records the counts of each minute until the node stops, which records the last ones itself.
+/// Records the counts every minute until the node stops. Shutdown records the final counts.
 pub(crate) async fn run(edge: Edge) {
     let mut stopping = edge.parts().stopping.clone();
     let mut every = tokio::time::interval(RECORDED_EVERY);
@@ -30,7 +30,7 @@ pub(crate) async fn run(edge: Edge) {
     }
 }
 
-/// Notes in this node's own trail what was refused while no session was open: one record of all.
+/// Writes the attempts refused outside a session to this node's read log, as one record.
 pub(crate) fn note_outside_session(edge: &Edge) {
     let counts = edge.router().outside_session.take();
     if counts.is_empty() {
@@ -42,7 +42,7 @@ pub(crate) fn note_outside_session(edge: &Edge) {
     }
 }
 
-/// Records what was counted on the line that serves.
+/// Proposes the aggregated counts on the serving line.
 pub(crate) async fn record(edge: &Edge) {
     let counts = edge.throttle().refused.take();
     if counts.is_empty() {
@@ -64,7 +64,7 @@ pub(crate) async fn record(edge: &Edge) {
     {
         Ok(outcome::Result::Done(_)) => {}
         Ok(outcome::Result::FailedAttempt(_) | outcome::Result::Rejected(_)) | Err(_) => {
-            // It is tried again with the next minute's.
+            // Retry together with the next minute's counts.
             edge.throttle().refused.put_back(counts);
         }
     }

@@ -14,9 +14,9 @@ use domain::{State, UnixMs};
 
 use crate::identity::Caller;
 
-/// Most callers that are remembered; further ones are not.
+/// The maximum number of tracked callers. Further callers are ignored.
 const CALLERS_MAX: usize = 48;
-/// How often a caller's certificate is looked at.
+/// How often a caller's certificate is parsed again.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy)]
@@ -30,14 +30,14 @@ struct CertificateExpiry {
 pub(crate) struct CallerCertificates(Arc<Mutex<BTreeMap<Holder, CertificateExpiry>>>);
 
 impl CallerCertificates {
-    /// Notes what a caller showed, now and then.
+    /// Records the expiry of a caller's certificate, at most once per `REFRESH_INTERVAL`.
     pub(crate) fn note(&self, caller: &Caller, der: &[u8]) {
         let holder = match caller {
             Caller::FrontEnd(id, _) => Holder::FrontEnd(id.clone()),
             Caller::BackEnd(id) => Holder::BackEnd(id.clone()),
             Caller::Operator(id) => Holder::Operator(id.clone()),
             Caller::Script(id) => Holder::Script(id.clone()),
-            // Each says it of itself.
+            // Nodes report their own certificates' expiry.
             Caller::Node(_) => return,
         };
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -52,7 +52,7 @@ impl CallerCertificates {
         }
     }
 
-    /// Those of callers who are registered still, as `caller/` with role and id.
+    /// The expiry of each still-registered caller's certificate, named `caller/<role>/<id>`.
     pub(crate) fn all(&self, state: &State) -> Vec<Certificate> {
         let seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         seen.iter()

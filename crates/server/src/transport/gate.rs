@@ -27,13 +27,16 @@ use crate::transport::grpc_web::MissingAddress;
 use crate::transport::method_table::{MethodTable, Rpc, Target};
 use crate::transport::rpc_metrics::RpcMetrics;
 
-/// Said with an answer that is committed and not protected: `degraded`, or `async` where policy
-/// waits for nobody (replication.md, "Protection"); and with one that nobody confirmed, [`UNCONFIRMED`].
-/// An answer of a line without it is protected. What a node says of itself is none: its status, its
-/// clock, what a landing page offers, the digests, signatures and logs that it has.
+/// The response header that flags a result that the secondary centre may lack (replication.md,
+/// "Protection").
+///
+/// Its value is `degraded`, `async` (the policy does not wait for the secondary) or
+/// [`UNCONFIRMED`]. A line's response without this header is protected. Responses about the node
+/// itself have no such header: its status, clock, landing page options, digests, signatures and
+/// logs.
 pub const PROTECTION: &str = "tidemark-protection";
-/// What is said where a node shows the main line as it has it, because nobody could tell it whether
-/// that is all, and protected.
+/// The header value for a read of this node's copy of the main line, when no leader could confirm
+/// that the copy is current and protected.
 pub const UNCONFIRMED: &str = "unconfirmed";
 /// Lists the supported encodings in the response to a call that used another.
 const ACCEPT_ENCODING: &str = "grpc-accept-encoding";
@@ -64,18 +67,18 @@ impl SimulatedChain {
 /// The caller and method, which the gate attaches to each request.
 #[derive(Debug, Clone)]
 pub struct CallContext {
-    /// Who calls.
+    /// The authenticated caller.
     pub caller: Caller,
-    /// What is called; none for health and reflection.
+    /// The called method; `None` for health and reflection.
     pub rpc: Option<Arc<Rpc>>,
-    /// What its look at the main line comes to, once there was one.
+    /// The consistency of this call's main-line read, set once the read is done.
     pub(crate) looked: Arc<OnceLock<ReadConsistency>>,
 }
 
-/// The main line's state as of now: who is registered, and whom people ask.
+/// Returns the main line's current state, for caller registrations and the support contact.
 pub type StateSource = Arc<dyn Fn() -> Arc<State> + Send + Sync>;
 
-/// The gate of one listener.
+/// The layer that authenticates the callers of one listener.
 #[derive(Clone)]
 pub struct Gate {
     listener: Listener,
@@ -88,7 +91,7 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// A gate for this listener.
+    /// Creates a gate for `listener`.
     #[must_use]
     pub fn new(listener: Listener, table: MethodTable, register: StateSource) -> Self {
         Self {
@@ -102,21 +105,21 @@ impl Gate {
         }
     }
 
-    /// Knows the nodes by this record: they meet before there is a state to ask.
+    /// Identifies nodes by this bootstrap record, because they connect before any state exists.
     #[must_use]
     pub(crate) fn founded(mut self, founding: Arc<Founding>) -> Self {
         self.founding = Some(founding);
         self
     }
 
-    /// Notes there when the certificates of callers expire.
+    /// Sets where the expiry of callers' certificates is recorded.
     #[must_use]
     pub(crate) fn noting(mut self, shown: CallerCertificates) -> Self {
         self.shown = shown;
         self
     }
 
-    /// Counts answers there.
+    /// Sets where responses are counted.
     #[must_use]
     pub(crate) fn counting(mut self, answers: RpcMetrics) -> Self {
         self.answers = answers;
@@ -151,7 +154,7 @@ impl Gate {
         if let Some(leaf) = leaf {
             self.shown.note(&caller, leaf);
         }
-        // There is nobody to count the call by.
+        // Without a client address, the call cannot be rate-limited.
         if request.extensions().get::<MissingAddress>().is_some() {
             let should_be = "set by the proxy, in the header that web_address_header names";
             return Err(refused(Refusal::malformed(Field::ClientAddress, should_be)));
@@ -192,17 +195,17 @@ impl<S> Layer<S> for Gate {
     }
 }
 
-/// What is wrong with a message, by the status that the transport gave it: one of ours has details.
+/// Classifies an error that tonic returned before any handler ran. Returns `None` for our own
+/// errors, which always have status details.
 fn unread(headers: &HeaderMap) -> Option<Unread> {
     if headers.contains_key(Status::GRPC_STATUS_DETAILS) {
         return None;
     }
     let code = headers.get(Status::GRPC_STATUS)?;
-    // The transport says only why it could not read a message, never why a service failed:
-    // a service's own faults have details.
+    // Without details, the status can only mean that tonic could not read the request.
     match Code::from_bytes(code.as_bytes()) {
         Code::Internal => Some(Unread::Malformed),
-        // The second is the limit on the decompressed message.
+        // `ResourceExhausted` is the limit on the decompressed message.
         Code::OutOfRange | Code::ResourceExhausted => Some(Unread::TooLarge),
         Code::Unimplemented if headers.contains_key(ACCEPT_ENCODING) => Some(Unread::Compression),
         Code::Unimplemented => Some(Unread::UnknownRpc),
@@ -223,7 +226,8 @@ fn unread(headers: &HeaderMap) -> Option<Unread> {
 }
 
 pin_project! {
-    /// An answer in which what the transport refused has a reason, as every refusal has.
+    /// A response future that adds an error reason to tonic's own errors, records metrics, and sets
+    /// the protection header.
     pub struct GatedResponse<F> {
         #[pin]
         answer: F,
@@ -234,7 +238,7 @@ pin_project! {
     }
 }
 
-/// What is said of an answer that went out before the secondary centre had what it tells of.
+/// The protection header's value, if the secondary centre may lack the data behind this response.
 fn unprotected(state: &State, rpc: &Rpc, looked: Option<ReadConsistency>) -> Option<&'static str> {
     let header = state.header();
     let of_main = match (rpc.line, looked) {
@@ -246,7 +250,7 @@ fn unprotected(state: &State, rpc: &Rpc, looked: Option<ReadConsistency>) -> Opt
     let mode = state.policy().protection;
     let said = match (mode, header.protection.degraded_since) {
         (Mode::Async, _) => Some(mode.name()),
-        // Also under `strict` after a promotion, until the other centre is back.
+        // `strict` is also degraded after a promotion, until the other centre is back.
         (Mode::Sync | Mode::Strict, Some(_)) => Some("degraded"),
         (Mode::Sync | Mode::Strict, None) => None,
     };
@@ -265,7 +269,7 @@ where
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
         let mut answer = ready!(this.answer.poll(context))?;
-        // Nodes speak among themselves without reasons.
+        // Peer responses need no error reasons, metrics or protection header.
         if this.gate.listener == Listener::Peer {
             return Poll::Ready(Ok(answer));
         }
@@ -291,7 +295,7 @@ where
     }
 }
 
-/// A service behind its gate.
+/// A service wrapped by a gate.
 #[derive(Debug, Clone)]
 pub struct GatedService<S> {
     gate: Arc<Gate>,

@@ -35,7 +35,8 @@ pub struct MissingAddress;
 enum ForwardedAddress {
     Valid(IpAddr),
     Malformed,
-    /// The front end's own server is calling, or the proxy is not configured.
+    /// The header is missing: the front end's own server is calling, or the proxy is not
+    /// configured.
     Absent,
 }
 
@@ -156,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_proxy_added_last_counts() {
+    fn last_address_in_the_forwarded_header_is_used() {
         let pages = WebOrigins::parse(
             &["https://www.ccass.com".to_owned()],
             Some("x-forwarded-for"),

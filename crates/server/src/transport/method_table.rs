@@ -8,24 +8,24 @@ use std::sync::Arc;
 use prost_reflect::{DescriptorPool, ExtensionDescriptor, MethodDescriptor};
 use proto::options::v1::Line;
 
-/// Packages whose rpcs speak of a line in each message instead.
+/// The prefix of exempt packages, whose methods name their line in each message instead.
 const EXEMPT: &str = "tidemark.peer.";
 
-/// The descriptors cannot be used; a fault in the protos.
+/// An error in the compiled proto descriptors.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// They cannot be decoded.
+    /// The descriptors cannot be decoded.
     #[error("cannot decode the proto descriptors: {0}")]
     Descriptors(#[from] prost_reflect::DescriptorError),
-    /// One of our options is not among them.
+    /// The definition of one of our custom options is missing.
     #[error("the option {0} is missing from the proto descriptors")]
     NoOption(&'static str),
-    /// An rpc says no line.
+    /// A method has no `line` option.
     #[error("{0} has no line option; add one to its proto definition")]
     NoLine(String),
 }
 
-/// What an rpc says of itself.
+/// A gRPC method's name and proto options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rpc {
     /// `/package.Service/Method`, as in the request's path.
@@ -34,14 +34,14 @@ pub struct Rpc {
     pub(crate) label: Arc<String>,
     /// `package.Service`.
     pub service: String,
-    /// The line.
+    /// The line that the method uses.
     pub line: Target,
     /// Whether a call can change the line's state.
     pub writes: bool,
 }
 
 impl Rpc {
-    /// Whether scripts may call it although it changes something: what a grant can name.
+    /// Whether scripts may call this method even though it writes. A grant can cover only these.
     #[must_use]
     pub fn scripted(&self) -> bool {
         let method = self.path.strip_prefix("/tidemark.operator.v1.");
@@ -62,26 +62,26 @@ impl Rpc {
     }
 }
 
-/// The line that an rpc speaks to.
+/// The line that a method is routed to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
-    /// The line of the centre that serves.
+    /// The line that currently serves logins.
     Serving,
     /// The main line.
     Main,
-    /// None.
+    /// The method uses no line.
     None,
 }
 
-/// All rpcs by path.
+/// All gRPC methods, by path.
 #[derive(Debug, Clone)]
 pub struct MethodTable(Arc<BTreeMap<String, Arc<Rpc>>>);
 
 impl MethodTable {
-    /// The table of the compiled protos.
+    /// Builds the table from the compiled protos.
     ///
     /// # Errors
-    /// [`Error`] when an rpc lacks its options.
+    /// [`Error`] if a method lacks its options.
     pub fn read() -> Result<Self, Error> {
         let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET)?;
         let option = |name| {
@@ -112,19 +112,19 @@ impl MethodTable {
         Ok(Self(Arc::new(rpcs)))
     }
 
-    /// The rpc with this path; none for health and reflection.
+    /// Returns the method with this path; `None` for health and reflection.
     #[must_use]
     pub fn get(&self, path: &str) -> Option<Arc<Rpc>> {
         self.0.get(path).cloned()
     }
 
-    /// All rpcs, by path.
+    /// All methods, sorted by path.
     pub fn rpcs(&self) -> impl Iterator<Item = &Rpc> {
         self.0.values().map(Arc::as_ref)
     }
 
-    /// Whether people depend on the service only while this centre serves: some rpc of it speaks
-    /// to the serving line.
+    /// Whether any method of the service uses the serving line. Such a service is needed only while
+    /// this centre serves.
     #[must_use]
     pub fn follows_sessions(&self, service: &str) -> bool {
         self.rpcs()
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_rpc_says_its_line() {
+    fn method_table_has_each_methods_line_and_write_flag() {
         let table = MethodTable::read().unwrap();
         let rpc = table
             .get("/tidemark.auth.v1.AuthService/BeginLogin")
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_carries_a_request_id_but_for_introspection() {
+    fn only_writes_have_a_request_id_except_in_the_token_service() {
         let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
         let table = MethodTable::read().unwrap();
         for service in pool.services() {
@@ -174,7 +174,8 @@ mod tests {
                 let Some(rpc) = table.get(&path) else {
                     continue;
                 };
-                // Activity is noted by itself, at most once a minute; it is no request.
+                // Token calls record activity as a side effect, at most once a minute, so they need
+                // no id.
                 if rpc.service == "tidemark.token.v1.TokenService" {
                     continue;
                 }

@@ -1,7 +1,8 @@
 //! A plain HTTP listener for the health probes or the metrics.
 //!
-//! It is off unless `[listen]` names its address. Anybody who reaches it may call it, so it reveals
-//! nothing about keys, accounts or people, reads no body, and holds few connections for a short time.
+//! It is off unless `[listen]` names its address. It is unauthenticated, so it reveals nothing
+//! about keys, accounts or people, reads no body, and limits the number and duration of
+//! connections.
 
 use std::future::ready;
 use std::net::SocketAddr;
@@ -22,19 +23,19 @@ use crate::transport::listener::{self, Acceptor, DescriptorBudget, Port};
 
 /// The content type of probes and errors.
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
-/// How long a connection may last, from its first byte to its last.
+/// The maximum lifetime of a connection.
 const CONNECTION_LIMIT: Duration = Duration::from_secs(2);
-/// Most bytes of a request's head; hyper takes no less.
+/// The maximum size of a request's head. This is the smallest value that hyper accepts.
 const HEAD_BYTES_MAX: usize = 8 * 1024;
-/// Most headers of a request.
+/// The maximum number of headers in a request.
 const HEADERS_MAX: usize = 32;
 
-/// A listener that has its address and answers nobody yet.
+/// An HTTP listener that is bound but not yet accepting connections.
 #[derive(Debug)]
 pub struct Bound(Port);
 
 impl Bound {
-    /// Takes an address; any free port for port 0.
+    /// Binds the address. Port 0 selects any free port.
     ///
     /// # Errors
     /// `BindHealth`.
@@ -43,7 +44,7 @@ impl Bound {
         Port::reserve(address).map(Self).map_err(failed)
     }
 
-    /// The address, with its port.
+    /// The bound address, with the actual port.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.0.address()
@@ -151,10 +152,10 @@ mod tests {
     }
 
     impl Listening {
-        /// All that comes back for these bytes.
+        /// Sends the bytes, and returns the whole response.
         async fn told(&self, bytes: &[u8]) -> String {
             let mut stream = TcpStream::connect(self.address).await.unwrap();
-            // What is too long is not read to its end.
+            // The server may close the connection before it has read an oversized request.
             let _cut = stream.write_all(bytes).await;
             let mut told = Vec::new();
             let _reset = stream.read_to_end(&mut told).await;
@@ -205,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_else_is_served_and_no_request_is_long() {
+    async fn unknown_paths_methods_and_oversized_requests_are_rejected() {
         let health = listening().await;
         health.say(StatusCode::OK);
         for (request, status) in [
@@ -233,7 +234,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn slow_callers_are_dropped_and_keep_nobody_out_for_long() {
+    async fn slow_clients_are_dropped_and_do_not_lock_out_others() {
         let health = listening().await;
         let mut slow = Vec::new();
         for _ in 0..64 {

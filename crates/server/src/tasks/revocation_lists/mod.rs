@@ -1,7 +1,7 @@
 //! Fetches revocation lists on a schedule, and stores those that are new.
 //!
-//! Every node fetches, so that a blocked path to the server shows before a failover depends on it.
-//! A fetched list passes the same checks as an uploaded one; the server is not trusted.
+//! Every node fetches, so that a blocked network path is noticed before a failover depends on it. A
+//! fetched list passes the same checks as an uploaded one; the server is not trusted.
 
 mod download;
 
@@ -25,11 +25,12 @@ use crate::config::revocation_lists::{ListUrl, RevocationLists};
 use crate::edge::Edge;
 use crate::transport::listener;
 
-/// Bounds the memory that downloads take.
+/// The maximum number of concurrent downloads. It bounds their memory use.
 const CONCURRENT_MAX: usize = 4;
-/// Bounds the search for a path from a list's signer to an anchor.
+/// The maximum number of intermediates. It bounds the path search from a list's signer to an
+/// anchor.
 const INTERMEDIATES_MAX: usize = 32;
-/// The wait after a failure. It doubles with each further one, up to the interval.
+/// The first delay after a failure. It doubles with each further failure, up to the interval.
 const FIRST_RETRY: Duration = Duration::from_secs(30);
 const LEADER_POLL: Duration = Duration::from_millis(250);
 
@@ -68,7 +69,7 @@ impl FetchError {
     }
 }
 
-/// The scheduled download, with its files read.
+/// Downloads the configured revocation lists on a schedule.
 pub(crate) struct ListFetcher {
     urls: Vec<ListUrl>,
     interval: Duration,
@@ -78,7 +79,7 @@ pub(crate) struct ListFetcher {
 }
 
 impl ListFetcher {
-    /// Reads the files that the settings name. Returns none if there is nothing to fetch.
+    /// Reads the files that the settings name. Returns `None` if no URL is configured.
     pub(crate) fn from_config(config: &RevocationLists) -> Result<Option<Self>, listener::Error> {
         if config.urls.is_empty() {
             return Ok(None);
@@ -117,7 +118,7 @@ impl ListFetcher {
 
     async fn follow(&self, edge: &Edge, url: &ListUrl) {
         edge.revocation_fetches().record(&url.text, false);
-        // Nodes that start together drift apart, so that mostly one of them proposes a new list.
+        // Vary the interval by node, so that usually only one node proposes a new list.
         let percent = u32::try_from(edge.node().id().0 % 10).unwrap_or(0);
         let interval = self.interval - self.interval * percent / 100;
         let mut retry = FIRST_RETRY;
@@ -170,8 +171,9 @@ fn can_store(edge: &Edge) -> bool {
 
 /// Stores a list on the main line, whose revocations apply on a branch too.
 ///
-/// A list on a branch becomes a must-repeat item, which operators have to answer at rollover. So an
-/// open branch gets it only if the main line is unreachable, or the branch has no current list.
+/// A list on a branch becomes a must-repeat item, which operators must resolve at rollover. So an
+/// open branch gets the list only if the main line is unreachable, or the branch has no current
+/// list.
 async fn store(edge: &Edge, list: &List) -> Result<(), FetchError> {
     let on_main = store_on(edge, &edge.node().main(), list).await;
     let serving = edge.router().serving_line();
@@ -189,7 +191,7 @@ async fn store(edge: &Edge, list: &List) -> Result<(), FetchError> {
 }
 
 async fn store_on(edge: &Edge, line: &Line, list: &List) -> Result<(), FetchError> {
-    // Checked first, so that an unchanged or unacceptable list adds nothing to the log.
+    // Check before proposing, so that an unchanged or invalid list adds nothing to the log.
     let state = line.state();
     let rejection = match check_update(&state, edge.now(&state), list) {
         Err(rejection) => rejection,

@@ -1,7 +1,7 @@
 //! The accept loop of every listener: a cap on connections, and back-off on errors.
 //!
-//! At the cap, the oldest connection that is still being set up gives way to the new one. Idle
-//! sockets therefore cannot lock out real clients, and established connections are never evicted.
+//! At the cap, a new connection evicts the oldest one that is still being set up. Idle sockets
+//! therefore cannot lock out real clients, and established connections are never evicted.
 
 use std::collections::VecDeque;
 use std::io;
@@ -50,7 +50,7 @@ impl Acceptor {
     }
 
     /// Runs `set_up` in a task for each connection, until this future is dropped. The task needs
-    /// its own time limit. The connection can be evicted until the task ends.
+    /// its own timeout. The connection can be evicted until the task ends.
     pub(crate) async fn run<F>(mut self, set_up: impl Fn(TcpStream, ConnectionPermit) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -70,7 +70,7 @@ impl Acceptor {
         loop {
             match self.socket.accept().await {
                 Ok((stream, _)) => return stream,
-                // The client gave up while it was queued.
+                // The client disconnected while it was in the backlog.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     self.warn(&format!("cannot accept connections: {error}"));
@@ -81,7 +81,7 @@ impl Acceptor {
         }
     }
 
-    /// Takes a permit, by eviction if necessary. None if all connections are established.
+    /// Takes a permit, by eviction if necessary. Returns `None` if all connections are established.
     async fn make_room(&mut self) -> Option<ConnectionPermit> {
         loop {
             let oldest = self.oldest_evictable();
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn idle_connections_give_way_and_established_ones_stay() {
+    async fn idle_connections_are_evicted_and_established_ones_stay() {
         let address = echo_server(4).await;
         let mut established = TcpStream::connect(address).await.unwrap();
         assert!(is_served(&mut established).await);

@@ -21,7 +21,7 @@ use super::acceptor::ConnectionPermit;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The length of the HTTP/2 client preface. An HTTP/1.1 call is longer.
+/// The length of the HTTP/2 client preface. Any HTTP/1.1 request is longer, so it passes too.
 const PREFACE_BYTES: usize = 24;
 
 /// A connection whose client has presented a trusted certificate.

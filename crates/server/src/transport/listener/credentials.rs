@@ -100,8 +100,8 @@ impl Credentials {
         })
     }
 
-    /// The stricter check before a reload: no anchor is damaged, and a peer with the same anchors
-    /// would accept the certificate now, as this node's.
+    /// The stricter check before a reload: no anchor is damaged, the certificate names this node,
+    /// and a peer with the same anchors would accept it at this time.
     pub(crate) fn check_replacement(
         &self,
         config: &Config,
@@ -141,12 +141,12 @@ impl Credentials {
             .map_err(describe)
     }
 
-    /// How a listener accepts connections.
+    /// The TLS server configuration of a listener.
     pub(crate) fn server(&self, listener: Listener) -> Arc<ServerConfig> {
         Arc::clone(&self.tls(listener).config)
     }
 
-    /// How this node connects to its peers.
+    /// The TLS client configuration for connecting to peers.
     pub(crate) fn client(&self) -> ClientTlsConfig {
         self.client.clone()
     }

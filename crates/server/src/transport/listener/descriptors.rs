@@ -7,13 +7,13 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::identity::Listener;
 
-/// The soft limit that a node asks for.
+/// The soft limit on open files that a node requests.
 const LIMIT_WANTED: u64 = 65_536;
 /// Below this limit, a node warns at start.
 const LIMIT_RECOMMENDED: u64 = 4_096;
-/// Fewest descriptors kept for storage, mail and outgoing connections.
+/// The minimum number of descriptors reserved for storage, mail and outgoing connections.
 const RESERVE_MIN: u64 = 128;
-/// The rest is divided into this many shares: 14 for gRPC, and one each for health and metrics.
+/// The unreserved descriptors form this many shares: 14 for gRPC, one each for health and metrics.
 const SHARES: u64 = 16;
 const SHARE_MIN: u64 = 4;
 const SHARE_MAX: u64 = 1_024;
@@ -45,7 +45,7 @@ impl DescriptorBudget {
         }
     }
 
-    /// The budget under the process's present limit.
+    /// The budget under the process's current limit.
     pub(crate) fn current() -> Self {
         Self::for_limit(soft_limit())
     }

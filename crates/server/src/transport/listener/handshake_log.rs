@@ -12,9 +12,9 @@ use rustls::{AlertDescription, CertificateError};
 
 use crate::identity::Listener;
 
-/// The same address and reason are logged once in this time.
+/// The same address and reason are logged at most once in this interval.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Most warnings of one listener in that time.
+/// The maximum number of warnings per listener and interval.
 const WARNINGS_MAX: usize = 16;
 
 /// The failed handshakes of one listener. Clones share the rate limit.
@@ -39,8 +39,8 @@ impl HandshakeLog {
         }
     }
 
-    /// Warns of TLS errors. Port probes and timeouts are not faults of a certificate, and are
-    /// logged at debug level.
+    /// Logs a TLS error as a warning. Port probes and timeouts are not certificate faults, so they
+    /// are logged at debug level.
     pub(super) fn failed(&self, from: Option<SocketAddr>, error: &io::Error) {
         let listener = self.listener;
         let tls = error.get_ref().and_then(|inner| inner.downcast_ref());

@@ -37,14 +37,14 @@ pub(crate) use descriptors::DescriptorBudget;
 use handshake_log::HandshakeLog;
 pub(crate) use port::Port;
 
-/// Most calls under way on one connection.
+/// The maximum number of concurrent calls on one connection.
 const CALLS_A_CONNECTION_MAX: usize = 256;
-/// Connections that have completed their handshake and wait for the gRPC server.
+/// The capacity of the queue of connections between the TLS handshake and the gRPC server.
 const HANDOVER_QUEUE: usize = 64;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why a listener cannot be served.
+/// An error from starting a listener.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The address cannot be bound.
@@ -52,58 +52,58 @@ pub enum Error {
         "cannot listen at {address} (listen.{listener}): {source}; free the port or change node.toml"
     )]
     Bind {
-        /// Which listener.
+        /// The listener.
         listener: Listener,
-        /// Where.
+        /// The configured address.
         address: SocketAddr,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// A bound address cannot begin to listen.
+    /// A bound socket cannot start listening.
     #[error("cannot listen at {address}: {source}; free the port or change node.toml")]
     Listen {
-        /// Where.
+        /// The bound address.
         address: SocketAddr,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// A certificate, key or anchor cannot be read.
     #[error("cannot read {path}: {source}")]
     Read {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The address for load balancers cannot be bound.
+    /// The address of the health or metrics listener cannot be bound.
     #[error(
         "cannot listen at {address} (listen.health or listen.metrics): {source}; free the port or change node.toml"
     )]
     BindHealth {
-        /// Where.
+        /// The configured address.
         address: SocketAddr,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// The card listener's address cannot be bound.
     #[error("cannot listen at {address} for smartcards (card_login.listen): {source}")]
     BindCard {
-        /// Where.
+        /// The configured address.
         address: SocketAddr,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// A certificate, key or anchor file has the wrong contents.
     #[error("cannot use {path}: {problem}")]
     Unusable {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// A description of the problem.
         problem: String,
     },
 }
 
-/// When the certificates of a PEM text expire.
+/// Returns the expiry of each certificate in a PEM text.
 pub(crate) fn expiries(name: &str, pem: &str) -> Vec<facts::Certificate> {
     let certificates = certificate::from_pem(pem).unwrap_or_default();
     let ends = certificates
@@ -116,26 +116,26 @@ pub(crate) fn expiries(name: &str, pem: &str) -> Vec<facts::Certificate> {
     .collect()
 }
 
-/// Where a node listens, with the ports that were given for port 0.
+/// A node's bound addresses, with the actual port wherever port 0 was configured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Addresses {
-    /// For front ends.
+    /// The listener for front ends.
     pub front: SocketAddr,
-    /// For back ends.
+    /// The listener for back ends.
     pub back: SocketAddr,
-    /// For operators.
+    /// The listener for operators.
     pub operator: SocketAddr,
-    /// For the other nodes.
+    /// The listener for the other nodes.
     pub peer: SocketAddr,
-    /// For load balancers, if it is configured.
+    /// The health probe listener, if configured.
     pub health: Option<SocketAddr>,
-    /// For a monitoring system, if it is configured.
+    /// The metrics listener, if configured.
     pub metrics: Option<SocketAddr>,
-    /// For browsers with smartcards, if it is configured.
+    /// The card listener, if configured.
     pub card: Option<SocketAddr>,
 }
 
-/// A listener that has its address and serves nobody yet.
+/// A gRPC listener that is bound but not yet accepting connections.
 #[derive(Debug)]
 pub struct Bound {
     listener: Listener,
@@ -143,7 +143,7 @@ pub struct Bound {
 }
 
 impl Bound {
-    /// Takes an address; any free port for port 0.
+    /// Binds the address. Port 0 selects any free port.
     ///
     /// # Errors
     /// `Bind`.
@@ -157,14 +157,14 @@ impl Bound {
         Ok(Self { listener, port })
     }
 
-    /// The address, with its port.
+    /// The bound address, with the actual port.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.port.address()
     }
 }
 
-/// The listeners that are being served.
+/// A group of running listeners that stop together.
 #[derive(Debug)]
 pub struct ListenerSet {
     tasks: TaskSet,
@@ -181,14 +181,14 @@ impl Default for ListenerSet {
 }
 
 impl ListenerSet {
-    /// Tells streams that never end by themselves that they must.
+    /// Returns a signal that becomes true at shutdown, so that endless streams can end.
     #[must_use]
     pub fn stopping(&self) -> watch::Receiver<bool> {
         self.stop.subscribe()
     }
 
-    /// Serves the routes at a bound listener until `stop`, by gRPC-Web too if pages of some
-    /// origins may call.
+    /// Serves the routes on a bound listener until `stop`. Also serves gRPC-Web if `web` lists
+    /// origins.
     pub(crate) fn add(
         &self,
         bound: Bound,
@@ -209,14 +209,14 @@ impl ListenerSet {
         let web = web.clone();
         self.tasks.spawn("gRPC server", async move {
             let stop = async move {
-                // The sender is gone only when the node is.
+                // A dropped sender also means that the node has stopped.
                 let _stopped = stopping.wait_for(|stop| *stop).await;
             };
             let ended = if web.is_empty() {
                 let served = server.layer(gate).add_routes(routes);
                 served.serve_with_incoming_shutdown(incoming, stop).await
             } else {
-                // The gate is innermost: it and the services see gRPC alone.
+                // The gate is the innermost layer, so it and the services see only plain gRPC.
                 let server = server.accept_http1(true).layer(web);
                 let mut server = server.layer(GrpcWebLayer::new()).layer(gate);
                 let served = server.add_routes(routes);
@@ -229,7 +229,7 @@ impl ListenerSet {
         Ok(())
     }
 
-    /// Accepts connections until `stop`. Each handshake uses the credentials of that moment.
+    /// Accepts connections until `stop`. Each handshake uses the latest reloaded credentials.
     fn accept(
         &self,
         bound: Bound,
@@ -260,13 +260,13 @@ impl ListenerSet {
         Ok(ReceiverStream::new(incoming).map(Ok))
     }
 
-    /// A listener that has ended although the node is not stopping.
+    /// Returns the failure of a listener that has ended while the node is not stopping.
     pub(crate) fn failure(&self) -> Option<TaskFailure> {
         let failure = self.tasks.failure_or_exit();
         failure.filter(|_| !*self.stop.borrow())
     }
 
-    /// Answers with one page at a bound listener until `stop`.
+    /// Serves a plain HTTP router on a bound listener until `stop`.
     pub(crate) fn add_page(
         &self,
         bound: plain_http::Bound,
@@ -277,13 +277,13 @@ impl ListenerSet {
         Ok(())
     }
 
-    /// Takes no more calls, and notifies everything that watches `stopping`.
+    /// Stops accepting calls, and notifies everything that watches `stopping`.
     pub(crate) fn begin_stop(&self) {
-        // Nobody may be listening any more; then nothing is left to stop.
+        // `send_replace` succeeds even if no receiver is left.
         self.stop.send_replace(true);
     }
 
-    /// Takes no more calls, and waits up to `grace` for those in flight.
+    /// Stops accepting calls, and waits up to `grace` for those in flight.
     pub async fn stop(self, grace: Duration) {
         self.begin_stop();
         self.tasks.join_within(grace).await;

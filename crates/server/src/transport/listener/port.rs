@@ -1,4 +1,4 @@
-//! A TCP port that is bound at the beginning of a node's start, and listens only at its end.
+//! A TCP port that is bound early in a node's start-up, but listens only once the node can serve.
 //!
 //! A listening socket queues connections. Callers would wait in that queue while the node loads its
 //! data; a refused connection sends them to the next node at once.
@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use super::Error;
 
-/// Connections that may wait to be accepted.
+/// The maximum number of connections waiting to be accepted.
 const BACKLOG: u32 = 1024;
 
 /// A bound port that refuses connections.
@@ -21,7 +21,7 @@ pub(crate) struct Port {
 }
 
 impl Port {
-    /// Binds the address; any free port for port 0.
+    /// Binds the address. Port 0 selects any free port.
     pub(crate) fn reserve(address: SocketAddr) -> io::Result<Self> {
         let socket = match address {
             SocketAddr::V4(_) => TcpSocket::new_v4()?,
@@ -44,7 +44,8 @@ impl Port {
     /// Starts to accept connections.
     pub(crate) fn listen(self) -> Result<TcpListener, Error> {
         let Self { socket, address } = self;
-        // Accepted connections inherit the option, which lets the next process bind past them.
+        // Accepted connections inherit this option, so their TIME_WAIT does not block the next
+        // process.
         socket
             .set_reuseaddr(true)
             .and_then(|()| socket.listen(BACKLOG))

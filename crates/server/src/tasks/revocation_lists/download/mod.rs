@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use crate::config::revocation_lists::ListUrl;
 
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// How much of a redirect's target is logged.
+/// The maximum logged length of a redirect's target.
 const LOCATION_CHARS_MAX: usize = 256;
 
 /// Why a download failed.
@@ -62,7 +62,7 @@ impl Downloader {
         Self { tls, timeout }
     }
 
-    /// The body of a response with status 200. The time limit includes resolving the name.
+    /// Returns the body of a 200 response. The timeout includes name resolution.
     pub(super) async fn get(&self, url: &ListUrl) -> Result<Vec<u8>, DownloadError> {
         let download = Box::pin(self.connect_and_get(url));
         let result = tokio::time::timeout(self.timeout, download).await;
@@ -104,7 +104,7 @@ async fn exchange(
         read_body(response.map_err(protocol_error)?).await
     };
     let drive = async {
-        // The response reports a failure too, and may hold data after the connection has ended.
+        // Keep waiting: the response reports any failure itself, and may still hold unread data.
         let _ended = connection.await;
         std::future::pending().await
     };

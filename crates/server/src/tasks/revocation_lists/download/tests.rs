@@ -1,4 +1,4 @@
-//! Downloads from a scripted server on loopback.
+//! Tests downloads from a scripted server on loopback.
 #![allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -76,7 +76,7 @@ async fn endless_headers_and_bodies_are_cut_off() {
 }
 
 #[tokio::test]
-async fn a_trickle_does_not_extend_the_time_limit() {
+async fn slow_response_does_not_extend_the_timeout() {
     let pause = Duration::from_millis(50);
     let error = download(format!("{OK}\r\n"), vec![b'x'], pause).await;
     assert!(error.unwrap_err().contains("longer than 1 s"));
