@@ -1,11 +1,11 @@
-//! The protocol of sessions and promotion as a model: every order of its steps, within bounds, is
-//! tried by stateright (docs/testing.md, "Model checking").
+//! A model of the session and promotion protocols. stateright explores every order of their steps,
+//! within bounds (docs/testing.md, "Model checking").
 //!
-//! A step is atomic, and may never come: so a node that is down, a cut link and a late message need
-//! no rules of their own. What is in flight is what is not done yet. What an answer waits for and
-//! what may be claimed of a loss are `domain`'s own arithmetic. Deliberately absent: time, so that
-//! everything that a clock allows may happen at any moment; sessions without the primary, changes of
-//! nodes, two certificates for one epoch.
+//! Each step is atomic and may be delayed for ever, which covers stopped nodes, cut links and late
+//! messages. Replication waits and loss estimates use the real code in `domain`.
+//!
+//! Not modelled: time (any timeout may fire at any moment), sessions without the primary,
+//! membership changes, and two promotion orders for one epoch.
 #![allow(
     clippy::indexing_slicing,
     reason = "the model numbers its nodes itself: a wrong number must fail loudly"
@@ -25,117 +25,118 @@ pub use properties::{NOT_VACUOUS, SAFE};
 use session::ON_BRANCH;
 use state::{Centre, Deed, Fence, Kind, Node, Part, State, Voters};
 
-/// A fault of ours, which must be seen. Each is a rule that is not kept.
+/// A deliberate protocol bug, which the checker must detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// A node reports its last log id, and is sealed after.
+    /// A node reports its last log id before it is frozen.
     ReadBeforeSeal,
-    /// The new line goes on from the longest log, not from the greatest last log id.
+    /// The new line continues from the longest log instead of the greatest last log id.
     LongestLog,
-    /// The new line begins though too few of the old primary's nodes have stopped.
+    /// The new line starts although too few of the old primary's nodes have stopped.
     SkippedFence,
-    /// A node starts the branch from what it has applied, not from the boundary.
+    /// A node starts the branch from its last applied entry instead of the boundary.
     WrongBoundary,
-    /// Answers go out alone before the log says that the secondary is given up.
+    /// Changes are acknowledged without the secondary before the log records the degradation.
     LateDegrade,
-    /// The new line goes on from what was known to be committed, without the tail.
+    /// The new line continues from the last entry known to be committed, and drops the tail.
     NoTail,
-    /// The branch is sealed before it has closed and its rows are in both centres.
+    /// The rollover runs before the branch has closed and both centres have its audit records.
     NoEvidence,
-    /// What is asked on the branch is applied to the main line.
+    /// A change requested on the branch is applied to the main line.
     LeakFromBranch,
-    /// The protection that is claimed is that at the end of a tail which may be overwritten.
+    /// The loss estimate uses the replication mode from a log tail that may be overwritten.
     ModeOfTheTail,
-    /// A promise is kept in memory alone.
+    /// A node's promise to stop is kept only in memory, and is lost in a crash.
     PromiseInMemory,
-    /// In `strict`, too few sealed nodes count as enough.
+    /// In `strict` mode, too few frozen nodes count as enough.
     StrictAlone,
-    /// The terms are judged by a node that was sealed after them and has more.
+    /// The loss is assessed from a node that was frozen after the terms were set and has more
+    /// entries.
     JudgedByALateNode,
-    /// A node that was let go since it was read accepts the certificate.
+    /// A node that was unfrozen after its log was read still accepts the promotion order.
     StaleReading,
-    /// A node drops the branch as soon as it has applied the rollover itself.
+    /// A node drops the branch once it has applied the rollover, before that entry is protected.
     DropUnprotected,
 }
 
-/// How often each thing may still happen.
+/// The number of times that each kind of event may still happen.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Left {
-    /// Changes that clients ask for on the main line.
+    /// Clients' changes on the main line.
     pub changes: u8,
-    /// Changes that clients ask for on the branch.
+    /// Clients' changes on the branch.
     pub branch_changes: u8,
-    /// Changes of the policy's protection.
+    /// Changes of the replication mode.
     pub policies: u8,
-    /// Times that the secondary is given up.
+    /// Degradations to asynchronous replication.
     pub degrades: u8,
-    /// Times that it is relied on again.
+    /// Returns to synchronous replication.
     pub recovers: u8,
-    /// Elections.
+    /// Leader elections in the first epoch.
     pub elections: u8,
-    /// Crashes of nodes.
+    /// Node crashes.
     pub crashes: u8,
-    /// Sessions.
+    /// Sessions at the secondary.
     pub sessions: u8,
     /// Switchovers.
     pub switches: u8,
-    /// Times that operators look at what a promotion would lose.
+    /// Assessments of a promotion's data loss.
     pub assessments: u8,
-    /// Times that seals are released.
+    /// Times that a centre's nodes are unfrozen.
     pub releases: u8,
 }
 
-/// The protocol with the bounds within which it is tried.
+/// The protocol model, with the bounds of the search.
 #[derive(Debug, Clone)]
 pub struct Protocol {
-    /// How many nodes the east and the west have.
+    /// The number of nodes in the east and in the west.
     pub nodes: [usize; 2],
-    /// The protection at first.
+    /// The initial replication mode.
     pub mode: Mode,
-    /// How often each thing may happen.
+    /// The initial budget for each kind of event.
     pub left: Left,
-    /// The fault that is planted.
+    /// The planted fault, if any.
     pub fault: Option<Fault>,
-    /// What has happened before the first state.
+    /// A fixed sequence of steps that leads to the initial state.
     pub before: Vec<Action>,
 }
 
-/// A step. Names are the code's.
+/// A step of the protocol. A `usize` argument is a node's number, unless stated otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// A node leads with these votes.
+    /// A node becomes leader, with the votes of the nodes in the bit mask.
     Elect(usize, u8),
-    /// A leader puts something into its log.
+    /// A leader appends an entry to its log.
     Propose(usize, Kind),
-    /// A leader's log reaches a node's disk.
+    /// A leader (first) replicates its log to another node (second).
     Append(usize, usize),
-    /// A leader tells the client of the change at a place that it is done.
+    /// A leader (first) acknowledges the change at a log position (second) to the client.
     Answer(usize, usize),
-    /// A node loses what is in its memory.
+    /// A node crashes and loses its in-memory state.
     Crash(usize),
-    /// A fault: a node reports before it is sealed.
+    /// A planted fault: a node reports its log before it is frozen.
     ReadBeforeSeal(usize),
-    /// A node promises to take part in no older line.
+    /// A node is frozen: it promises to take no further part in the old main line.
     Seal(usize),
-    /// The seals of a centre are taken back.
+    /// A centre's nodes are unfrozen.
     ReleaseSeals(Centre),
-    /// Operators look at what a centre would lose.
+    /// Operators assess the loss from promoting a centre.
     AssessPromotion(Centre),
-    /// They sign.
+    /// Operators sign the promotion order.
     Promote,
-    /// A node is shown the certificate: it stops for good, or goes on as the new main line.
+    /// A node receives the promotion order. It stops for good, or joins the new main line.
     ShowCertificate(usize),
-    /// The old primary is stopped, or is not.
+    /// The old primary is fenced by the given method, which may be none.
     Fence(Fence),
     /// A node starts the branch.
     StartBranch(usize),
-    /// A change, or the close, is written on the branch.
+    /// A node writes a change or the closing entry to the branch.
     WriteOnBranch(usize, Deed),
-    /// It reaches another node.
+    /// The branch's log is replicated to a node.
     AppendOnBranch(usize),
-    /// The client of the branch's next change is told that it is done.
+    /// The branch's next change is acknowledged to the client.
     AnswerOnBranch,
-    /// A node of the primary has the branch's audit rows.
+    /// A node of the primary copies the branch's audit records.
     CopyAudit(usize),
     /// A node promises never to start the branch.
     RefuseBranch(usize),
@@ -281,7 +282,7 @@ impl Protocol {
     fn of_a_node(&self, state: &State, number: usize, actions: &mut Vec<Action>) {
         let node = &state.nodes[number];
         if !node.leads {
-            // The first leader of a new line costs nothing.
+            // Electing the first leader of a new epoch uses no budget.
             if node.epoch == 1 && state.left.elections > 0 || node.epoch > 1 && node.term == 0 {
                 let votes = self.elections(state, number);
                 actions.extend(votes.into_iter().map(|votes| Action::Elect(number, votes)));
@@ -366,7 +367,8 @@ impl Protocol {
         }
     }
 
-    /// The secondary's nodes are asked when operators look, the old primary's once there are terms.
+    /// Whether the node may be frozen: the secondary's nodes for an assessment, and the old
+    /// primary's once the promotion's terms exist.
     fn may_ask_for_a_seal(&self, state: &State, number: usize) -> bool {
         let centre = state.centre(number);
         if state.waiting.is_some() {
@@ -394,7 +396,7 @@ impl Protocol {
             | Kind::Members(_)
             | Kind::Begin(_) => {}
         }
-        // What the former voters committed stays so when the voters change.
+        // Save the commit index first: committed entries stay committed when the voters change.
         let committed = self.committed(state, number);
         let node = &mut state.nodes[number];
         node.applied = committed;

@@ -1,6 +1,6 @@
-//! The main line: what its log says, who leads it, and what an answer waits for.
+//! Models the main line: the state that its log implies, elections, and acknowledgements.
 //!
-//! What is waited for is computed by `domain::topology::protection` itself.
+//! The real `domain::topology::protection` code decides when a change may be acknowledged.
 
 use domain::UnixMs;
 use domain::topology::protection::{self, Mode, Protection};
@@ -10,25 +10,25 @@ use crate::session::ON_BRANCH;
 use crate::state::{Answered, Centre, Entry, Kind, Node, State, Voters};
 use crate::{Fault, Protocol};
 
-/// Where the plan of the session is.
+/// The phase of the session's plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// It has none.
+    /// No session has been opened.
     None,
-    /// Its branch stands, and fences the main line.
+    /// The session is open, and the main line is paused.
     Open,
-    /// Its plan is closed, and still does.
+    /// The session is closed, and the main line is still paused.
     Closed,
-    /// It is sealed.
+    /// The session is rolled over, and its evidence is finalised.
     RolledOver,
-    /// It was given up; with or without evidence.
+    /// The session was abandoned.
     Abandoned {
-        /// Whether its evidence was attached since.
+        /// Whether its evidence has been finalised since.
         sealed: bool,
     },
 }
 
-/// What the state after some entries is.
+/// The main line's state after applying a prefix of its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Said {
     pub(crate) mode: Mode,
@@ -41,7 +41,7 @@ pub(crate) struct Said {
 }
 
 impl Said {
-    /// Whether a session's branch fences the main line.
+    /// Whether the main line is paused for a session's branch.
     pub(crate) fn is_fenced(&self) -> bool {
         match self.phase {
             Phase::Open | Phase::Closed => true,
@@ -51,7 +51,7 @@ impl Said {
 
     fn change_mode(&mut self, to: Mode, index: u64) {
         let from = std::mem::replace(&mut self.mode, to);
-        // As `Protection::note_mode` and `protection::policy_changes`.
+        // Mirrors `Protection::note_mode` and `protection::policy_changes`.
         if from == Mode::Strict && to < from {
             self.protection.strict_until = index;
         }
@@ -119,7 +119,7 @@ impl Said {
 }
 
 impl Protocol {
-    /// The state after these entries.
+    /// Returns the state after applying these entries.
     pub(crate) fn said(&self, log: &[Entry]) -> Said {
         let mut said = Said {
             mode: self.mode,
@@ -136,7 +136,7 @@ impl Protocol {
         said
     }
 
-    /// Whether enough voters of the line that this node has fulfil a condition.
+    /// Whether a quorum of the voters in `node`'s configuration satisfies the predicate.
     pub(crate) fn supported(
         &self,
         state: &State,
@@ -167,7 +167,7 @@ impl Protocol {
         }
     }
 
-    /// How many entries of its log a leader may take as committed.
+    /// Returns how many entries of the leader's log are committed.
     pub(crate) fn committed(&self, state: &State, leader: usize) -> usize {
         let node = &state.nodes[leader];
         let own = |upto: &usize| node.log[upto - 1].term == node.term;
@@ -178,8 +178,8 @@ impl Protocol {
         reached.unwrap_or(node.applied)
     }
 
-    /// How many entries of this leader's log w nodes of the other centre have on their disks
-    /// (`protection::confirmed`).
+    /// Returns how many of the leader's entries a quorum of the other centre has stored. Mirrors
+    /// `protection::confirmed`.
     pub(crate) fn persisted(&self, state: &State, leader: usize, said: &Said) -> usize {
         let node = &state.nodes[leader];
         if node.epoch > 1 {
@@ -192,7 +192,7 @@ impl Protocol {
         (0..=node.log.len()).rev().find(reached).unwrap_or(0)
     }
 
-    /// Whether this leader's line serves at its centre, by what is committed.
+    /// Whether the leader's committed state lets it serve clients at its centre.
     pub(crate) fn serves(&self, state: &State, leader: usize) -> bool {
         let said = self.said(&state.nodes[leader].log[..self.committed(state, leader)]);
         self.serves_by(state, leader, &said)
@@ -208,7 +208,7 @@ impl Protocol {
             && said.begun == (node.epoch > 1)
     }
 
-    /// Those with whose votes alone this node would lead, as bits, its own among them.
+    /// Returns the minimal sets of votes that would elect this node, as bit masks that include it.
     pub(crate) fn elections(&self, state: &State, node: usize) -> Vec<u8> {
         let candidate = &state.nodes[node];
         let grants = |voter: usize| {
@@ -241,7 +241,7 @@ impl Protocol {
         found
     }
 
-    /// A node leads in the next term with these votes.
+    /// Makes the node the leader of the next term, with these votes.
     pub(crate) fn elect(&self, state: &mut State, node: usize, votes: u8) {
         let voters = || (0..state.nodes.len()).filter(move |one| votes & (1 << one) != 0);
         let term = voters().map(|one| state.nodes[one].term).max().unwrap_or(0) + 1;
@@ -251,7 +251,7 @@ impl Protocol {
         }
     }
 
-    /// Whether the leader would put this into its log.
+    /// Whether the leader may append an entry of this kind.
     pub(crate) fn may_propose(&self, state: &State, leader: usize, kind: Kind) -> bool {
         let node = &state.nodes[leader];
         let committed = self.committed(state, leader);
@@ -262,7 +262,7 @@ impl Protocol {
         let begun = said.begun == (node.epoch > 1);
         match kind {
             Kind::Change(change) if change > ON_BRANCH => state.branch.is_some(),
-            // What a new line answers is lost by no rule of these: that it has begun is enough.
+            // Changes in the second epoch are not modelled: no step could lose them.
             Kind::Change(_) => node.epoch == 1 && self.serves_by(state, leader, &said),
             Kind::Async => begun && node.epoch == 1 && in_log.mode != Mode::Async,
             Kind::Sync => begun && node.epoch == 1 && in_log.mode != Mode::Sync,
@@ -275,7 +275,8 @@ impl Protocol {
                 };
                 begun && held_up && said.protection.may_degrade(said.mode, persisted as u64)
             }
-            // What was in the log at the last look is there; one entry may have come since.
+            // The secondary had the whole log at the last check. One entry may have been added
+            // since.
             Kind::Recover => {
                 node.epoch == 1
                     && said.protection.degraded_since.is_some()
@@ -314,7 +315,7 @@ impl Protocol {
         }
     }
 
-    /// The follower takes the leader's log over; what it had beyond is overwritten.
+    /// Replaces the follower's log with the leader's, which overwrites any conflicting entries.
     pub(crate) fn append(&self, state: &mut State, leader: usize, to: usize) -> bool {
         let applied = self.committed(state, leader);
         let from: Node = state.nodes[leader].clone();
@@ -331,7 +332,7 @@ impl Protocol {
         true
     }
 
-    /// Tells the client of the change at this place that it is done, where that may be told.
+    /// Acknowledges the change at this log position, if the replication mode allows it.
     pub(crate) fn answer(&self, state: &mut State, leader: usize, place: usize) -> bool {
         let node = &state.nodes[leader];
         let Kind::Change(change) = node.log[place].kind else {
@@ -339,7 +340,7 @@ impl Protocol {
         };
         let committed = self.committed(state, leader);
         let said = self.said(&node.log[..committed]);
-        // What comes after the boundary was refused as it was applied.
+        // A change that follows the boundary was rejected when it was applied.
         let is_done = !self.said(&node.log[..place]).is_fenced();
         let needed = said.protection.needed(said.mode, place as u64 + 1);
         let persisted = self.persisted(state, leader, &said) as u64;
@@ -362,7 +363,7 @@ impl Protocol {
         true
     }
 
-    /// Whether the main line of the second epoch has begun.
+    /// Whether the first entry of the second epoch's main line is committed.
     pub(crate) fn has_begun(&self, state: &State) -> bool {
         (0..state.nodes.len()).any(|one| {
             let node = &state.nodes[one];
@@ -374,7 +375,7 @@ impl Protocol {
         })
     }
 
-    /// The changes that the old main line has committed.
+    /// Returns the changes that the old main line has committed.
     pub(crate) fn decided(&self, state: &State) -> Vec<u8> {
         let old = (0..state.nodes.len()).filter(|one| state.nodes[*one].epoch == 1);
         let committed = old.flat_map(|one| {

@@ -1,7 +1,7 @@
-//! Promotion: seal, read, assess, sign, fence, accept, go on (replication.md, "Promotion"), and the
-//! reinstatement's list.
+//! Models promotion: freeze, read, assess, sign, fence, accept and continue (replication.md,
+//! "Promotion"). Also models the list of lost changes that reinstatement produces.
 //!
-//! What may be claimed of the loss is computed by `domain::topology::promotion` itself.
+//! The real `domain::topology::promotion` code computes the reported loss.
 
 use domain::topology::promotion::{self, LossEvidence as Judged};
 use domain::topology::protection::Mode;
@@ -11,7 +11,7 @@ use crate::state::{
 };
 use crate::{Fault, Protocol};
 
-/// What a sealed node says it has.
+/// A frozen node's report of its log and replication status.
 struct Report<'a> {
     log: &'a [Entry],
     applied: usize,
@@ -31,7 +31,7 @@ impl Protocol {
             Some(_) | None => log,
         };
         let said = self.said(log);
-        // What is not known to be committed may be overwritten, and a stronger promise with it.
+        // Uncommitted entries may be overwritten, so use the weakest mode that the tail allows.
         let known = node.applied.min(log.len());
         let weakest = (known..=log.len())
             .map(|upto| self.said(&log[..upto]).mode)
@@ -50,7 +50,7 @@ impl Protocol {
         }
     }
 
-    /// The node to go on from: the greatest last log id.
+    /// Returns the report to continue from: the one with the greatest last log id.
     fn best<'a>(&self, reports: impl Iterator<Item = Report<'a>>) -> Option<Report<'a>> {
         reports.max_by_key(|one| match self.fault {
             Some(Fault::LongestLog) => (one.log.len() as u64, last(one.log)),
@@ -63,7 +63,7 @@ impl Protocol {
         sealed.map(|node| self.report(node))
     }
 
-    /// Puts terms before the operators, made of what is sealed now.
+    /// Proposes promotion terms to the operators, based on the nodes that are frozen now.
     pub(crate) fn assess(&self, state: &mut State, centre: Centre) -> bool {
         let Some(best) = self.best(self.sealed(state, centre)) else {
             return false;
@@ -82,7 +82,7 @@ impl Protocol {
         true
     }
 
-    /// The second signature: what is here is read again, and what the old primary's nodes say.
+    /// Models the second signature: reads the frozen nodes of both centres and creates the order.
     pub(crate) fn promote(&self, state: &mut State) -> bool {
         let Some(terms) = state.waiting.clone() else {
             return false;
@@ -130,7 +130,7 @@ impl Protocol {
         true
     }
 
-    /// The old primary is kept from going on, or is not; what is told of the loss follows.
+    /// Fences the old primary by the given method, and computes the reported loss.
     pub(crate) fn fence(&self, state: &mut State, fence: Fence) -> bool {
         let Some(certificate) = &state.certificate else {
             return false;
@@ -138,7 +138,7 @@ impl Protocol {
         let old = state.of(certificate.terms.centre.other());
         let accepted = || old.iter().filter(|node| node.accepted);
         let gave_up = accepted().any(|node| self.report(node).degraded);
-        // Who was let go since it was read does not accept.
+        // Use the earlier reports only if a majority of the old primary was read and then accepted.
         let still = accepted().filter(|node| node.read).count() > old.len() / 2;
         let mut found = certificate.found;
         found.stopped = match fence {
@@ -165,8 +165,8 @@ impl Protocol {
         true
     }
 
-    /// Shows a node the certificate: an old one stops for good, a named one goes on as the new main
-    /// line. A crash between accepting and going on is one that goes on later.
+    /// Delivers the promotion order: an old primary's node stops for good, and a new voter joins
+    /// the new main line. A crash between accepting and joining is equivalent to a later delivery.
     pub(crate) fn show_certificate(&self, state: &mut State, number: usize) -> bool {
         let Some(certificate) = &state.certificate else {
             return false;
@@ -198,8 +198,8 @@ impl Protocol {
         node.read_early = None;
     }
 
-    /// The seals of a centre that no certificate followed are taken back; an old primary's also while
-    /// it is decided whether one does.
+    /// Unfreezes a centre's nodes. Once a promotion order exists, only the old primary's nodes that
+    /// have not accepted it can be unfrozen.
     pub(crate) fn release_seals(&self, state: &mut State, centre: Centre) -> bool {
         let numbers = state.numbers(centre);
         if let Some(certificate) = &state.certificate {
@@ -224,7 +224,7 @@ impl Protocol {
         true
     }
 
-    /// Promises to take part in no main line of the first epoch; what is in the log stays as it is.
+    /// Freezes the node: it takes no further part in the first epoch, and its log stays unchanged.
     pub(crate) fn seal(&self, state: &mut State, number: usize) -> bool {
         let may_read = self.fault != Some(Fault::ReadBeforeSeal);
         let node = &mut state.nodes[number];
@@ -236,7 +236,7 @@ impl Protocol {
         true
     }
 
-    /// The fault: the last log id is reported first, and the seal comes after.
+    /// Models the fault in which a node reports its last log id before it is frozen.
     pub(crate) fn read_before_seal(&self, state: &mut State, number: usize) -> bool {
         let node = &mut state.nodes[number];
         if node.stops() || node.epoch > 1 || node.read_early.is_some() {
@@ -246,8 +246,8 @@ impl Protocol {
         true
     }
 
-    /// What a reinstatement lists: what the fenced nodes of the old primary have beyond the
-    /// boundary. Nothing before a majority of them is there.
+    /// Returns the changes that reinstatement lists as lost: those that only the old primary's
+    /// fenced nodes have. Returns `None` until a majority of them has accepted the order.
     pub(crate) fn find_tail(&self, state: &State) -> Option<Vec<u8>> {
         let terms = &state.certificate.as_ref()?.terms;
         let old = state.of(terms.centre.other());
@@ -268,7 +268,7 @@ impl Report<'_> {
     }
 }
 
-/// The place up to which a log has what the new primary's best node has.
+/// Returns the length of the prefix that `theirs` is known to share with the best node's log.
 fn common(theirs: &[Entry], best: &Report<'_>) -> u64 {
     let one_leader = last(theirs).term == last(best.log).term;
     match one_leader {
@@ -297,7 +297,7 @@ fn claim(found: &Found, nodes: usize) -> Loss {
     }
 }
 
-/// The clients' changes in a log.
+/// Returns the clients' changes in a log.
 pub(crate) fn changes(log: &[Entry]) -> Vec<u8> {
     let changes = log.iter().filter_map(|entry| {
         if let Kind::Change(change) = entry.kind {

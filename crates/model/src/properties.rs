@@ -1,4 +1,4 @@
-//! What must hold in every state, and what must happen in some.
+//! The safety properties of every state, and the outcomes that some state must reach.
 
 use stateright::Property;
 
@@ -8,7 +8,7 @@ use crate::session::{ON_BRANCH, boundary};
 use crate::state::{Centre, Entry, Fence, Kind, Loss, Part, State};
 use crate::{Fault, Protocol};
 
-/// What must hold in every state.
+/// The names of the properties that must hold in every state.
 pub const SAFE: [&str; 8] = [
     "I1: the branch begins with the state at the boundary",
     "I2: nothing of the branch is on the main line but its evidence",
@@ -20,7 +20,7 @@ pub const SAFE: [&str; 8] = [
     "R18: one centre serves",
 ];
 
-/// What must happen in some state, or the rest says little: each where the bounds allow it.
+/// The outcomes that must be reachable where the bounds allow, so that `SAFE` is not vacuous.
 pub const NOT_VACUOUS: [&str; 5] = [
     "a promotion loses nothing",
     "a promotion loses what was answered, and says so",
@@ -68,7 +68,7 @@ fn isolated(_: &Protocol, state: &State) -> bool {
     logs.all(|changes| changes.iter().all(|change| *change < ON_BRANCH))
 }
 
-/// The branch's changes as a committed rollover on the line that goes on seals them.
+/// Returns the number of branch changes in a committed rollover of the newest epoch, if any.
 fn sealed(protocol: &Protocol, state: &State) -> Option<u8> {
     let newest = state.nodes.iter().map(|node| node.epoch).max();
     let is_newest = |one: &usize| Some(state.nodes[*one].epoch) == newest;
@@ -95,7 +95,7 @@ fn rolled_over_whole(protocol: &Protocol, state: &State) -> bool {
     if let Some(changes) = sealed(protocol, state) {
         return branch.is_closed() && changes == branch.changes();
     }
-    // Where too few nodes were sealed the branch may be among what is lost; not unless that is said.
+    // A promotion with too few frozen nodes may lose the branch, but not while reporting no loss.
     let may_be_lost = match &state.certificate {
         Some(_) => told(state).map(|(_, loss)| loss) != Some(Loss::None),
         None => false,
@@ -111,13 +111,13 @@ fn promoted_whole(_: &Protocol, state: &State) -> bool {
     let Some(certificate) = &state.certificate else {
         return false;
     };
-    // Who is named never takes part in the old line again.
+    // A voter of the new line never takes part in the old line again.
     let mut named = state.nodes.iter().filter(|node| node.named);
     named.all(|node| node.epoch > 1 || node.stops())
         && begun.all(|node| node.log.starts_with(&certificate.terms.genesis))
 }
 
-/// How many changes of the old line were answered and are not in the new one.
+/// Counts the changes that the old line acknowledged and the new line lacks.
 fn lost(state: &State) -> u64 {
     let Some(certificate) = &state.certificate else {
         return 0;
@@ -144,7 +144,7 @@ fn one_line(protocol: &Protocol, state: &State) -> bool {
     let Some((fence, _)) = told(state) else {
         return beside.next().is_none();
     };
-    // In `strict` those that were not sealed must be fewer than protect an answer.
+    // `strict` prevents a split brain only if the unfrozen nodes are too few to form a quorum.
     let certificate = state.certificate.as_ref();
     let nodes = certificate.map_or(0, |one| state.of(one.terms.centre).len());
     let sealed = certificate.map_or(0, |one| one.found.sealed);
@@ -163,7 +163,7 @@ fn listed(protocol: &Protocol, state: &State) -> bool {
     lost.all(|one| listed.contains(&one.change))
 }
 
-/// A main line's leader that could answer a change now.
+/// Whether the node is a main-line leader that could acknowledge a change now.
 fn serving(protocol: &Protocol, state: &State, number: usize) -> bool {
     let node = &state.nodes[number];
     let stands = |other: usize| {
@@ -182,7 +182,7 @@ fn one_centre(protocol: &Protocol, state: &State) -> bool {
     let of_one_epoch = serving
         .iter()
         .all(|one| state.nodes[*one].epoch != state.nodes[serving[0]].epoch || *one == serving[0]);
-    // What a promotion dropped may serve for a moment more, at the centre that is the primary now.
+    // After a promotion, the abandoned branch may serve briefly, but at the new primary's centre.
     let branch = state
         .branch
         .as_ref()

@@ -1,15 +1,15 @@
-//! A session at the secondary: opening, branch, close, evidence, rollover (replication.md, "The plan of a
-//! session").
+//! Models a session at the secondary: open, branch, close, evidence and rollover (replication.md,
+//! "The plan of a session").
 
 use crate::line::{Phase, Said};
 use crate::state::{Branch, Centre, Deed, Entry, Kind, Part, State};
 use crate::{Fault, Protocol};
 
-/// Where changes of the branch begin to be counted.
+/// The offset of branch change ids, which distinguishes them from main-line changes.
 pub(crate) const ON_BRANCH: u8 = 100;
 
 impl State {
-    /// How many of the branch's nodes have so much of it.
+    /// Counts the nodes that run the branch and have at least `upto` of its entries.
     fn holding(&self, upto: usize) -> usize {
         let holds = |part: Part| match part {
             Part::Runs(have) => usize::from(have) >= upto,
@@ -21,12 +21,12 @@ impl State {
             .count()
     }
 
-    /// Whether a majority of the branch's nodes has so much of it.
+    /// Whether a majority of the branch's nodes has at least `upto` of its entries.
     pub(crate) fn most_hold(&self, upto: usize) -> bool {
         self.holding(upto) > self.of(Centre::West).len() / 2
     }
 
-    /// Whether a majority promised never to start it.
+    /// Whether a majority has promised never to start the branch.
     pub(crate) fn most_refused(&self) -> bool {
         let nodes = self.of(Centre::West);
         let refused = nodes.iter().filter(|node| node.branch == Part::Refused);
@@ -35,26 +35,26 @@ impl State {
 }
 
 impl Branch {
-    /// How many changes are on it.
+    /// Counts the clients' changes on the branch.
     pub(crate) fn changes(&self) -> u8 {
         let is_change = |deed: &&Deed| **deed != Deed::Close;
         u8::try_from(self.log.iter().filter(is_change).count()).unwrap_or(u8::MAX)
     }
 
-    /// Whether its last entry is there.
+    /// Whether the branch's log ends with the closing entry.
     pub(crate) fn is_closed(&self) -> bool {
         self.log.last() == Some(&Deed::Close)
     }
 }
 
-/// The log up to the boundary, the entry that opened the session.
+/// Returns the log up to and including the boundary, the entry that opened the session.
 pub(crate) fn boundary(log: &[Entry]) -> Option<&[Entry]> {
     let at = log.iter().position(|entry| entry.kind == Kind::Open)?;
     log.get(..=at)
 }
 
 impl Protocol {
-    /// Starts the branch from the state at the boundary, once that is applied here.
+    /// Starts the branch on this node, once the node has applied the boundary.
     pub(crate) fn start_branch(&self, state: &mut State, number: usize) -> bool {
         let node = &state.nodes[number];
         let applied = &node.log[..node.applied];
@@ -71,7 +71,7 @@ impl Protocol {
             log: Vec::new(),
             answered: 0,
         });
-        // Another digest is another group.
+        // A different genesis would be a different Raft group.
         if branch.genesis != genesis {
             return false;
         }
@@ -79,7 +79,7 @@ impl Protocol {
         true
     }
 
-    /// Who leads the branch writes on it.
+    /// Appends an entry to the branch on a node that has its whole log, and so can be its leader.
     pub(crate) fn write_on_branch(&self, state: &mut State, number: usize, deed: Deed) -> bool {
         let can = state.most_hold(0);
         let Some(branch) = state
@@ -98,7 +98,7 @@ impl Protocol {
         true
     }
 
-    /// Another of its nodes gets what is on it.
+    /// Replicates the branch's log to a node.
     pub(crate) fn append_on_branch(&self, state: &mut State, to: usize) -> bool {
         let length = state.branch.as_ref().map_or(0, |branch| branch.log.len());
         let length = u8::try_from(length).unwrap_or(u8::MAX);
@@ -109,7 +109,7 @@ impl Protocol {
         true
     }
 
-    /// Tells the client of the next change of the branch that it is done.
+    /// Acknowledges the branch's next change, once a majority has it.
     pub(crate) fn answer_on_branch(&self, state: &mut State) -> bool {
         let next = state.branch.as_ref().map_or(0, |branch| branch.answered) + 1;
         let has = state.most_hold(next);
@@ -122,7 +122,7 @@ impl Protocol {
         }
     }
 
-    /// A node of the primary copies the closed branch's audit rows.
+    /// Copies the closed branch's audit records to a node of the primary.
     pub(crate) fn copy_audit(&self, state: &mut State, number: usize) -> bool {
         let closed = state.branch.as_ref().filter(|branch| branch.is_closed());
         let is_there = closed.is_some_and(|branch| state.most_hold(branch.log.len()));
@@ -134,7 +134,7 @@ impl Protocol {
         true
     }
 
-    /// Whether the leader may seal the branch as one with so many changes.
+    /// Whether the leader may roll over with evidence that reports this number of changes.
     pub(crate) fn may_roll_over(
         &self,
         state: &State,
@@ -159,7 +159,7 @@ impl Protocol {
         is_due && is_whole && changes == branch.changes()
     }
 
-    /// Promises never to start the branch here.
+    /// Makes the node promise never to start the branch.
     pub(crate) fn refuse_branch(&self, state: &mut State, number: usize) -> bool {
         let node = &mut state.nodes[number];
         if node.branch != Part::None {
@@ -169,8 +169,8 @@ impl Protocol {
         true
     }
 
-    /// Whether a read of the main line would be answered that shows the branch sealed: by a leader
-    /// whose voters follow it still, and protected.
+    /// Whether a main-line read could return the rollover. That needs a leader that still has a
+    /// quorum, and the replication that the mode requires.
     fn sealed_is_protected(&self, state: &State, of: usize) -> bool {
         let place = |log: &[Entry]| {
             let sealed = |entry: &Entry| matches!(entry.kind, Kind::RollOver(_));
@@ -195,7 +195,7 @@ impl Protocol {
         (0..state.nodes.len()).any(shows)
     }
 
-    /// Drops the branch, once the main line here says that it is sealed, and that is protected.
+    /// Drops the branch on this node, once the node has applied the rollover and it is protected.
     pub(crate) fn drop_branch(&self, state: &mut State, number: usize) -> bool {
         let node = &state.nodes[number];
         let early = self.fault == Some(Fault::DropUnprotected);

@@ -1,4 +1,4 @@
-//! What a cluster is reduced to: per node its log, its promises and its part of the branch.
+//! The model's state: each node's log, promises and copy of the branch.
 
 use domain::LogId;
 
@@ -7,14 +7,14 @@ use crate::Left;
 /// A centre. East is the primary of the first epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Centre {
-    /// The primary at first.
+    /// The initial primary.
     East,
-    /// The secondary at first.
+    /// The initial secondary.
     West,
 }
 
 impl Centre {
-    /// The other one.
+    /// Returns the other centre.
     #[must_use]
     pub fn other(self) -> Self {
         match self {
@@ -24,38 +24,38 @@ impl Centre {
     }
 }
 
-/// What an entry of the main line says.
+/// The content of a main-line entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// A client's change.
+    /// A client's change, with its id.
     Change(u8),
-    /// The policy's protection becomes `async`.
+    /// Sets the replication mode to `async`.
     Async,
-    /// It becomes `sync`.
+    /// Sets the replication mode to `sync`.
     Sync,
-    /// It becomes `strict`.
+    /// Sets the replication mode to `strict`.
     Strict,
-    /// The secondary is given up.
+    /// Degrades to asynchronous replication.
     Degrade,
-    /// It is relied on again.
+    /// Returns to synchronous replication.
     Recover,
-    /// A session at the secondary opens: the boundary.
+    /// Opens a session at the secondary. This entry is the boundary.
     Open,
-    /// Its plan closes.
+    /// Closes the session.
     Close,
-    /// Its branch is sealed, with so many changes on it.
+    /// Rolls over, with evidence of this many changes on the branch.
     RollOver(u8),
-    /// It is given up.
+    /// Abandons the session.
     Abandon,
-    /// The role is to move; nobody serves.
+    /// Starts a switchover, during which neither centre serves.
     SwitchStart,
-    /// It stays.
+    /// Aborts the switchover.
     SwitchGivenUp,
-    /// It has moved.
+    /// Completes the switchover.
     SwitchDone,
-    /// Who votes.
+    /// Changes the set of voters.
     Members(Voters),
-    /// The first entry of a main line of the second epoch.
+    /// The first entry of the second epoch, with the new primary.
     Begin(Centre),
 }
 
@@ -64,76 +64,76 @@ pub enum Kind {
 pub enum Voters {
     /// One centre's nodes.
     Of(Centre),
-    /// Both centres', each by a majority.
+    /// Joint consensus, which needs a majority in each centre.
     Joint,
 }
 
-/// An entry. A term has one leader here, so that term and place are its log id.
+/// A main-line entry. Each term has one leader, so term and position identify the entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Entry {
     /// The leader's term.
     pub term: u8,
-    /// What it says.
+    /// The entry's content.
     pub kind: Kind,
 }
 
-/// What a node has of the branch.
+/// The status of the branch on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Part {
-    /// Nothing.
+    /// The node has not started the branch.
     None,
-    /// It promised never to start it.
+    /// The node has promised never to start the branch.
     Refused,
-    /// It runs, with so many entries on the disk.
+    /// The node runs the branch, and has stored this many entries.
     Runs(u8),
-    /// It was dropped.
+    /// The node has dropped the branch.
     Dropped,
 }
 
-/// A node. All but `applied` and `leads` is on its disk.
+/// A node. Every field except `applied` and `leads` survives a crash.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Node {
-    /// The epoch of the main line that is here.
+    /// The epoch of the node's main line.
     pub epoch: u8,
-    /// How many entries at the front came with the line's beginning.
+    /// The number of log entries inherited from the previous epoch.
     pub base: usize,
-    /// Raft's term.
+    /// The current Raft term.
     pub term: u8,
-    /// The log.
+    /// The main line's log.
     pub log: Vec<Entry>,
-    /// How many of its entries it knows to be committed.
+    /// The number of entries that the node knows to be committed.
     pub applied: usize,
-    /// Whether it leads, as far as it knows.
+    /// Whether the node believes that it is the leader.
     pub leads: bool,
-    /// Its promise to take part in no main line of the first epoch.
+    /// Whether the node has promised to take no further part in the first epoch.
     pub sealed: bool,
-    /// What it reported, where that was before it was sealed: a fault.
+    /// The log that the node reported before it was frozen. Only a planted fault sets it.
     pub read_early: Option<Vec<Entry>>,
-    /// Whether the terms name it among the voters.
+    /// Whether the promotion's terms list the node as a voter.
     pub named: bool,
-    /// Whether what it has was read for the certificate.
+    /// Whether the node's log was read for the promotion order.
     pub read: bool,
-    /// Whether it has accepted the certificate.
+    /// Whether the node has accepted the promotion order.
     pub accepted: bool,
-    /// The branch here.
+    /// The status of the branch on this node.
     pub branch: Part,
-    /// Whether the closed branch's audit rows are on its disk.
+    /// Whether the node has stored the closed branch's audit records.
     pub copied: bool,
 }
 
 impl Node {
-    /// Whether its main line stands still, by a promise (`Standing::stops`).
+    /// Whether a promise has stopped the node's main line. Mirrors `Standing::stops`.
     #[must_use]
     pub fn stops(&self) -> bool {
         self.epoch == 1 && (self.accepted || self.sealed)
     }
 
-    /// Whether it has the first `upto` entries of this log.
+    /// Whether this node has the first `upto` entries of the other node's log.
     #[must_use]
     pub fn has(&self, of: &Self, upto: usize) -> bool {
         self.epoch == of.epoch
             && self.log.len() >= upto
-            // One term, one leader, one entry at a place.
+            // Raft's log matching: equal terms at one position imply equal prefixes.
             && (upto == 0 || self.log[upto - 1].term == of.log[upto - 1].term)
     }
 }
@@ -148,129 +148,129 @@ pub fn last(log: &[Entry]) -> LogId {
     }
 }
 
-/// The terms of a promotion. Which nodes they name is said by the nodes.
+/// The terms of a promotion. Its voters are marked in `Node::is_new_voter`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Terms {
     /// The centre that becomes the primary.
     pub centre: Centre,
-    /// The log up to the boundary: boundary and genesis in one.
+    /// The log that the new line starts from. It represents both the boundary and the genesis.
     pub genesis: Vec<Entry>,
 }
 
-/// What stopped the old primary.
+/// The method by which the old primary was fenced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Fence {
-    /// A majority of its nodes accepted the certificate.
+    /// A majority of its nodes accepted the promotion order.
     Acknowledged,
-    /// A hook, or people who spoke the truth.
+    /// A fencing hook ran, or operators correctly attested that it is stopped.
     Hook,
-    /// Nothing: a split brain was accepted, or an attestation was false.
+    /// Not fenced: operators accepted a split brain, or their attestation was false.
     None,
 }
 
-/// What was claimed of the loss.
+/// The data loss that a promotion reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Loss {
     /// Nothing is lost.
     None,
-    /// No more entries than these.
+    /// At most this many entries are lost.
     AtMost(u64),
-    /// Nobody knows.
+    /// The loss is unknown.
     Unknown,
 }
 
-/// What the old primary's nodes said, sealed.
+/// The combined report of the old primary's frozen nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Stopped {
-    /// Whether they had given the other centre up.
+    /// Whether they may have degraded to asynchronous replication.
     pub gave_up: bool,
-    /// How many entries they have at most that the new line has not.
+    /// An upper bound on the entries that they have and the new line lacks, if known.
     pub beyond: Option<u64>,
 }
 
-/// What was found as the certificate was signed.
+/// The facts gathered when the promotion order was signed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Found {
-    /// How many nodes of the centre were sealed.
+    /// The number of frozen nodes in the promoted centre.
     pub sealed: usize,
-    /// The protection that the best of them knows, by its name.
+    /// The name of the replication mode, according to the best frozen node.
     pub mode: &'static str,
-    /// Whether the centre had been given up there.
+    /// Whether replication was degraded, according to that node.
     pub degraded: bool,
-    /// What the old primary said.
+    /// The old primary's report, if a majority of its nodes was frozen.
     pub stopped: Option<Stopped>,
 }
 
-/// Signed terms.
+/// A promotion order: the terms that operators have signed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Certificate {
-    /// The terms.
+    /// The signed terms.
     pub terms: Terms,
-    /// What was found then.
+    /// The facts gathered at signing.
     pub found: Found,
-    /// What stopped the old primary, once that is known, and what was told of the loss.
+    /// The fencing method and the reported loss, once the fencing step has run.
     pub fenced: Option<(Fence, Loss)>,
 }
 
-/// An entry of the branch.
+/// An entry in the branch's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Deed {
-    /// A client's change.
+    /// A client's change, with its id.
     Change(u8),
-    /// The last one.
+    /// The closing entry, which is always last.
     Close,
 }
 
-/// The branch's group. Its Raft is taken as right: one log, of which each node has a beginning.
+/// The branch's Raft group. Raft is assumed correct: there is one log, and each node has a prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Branch {
-    /// What its first node began with.
+    /// The main-line log from which the first node started the branch.
     pub genesis: Vec<Entry>,
-    /// Its log.
+    /// The branch's log.
     pub log: Vec<Deed>,
-    /// How many of its entries were answered.
+    /// The number of entries acknowledged to clients.
     pub answered: usize,
 }
 
-/// A change that a client was told is done.
+/// A change that was acknowledged to a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Answered {
-    /// The change.
+    /// The change's id.
     pub change: u8,
-    /// The epoch of the line that answered.
+    /// The epoch of the line that acknowledged it.
     pub epoch: u8,
-    /// Whether that line committed it when a line of a later epoch had begun.
+    /// Whether the old line committed the change after a later epoch had begun.
     pub beside: bool,
-    /// Whether the policy was `strict` there.
+    /// Whether the replication mode was `strict` at the time.
     pub strict: bool,
 }
 
-/// The cluster.
+/// The state of the whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct State {
-    /// The nodes, those of the east first; of one centre in no order.
+    /// The nodes, with the east's first. The order within a centre has no meaning.
     pub nodes: Vec<Node>,
-    /// How many of them are the east's.
+    /// The number of nodes in the east.
     pub east: usize,
-    /// What clients were told, in the order of the changes.
+    /// The acknowledged changes, sorted by id.
     pub answered: Vec<Answered>,
-    /// The terms that operators look at.
+    /// The promotion terms that are waiting for operators to sign.
     pub waiting: Option<Terms>,
-    /// The signed ones.
+    /// The signed promotion order, if any.
     pub certificate: Option<Certificate>,
-    /// Whether the old primary is gone: its nodes do nothing any more.
+    /// Whether the old primary is shut down, so that its nodes take no more steps.
     pub gone: bool,
-    /// The branch.
+    /// The branch, once a node has started it.
     pub branch: Option<Branch>,
-    /// Once a new main line has begun: the changes that the old one had committed by then, answered
-    /// or not yet.
+    /// The changes that the old main line had committed when the new one began, acknowledged or
+    /// not.
     pub decided: Option<Vec<u8>>,
-    /// What may still happen.
+    /// The remaining budget for each kind of event.
     pub left: Left,
 }
 
 impl State {
-    /// A node's centre.
+    /// Returns the node's centre.
     #[must_use]
     pub fn centre(&self, node: usize) -> Centre {
         if node < self.east {
@@ -280,7 +280,7 @@ impl State {
         }
     }
 
-    /// The numbers of a centre's nodes.
+    /// Returns the range of node numbers in a centre.
     #[must_use]
     pub fn numbers(&self, of: Centre) -> std::ops::Range<usize> {
         match of {
@@ -289,13 +289,13 @@ impl State {
         }
     }
 
-    /// A centre's nodes.
+    /// Returns a centre's nodes.
     #[must_use]
     pub fn of(&self, centre: Centre) -> &[Node] {
         &self.nodes[self.numbers(centre)]
     }
 
-    /// Whether a node can do anything: it may be slow for ever, which needs no rule.
+    /// Whether the node can take steps. A slow node needs no rule, because any step may be delayed.
     #[must_use]
     pub fn runs(&self, node: usize) -> bool {
         let is_old = self
@@ -306,7 +306,7 @@ impl State {
         !is_gone && !self.nodes[node].stops()
     }
 
-    /// Nodes of one centre that are alike are one state in whatever order.
+    /// Sorts each centre's nodes, so that states that differ only in node order are equal.
     pub fn sort(&mut self) {
         let east = self.east;
         self.nodes[..east].sort_unstable();

@@ -1,8 +1,8 @@
-//! A model of opening a session without the primary. It runs the shipped `paxos` code.
+//! A model of opening a session without the primary. It runs the production `paxos` code.
 //!
-//! Three acceptors serve several attempts at once. Any request can be lost, an accept can arrive
-//! after its timeout, and a proposer can stop at any point. For each attempt but the first, an
-//! acceptor's log may have grown, or the primary may have come back.
+//! Three acceptors serve several concurrent attempts. Any request can be lost, an accept can arrive
+//! after its timeout, and a proposer can stop at any point. In every attempt after the first, an
+//! acceptor's log may have grown, or the primary may be reachable again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,24 +14,24 @@ const NODES: [NodeId; 3] = [0, 1, 2];
 /// The model's bounds, and an optional fault.
 #[derive(Debug, Clone)]
 pub struct UnplannedOpenModel {
-    /// The round of each attempt. Two operators at one node can draw the same.
+    /// The ballot round of each attempt. Two operators at one node can get the same round.
     pub rounds: Vec<u64>,
     /// A fault that the checker must find.
     pub fault: Option<PaxosFault>,
 }
 
-/// Ways in which a node could run the protocol wrongly.
+/// Deliberate bugs in an acceptor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PaxosFault {
-    /// It replies without making its promise durable.
+    /// The acceptor replies without making its promise durable.
     PromiseNotStored,
-    /// It replies without making the accepted value durable.
+    /// The acceptor replies without making the accepted value durable.
     AcceptNotStored,
-    /// It offers a new value although it has accepted one.
+    /// The acceptor offers a new value although it has accepted one.
     AcceptedValueNotReported,
 }
 
-/// An order, named by the attempt that it was offered to and by its boundary.
+/// An order to open the session, identified by the attempt it was offered to and by its boundary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ModelOrder {
     attempt: usize,
@@ -55,13 +55,13 @@ impl paxos::Value for ModelOrder {
 /// The situation of an acceptor that has accepted nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Situation {
-    /// Its log ends here.
+    /// The acceptor's log ends at this position.
     LogEndsAt(u8),
-    /// It reaches the primary.
+    /// The acceptor can reach the primary.
     PrimaryReachable,
 }
 
-/// A request of an attempt, on its way to a node.
+/// A request in flight: the attempt's index, the destination node, and the request.
 type Message = (usize, NodeId, Request<ModelOrder>);
 type ModelReply = Reply<ModelOrder, u8, ()>;
 
@@ -247,7 +247,8 @@ impl Model for UnplannedOpenModel {
                 if state.awaits(&message) {
                     let (index, node, _) = message;
                     let replies = &mut state.attempts.get_mut(&index)?.replies;
-                    // A late request to the source is not one of the current phase.
+                    // Ignore a late reply from the source node, which is not part of the current
+                    // phase.
                     if let Some(slot) = replies.get_mut(&node) {
                         *slot = Some(reply);
                     }

@@ -13,10 +13,10 @@ pub struct Acceptor<V> {
     decided: bool,
 }
 
-/// Why an acceptor's state does not change.
+/// The reason why an acceptor rejects a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal<V> {
-    /// It has promised this ballot or a later one.
+    /// The acceptor has already promised this ballot or a later one.
     StaleBallot,
     /// This value has been chosen.
     Decided(V),
@@ -33,30 +33,30 @@ impl<V> Default for Acceptor<V> {
 }
 
 impl<V: Clone> Acceptor<V> {
-    /// The latest ballot that it has promised.
+    /// Returns the latest promised ballot.
     #[must_use]
     pub fn promised(&self) -> Ballot {
         self.promised
     }
 
-    /// The value that it accepted last, with its ballot.
+    /// Returns the last accepted value, with its ballot.
     #[must_use]
     pub fn accepted(&self) -> Option<&(Ballot, V)> {
         self.accepted.as_ref()
     }
 
-    /// The chosen value, if it has learnt it.
+    /// Returns the chosen value, if the acceptor has learnt it.
     #[must_use]
     pub fn decided(&self) -> Option<&V> {
         let (_, value) = self.accepted.as_ref()?;
         self.decided.then_some(value)
     }
 
-    /// Promises to refuse earlier ballots.
+    /// Promises to reject earlier ballots.
     ///
     /// # Errors
-    /// A ballot is promised only once: two operators at one node can draw the same ballot, and at
-    /// most one of them may get a majority.
+    /// If a value was chosen, or this or a later ballot was promised. Two operators at one node can
+    /// get the same ballot, and at most one of them may win a majority.
     pub fn prepare(&self, ballot: Ballot) -> Result<Self, Refusal<V>> {
         self.admit(ballot > self.promised)?;
         Ok(Self {

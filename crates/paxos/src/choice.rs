@@ -4,12 +4,13 @@ use crate::{Ballot, NodeId, Promise, Value, is_majority};
 
 /// Returns the value to propose and a node that has its genesis. `nodes` is the centre's size.
 ///
-/// The value of the latest accepted ballot comes first, because it may have been chosen. Otherwise
-/// the offer with the greatest log position is taken. If a majority has accepted nothing, no
-/// earlier value was chosen or ever can be, so it yields to a longer log or a reachable primary.
+/// The value with the latest accepted ballot has priority, because it may have been chosen.
+/// Otherwise the offer with the greatest log position wins. If a majority has accepted nothing, no
+/// earlier value can be chosen, so a longer log or a reachable primary overrides it.
 ///
 /// # Errors
-/// The reason of a node that reaches the primary, or of the best node if it cannot open the session.
+/// If a node can reach the primary, or the best node cannot open the session. The error is that
+/// node's reason.
 pub fn choose<V: Value>(
     promises: Vec<(NodeId, Promise<V, V::Position>)>,
     nodes: usize,
@@ -76,7 +77,7 @@ struct Offer<V: Value> {
 }
 
 impl<V: Value> Offer<V> {
-    /// Of two nodes with the same log, the one that can open the session is better.
+    /// Ranks by log position. In a tie, a node that can open the session wins.
     fn rank(&self) -> (V::Position, bool) {
         (self.position, self.value.is_ok())
     }

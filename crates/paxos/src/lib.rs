@@ -5,9 +5,9 @@
 //! takes a request and returns the state to make durable. `consensus` runs them over gRPC and
 //! files, and `model` checks the same code in every interleaving.
 //!
-//! It differs from the textbook protocol in two ways. The value comes from the acceptors: each
-//! offers the end of its own log, and the proposer takes the best. And a value that a minority has
-//! accepted is abandoned when a majority shows that it has accepted nothing, if there is a reason.
+//! It differs from textbook Paxos in two ways. First, each acceptor offers the end of its own log
+//! as the value, and the proposer picks the best. Second, if a majority has accepted nothing, a
+//! value accepted by a minority is abandoned when there is a longer log or a reachable primary.
 //!
 //! The field and variant names of serialised types are stored, and sent between releases.
 
@@ -24,12 +24,12 @@ pub use proposer::{Failure, Proposer, Replies, Reply, Request, Step};
 /// A node's id.
 pub type NodeId = u64;
 
-/// Numbers one attempt to reach agreement. A later attempt has a greater ballot.
+/// Identifies one attempt to reach agreement. A later attempt has a greater ballot.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Ballot {
-    /// The round.
+    /// The round number, which is compared first.
     pub round: u64,
     /// The proposer's node.
     pub node: NodeId,
@@ -53,15 +53,16 @@ pub trait Value: Clone + Eq {
 /// An acceptor's reply to a prepare request, with a value `V` and a log position `P`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Promise<V, P> {
-    /// It has accepted nothing, and offers this value.
+    /// The acceptor has accepted nothing, and offers this value.
     Free(Box<V>),
-    /// It has accepted nothing, and cannot open the session from its last entry, for this reason.
+    /// The acceptor has accepted nothing and cannot open the session. Holds its position and
+    /// reason.
     Unable(P, String),
-    /// It has accepted nothing, and the primary is reachable from it.
+    /// The acceptor has accepted nothing, and can reach the primary.
     PrimaryHeard(String),
-    /// It has accepted this value in this ballot.
+    /// The acceptor has accepted this value in this ballot.
     Accepted(Ballot, Box<V>),
-    /// It knows that this value was chosen.
+    /// The acceptor knows that this value was chosen.
     Decided(Box<V>),
 }
 

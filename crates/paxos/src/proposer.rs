@@ -13,7 +13,7 @@ pub enum Request<V> {
     Prepare,
     /// Make the value and its genesis durable.
     Accept {
-        /// The value.
+        /// The proposed value.
         value: V,
         /// A node to fetch the genesis from.
         source: NodeId,
@@ -41,9 +41,9 @@ pub type Replies<V, E> = Vec<(NodeId, Reply<V, <V as Value>::Position, E>)>;
 pub enum Failure<E> {
     /// Fewer than a majority promised.
     TooFewPromises {
-        /// How many did.
+        /// The number of nodes that promised.
         count: usize,
-        /// The errors of the others.
+        /// The errors from the other nodes.
         errors: Vec<E>,
     },
     /// The promises allow no value, for this reason.
@@ -52,9 +52,9 @@ pub enum Failure<E> {
     SourceFailed(Vec<E>),
     /// Fewer than a majority accepted.
     TooFewAccepts {
-        /// How many did.
+        /// The number of nodes that accepted.
         count: usize,
-        /// The errors of the others.
+        /// The errors from the other nodes.
         errors: Vec<E>,
     },
     /// The value is chosen, but no node has learnt it.
@@ -130,7 +130,7 @@ impl<V: Value> Proposer<V> {
                 count: done + 1,
                 errors,
             },
-            // The nodes that missed it learn it from their peers' status.
+            // Nodes that missed the decision learn it from their peers' status.
             Phase::Decide { value, was_learnt } if was_learnt || done > 0 => {
                 return Step::Finish(Ok(value));
             }

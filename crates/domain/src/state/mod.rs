@@ -59,7 +59,8 @@ pub struct Header {
     pub rules_version: u32,
     /// The line that this state belongs to.
     pub line: LineId,
-    /// The time of the last line change. Older request ids may have been sent to another line.
+    /// The time of the last line change or clock repair. Request ids from before it are rejected,
+    /// because they may have been sent to another line.
     pub line_since: UnixMs,
     /// The main line's epoch.
     pub epoch: u64,

@@ -27,72 +27,72 @@ use crate::topology::centre::Centres;
 use crate::topology::cluster::Founding;
 use crate::topology::promotion::Certificate;
 
-/// A piece of a state, as snapshots and genesis files hold it.
+/// One record of a state, as stored in snapshots and genesis files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Row {
-    /// The small facts.
+    /// The line's metadata.
     Header(Header),
-    /// How the cluster was founded.
+    /// The bootstrap configuration.
     Founding(Box<Founding>),
-    /// The centres as they are now.
+    /// The current centres and their nodes.
     Centres(Box<Centres>),
-    /// The certificate that the main line began with.
+    /// The promotion order that started this main line.
     Certificate(Box<Certificate>),
     /// The policy.
     Policy(Policy),
     /// The calendar.
     Calendar(Box<Calendar>),
-    /// A firm.
+    /// A participant.
     Participant(Participant),
-    /// A person.
+    /// An account.
     Account(Box<Account>),
     /// A change request.
     ChangeRequest(Box<ChangeRequest>),
-    /// What holds for the whole service: go-live and methods.
+    /// The service-wide go-live and login method settings.
     Migration(Migration),
-    /// On which terms a firm's people log in.
+    /// A participant's login method settings and enrolments.
     Terms(Terms),
-    /// A change of the migration that waits for another operator.
+    /// A migration change that is waiting for more approvals.
     Proposal(Box<Proposal>),
-    /// An authority's revocation list of smartcards.
+    /// A smartcard revocation list.
     Revocations(Box<revocation::Kept>),
     /// A session's plan.
     Plan(Box<Plan>),
-    /// The approvals of an act.
+    /// The approvals of a session operation.
     Approvals(Approvals),
-    /// A held account.
+    /// A hold for unresolved must-repeat items.
     Hold(Hold),
     /// The failures of an unknown user id.
     Unknown(Unknown),
-    /// A request that was answered.
+    /// The deduplication record of an executed request.
     Request(Box<Answered>),
     /// A live token.
     Token(Box<Token>),
-    /// The latest endings of tokens.
+    /// The recent token endings.
     Endings(Endings),
-    /// A login under way.
+    /// A login in progress.
     Login(Box<Login>),
-    /// Activation codes.
+    /// An account's activation codes.
     Activation(Box<Activation>),
-    /// A procedure under way.
+    /// A procedure in progress.
     Procedure(Box<Procedure>),
-    /// The codes mailed to an account lately.
+    /// The rate-limit counter for codes mailed to an account.
     Mailed(Mailed),
-    /// A notice that waits for its mail.
+    /// A notice that is waiting to be mailed.
     Notice(Box<Notice>),
-    /// How often somebody was told something lately.
+    /// The count of notices recently sent to a person.
     Told(NoticeHistory),
-    /// What of notices was not kept.
+    /// The notice queue's counters.
     NoticeCounts(Counts),
-    /// An act that waits for another operator's approval.
+    /// An operation that is waiting for more approvals.
     Pending(Box<Pending>),
-    /// A caller.
+    /// A caller's registration.
     Registration(Box<Registration>),
-    /// What a script may do.
+    /// A script's grant.
     Grant(Box<Grant>),
-    /// A key of the key files.
+    /// A key's metadata.
     Key(Box<Key>),
-    /// An act that took access away, reviewed or not.
+    /// An operation that removed access, with its review status.
     Review(Box<Review>),
     /// A past drill.
     Drill(Box<DrillRecord>),
@@ -100,25 +100,25 @@ pub enum Row {
     RequestFloor(RequestFloor),
 }
 
-/// The rows are no state.
+/// The reason why rows do not form a usable state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Damaged {
-    /// There is no header among them.
+    /// The header row is missing.
     #[error("the stored state has no header")]
     NoHeader,
-    /// The rules are newer than this program.
+    /// The state's rules version is newer than this binary supports.
     #[error(
         "the state uses rules version {found}, but this binary supports only up to \
          {RULES_VERSION}; run a newer tidemark version"
     )]
     NewerRules {
-        /// The rules' version.
+        /// The state's rules version.
         found: u32,
     },
 }
 
 impl State {
-    /// The state piece by piece.
+    /// Iterates over the state's rows.
     pub fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         std::iter::once(Row::Header(self.header.clone()))
             .chain(
@@ -161,11 +161,11 @@ impl State {
             .chain(boxed(self.reviews.iter(), Row::Review))
     }
 
-    /// The state of which these are the pieces, in any order.
+    /// Rebuilds a state from its rows, in any order. The caller must verify it by its digests.
     ///
     /// # Errors
-    /// `Damaged` when the header is missing or of rules that this program does not know. Whether
-    /// the pieces are the right ones, the digests say.
+    /// `Damaged` if the header is missing, or has a rules version that this binary does not
+    /// support.
     pub fn from_rows(rows: impl IntoIterator<Item = Row>) -> Result<Self, Damaged> {
         let mut state = Self::unfounded();
         let mut header = None;

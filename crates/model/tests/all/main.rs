@@ -1,4 +1,5 @@
-//! The protocol in all its states within bounds: what must hold does, and each planted fault is seen.
+//! Model-checks the protocol within bounds: every invariant holds, and every planted fault is
+//! detected.
 #![allow(clippy::panic, reason = "a test may fail loudly")]
 
 mod promotion;

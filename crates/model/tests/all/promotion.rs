@@ -9,7 +9,7 @@ use crate::world::{holds, holds_to, is_seen, protocol};
 const NOTHING_LOST: &str = SAFE[4];
 const ONE_LINE: &str = SAFE[5];
 
-/// One leader all along, and a secondary whose nodes lag behind one another.
+/// A scenario with one fixed leader, and secondary nodes that lag by different amounts.
 fn nodes_lag(mode: Mode) -> Protocol {
     let left = Left {
         changes: 2,
@@ -21,7 +21,7 @@ fn nodes_lag(mode: Mode) -> Protocol {
     protocol([1, 3], mode, left)
 }
 
-/// A leader wrote a stronger mode, which the west has; another may follow that has not.
+/// A leader has replicated a stronger mode to the west. The next leader may lack that entry.
 fn leaders_change(mode: Mode, stronger: Kind) -> Protocol {
     let left = Left {
         changes: 1,
@@ -38,7 +38,7 @@ fn leaders_change(mode: Mode, stronger: Kind) -> Protocol {
     }
 }
 
-/// A leader wrote two changes that one node of the west has; another leads now.
+/// A former leader has replicated two changes to one west node, and a new leader lacks them.
 fn tails_differ(mode: Mode) -> Protocol {
     let left = Left {
         changes: 3,
@@ -58,7 +58,7 @@ fn tails_differ(mode: Mode) -> Protocol {
     }
 }
 
-/// One node each: policies, crashes.
+/// One node per centre, with a mode change and a crash.
 fn one_node_each(mode: Mode) -> Protocol {
     let left = Left {
         changes: 2,
@@ -72,7 +72,7 @@ fn one_node_each(mode: Mode) -> Protocol {
     protocol([1, 1], mode, left)
 }
 
-/// Seals are released, and given again.
+/// Nodes can be unfrozen and frozen again.
 fn seals_are_released(mode: Mode) -> Protocol {
     let left = Left {
         changes: 2,
@@ -84,7 +84,7 @@ fn seals_are_released(mode: Mode) -> Protocol {
     protocol([1, 2], mode, left)
 }
 
-/// The old primary is let go while it is decided that it is left.
+/// The old primary can be unfrozen while the promotion is being decided.
 fn primary_is_let_go(mode: Mode) -> Protocol {
     let left = Left {
         changes: 2,
@@ -99,41 +99,41 @@ fn primary_is_let_go(mode: Mode) -> Protocol {
 }
 
 #[test]
-fn nothing_is_lost_unsaid_and_one_line_answers_with_one_node_each() {
+fn promotion_is_safe_with_one_node_per_centre() {
     for mode in [Mode::Async, Mode::Sync, Mode::Strict] {
         holds(one_node_each(mode), &NOT_VACUOUS[1..2]);
     }
 }
 
 #[test]
-fn nothing_is_lost_unsaid_and_one_line_answers_where_nodes_lag() {
+fn promotion_is_safe_when_secondary_nodes_lag() {
     holds(nodes_lag(Mode::Sync), &NOT_VACUOUS[..2]);
 }
 
 #[test]
-fn nothing_is_lost_unsaid_and_one_line_answers_where_leaders_change() {
+fn promotion_is_safe_when_the_leader_changes() {
     holds(leaders_change(Mode::Sync, Kind::Strict), &NOT_VACUOUS[1..2]);
 }
 
 #[test]
-fn nothing_is_lost_unsaid_and_one_line_answers_where_tails_differ() {
+fn promotion_is_safe_when_log_tails_differ() {
     holds_to(12, tails_differ(Mode::Strict), &[]);
 }
 
 #[test]
-fn nothing_is_lost_unsaid_and_one_line_answers_where_seals_are_released() {
+fn promotion_is_safe_when_nodes_are_unfrozen_and_frozen_again() {
     holds(seals_are_released(Mode::Sync), &NOT_VACUOUS[..1]);
 }
 
 #[test]
-fn nothing_is_lost_unsaid_and_one_line_answers_where_the_primary_is_let_go() {
+fn promotion_is_safe_when_the_old_primary_is_unfrozen() {
     holds(primary_is_let_go(Mode::Sync), &NOT_VACUOUS[..2]);
-    // Nothing that was answered can be lost there.
+    // In `strict` mode, no acknowledged change can be lost, so only the lossless outcome occurs.
     holds(primary_is_let_go(Mode::Strict), &NOT_VACUOUS[..1]);
 }
 
 #[test]
-fn a_reading_that_counts_though_the_node_went_on_is_seen() {
+fn checker_detects_stale_report_from_an_unfrozen_node() {
     is_seen(
         primary_is_let_go(Mode::Sync),
         Fault::StaleReading,
@@ -142,7 +142,7 @@ fn a_reading_that_counts_though_the_node_went_on_is_seen() {
 }
 
 #[test]
-fn a_report_before_the_seal_is_seen() {
+fn checker_detects_log_report_taken_before_the_freeze() {
     is_seen(
         one_node_each(Mode::Strict),
         Fault::ReadBeforeSeal,
@@ -151,27 +151,27 @@ fn a_report_before_the_seal_is_seen() {
 }
 
 #[test]
-fn the_longest_log_is_seen() {
+fn checker_detects_promotion_from_the_longest_log() {
     is_seen(tails_differ(Mode::Strict), Fault::LongestLog, NOTHING_LOST);
 }
 
 #[test]
-fn a_skipped_fence_is_seen() {
+fn checker_detects_promotion_that_skips_fencing() {
     is_seen(one_node_each(Mode::Sync), Fault::SkippedFence, ONE_LINE);
 }
 
 #[test]
-fn an_answer_before_the_line_degrades_is_seen() {
+fn checker_detects_unreplicated_acknowledgement_before_degradation_is_logged() {
     is_seen(one_node_each(Mode::Sync), Fault::LateDegrade, NOTHING_LOST);
 }
 
 #[test]
-fn a_promotion_without_the_tail_is_seen() {
+fn checker_detects_promotion_that_drops_the_log_tail() {
     is_seen(one_node_each(Mode::Strict), Fault::NoTail, NOTHING_LOST);
 }
 
 #[test]
-fn a_promise_in_memory_alone_is_seen() {
+fn checker_detects_freeze_that_is_lost_in_a_crash() {
     is_seen(
         one_node_each(Mode::Strict),
         Fault::PromiseInMemory,
@@ -180,7 +180,7 @@ fn a_promise_in_memory_alone_is_seen() {
 }
 
 #[test]
-fn a_mode_that_may_be_overwritten_is_seen() {
+fn checker_detects_loss_estimate_based_on_an_uncommitted_mode() {
     for (mode, stronger) in [(Mode::Sync, Kind::Strict), (Mode::Async, Kind::Sync)] {
         let protocol = leaders_change(mode, stronger);
         is_seen(protocol, Fault::ModeOfTheTail, NOTHING_LOST);
@@ -188,7 +188,7 @@ fn a_mode_that_may_be_overwritten_is_seen() {
 }
 
 #[test]
-fn terms_judged_by_a_node_that_came_late_are_seen() {
+fn checker_detects_loss_estimate_from_a_node_frozen_too_late() {
     is_seen(
         nodes_lag(Mode::Sync),
         Fault::JudgedByALateNode,
@@ -197,6 +197,6 @@ fn terms_judged_by_a_node_that_came_late_are_seen() {
 }
 
 #[test]
-fn two_lines_in_strict_with_too_few_seals_and_a_false_attestation_are_seen() {
+fn checker_detects_strict_split_brain_with_too_few_frozen_nodes() {
     is_seen(nodes_lag(Mode::Strict), Fault::StrictAlone, ONE_LINE);
 }

@@ -15,14 +15,14 @@ fn drill(left: Left, nodes: [usize; 2]) -> Protocol {
     protocol(nodes, Mode::Sync, left)
 }
 
-/// Nobody promotes.
+/// A drill without a promotion.
 fn alone() -> Protocol {
     let changes = 2;
     let left = Left::default();
     drill(Left { changes, ..left }, [1, 3])
 }
 
-/// The primary is lost meanwhile.
+/// A drill during which the secondary can be promoted.
 fn in_a_disaster(west: usize) -> Protocol {
     let assessments = 1;
     let left = Left::default();
@@ -35,10 +35,10 @@ fn in_a_disaster(west: usize) -> Protocol {
     )
 }
 
-/// The same, once the branch runs on all of its nodes and they have a change.
+/// Like `drill_with_promotion`, but every west node already runs the branch and has one change.
 fn in_a_disaster_later(west: usize) -> Protocol {
     let mut before = vec![Action::Propose(0, Kind::Open)];
-    // Who has more is sorted behind the others.
+    // Nodes that are further ahead sort last, so number 1 is always the next west node to update.
     before.extend(vec![Action::Append(0, 1); west]);
     before.extend(vec![Action::StartBranch(1); west]);
     before.push(Action::WriteOnBranch(1, Deed::Change(101)));
@@ -50,7 +50,7 @@ fn in_a_disaster_later(west: usize) -> Protocol {
 }
 
 #[test]
-fn a_drill_is_rolled_over_whole() {
+fn drill_rolls_over_atomically_with_its_evidence() {
     holds(alone(), &NOT_VACUOUS[2..3]);
 }
 
@@ -60,34 +60,34 @@ fn a_promotion_during_a_drill_drops_the_branch_and_keeps_its_evidence() {
     holds(in_a_disaster_later(3), &NOT_VACUOUS[2..4]);
 }
 
-/// Where half of the nodes are enough to claim that nothing is lost, and the other half has the
-/// rollover alone, neither half would have the branch's majority any more.
+/// With two nodes, one is enough to report no loss. If only the other had the rollover and dropped
+/// the branch, the branch would lose its majority.
 #[test]
-fn with_two_nodes_a_branch_is_dropped_only_once_its_rollover_is_safe_i9() {
+fn two_node_branch_is_dropped_only_after_its_rollover_is_protected_i9() {
     holds(in_a_disaster_later(2), &NOT_VACUOUS[2..4]);
 }
 
 #[test]
-fn a_branch_that_is_dropped_before_its_rollover_is_safe_is_seen() {
+fn checker_detects_branch_dropped_before_its_rollover_is_protected() {
     is_seen(in_a_disaster_later(2), Fault::DropUnprotected, SAFE[2]);
 }
 
 #[test]
-fn a_wrong_boundary_is_seen() {
+fn checker_detects_branch_started_from_the_wrong_boundary() {
     is_seen(alone(), Fault::WrongBoundary, SAFE[0]);
 }
 
 #[test]
-fn a_command_of_the_branch_on_the_main_line_is_seen() {
+fn checker_detects_branch_command_applied_to_the_main_line() {
     is_seen(alone(), Fault::LeakFromBranch, SAFE[1]);
 }
 
 #[test]
-fn a_rollover_without_its_evidence_is_seen() {
+fn checker_detects_rollover_without_evidence() {
     is_seen(alone(), Fault::NoEvidence, SAFE[2]);
 }
 
 #[test]
-fn a_rollover_while_the_branch_serves_is_seen() {
+fn checker_detects_rollover_while_the_branch_is_serving() {
     is_seen(alone(), Fault::NoEvidence, SAFE[7]);
 }

@@ -1,4 +1,4 @@
-//! The planned move of the role, and promotion in the middle of it (I12, R18).
+//! Switchover, and promotion during a switchover (I12, R18).
 
 use domain::topology::protection::Mode;
 use model::{Left, NOT_VACUOUS, Protocol};
@@ -18,11 +18,11 @@ fn role_moves(nodes: [usize; 2], changes: u8, degrades: u8) -> Protocol {
 }
 
 #[test]
-fn one_centre_serves_and_nothing_is_lost_while_the_role_moves() {
+fn switchover_keeps_one_centre_serving_and_loses_nothing() {
     holds(role_moves([1, 1], 2, 1), &[NOT_VACUOUS[0], NOT_VACUOUS[4]]);
 }
 
 #[test]
-fn one_centre_serves_while_the_role_moves_from_one_node_to_two() {
+fn switchover_from_one_node_to_two_keeps_one_centre_serving() {
     holds(role_moves([1, 2], 1, 0), &[NOT_VACUOUS[0], NOT_VACUOUS[4]]);
 }

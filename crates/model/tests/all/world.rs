@@ -1,4 +1,4 @@
-//! Running the checker over a protocol and its bounds.
+//! Helpers that run the model checker.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -7,7 +7,7 @@ use domain::topology::protection::Mode;
 use model::{Fault, Left, NOT_VACUOUS, Protocol, SAFE};
 use stateright::{Checker, HasDiscoveries, Model};
 
-/// A protocol without a fault.
+/// Builds a model without a planted fault.
 pub(crate) fn protocol(nodes: [usize; 2], mode: Mode, left: Left) -> Protocol {
     Protocol {
         nodes,
@@ -18,18 +18,18 @@ pub(crate) fn protocol(nodes: [usize; 2], mode: Mode, left: Left) -> Protocol {
     }
 }
 
-/// Visits every state: what must hold does in all of them, and these things happen in some.
+/// Asserts that the safety properties hold in every state, and that each of `happens` is reached.
 pub(crate) fn holds(protocol: Protocol, happens: &[&'static str]) {
     holds_to(STEPS_MAX, protocol, happens);
 }
 
-/// More steps than the bounds of any protocol here allow.
+/// A search depth greater than any model here can reach.
 const STEPS_MAX: usize = 100;
 
-/// Visits every state that so many steps lead to.
+/// Like `assert_safe`, but explores only the states within `steps` steps.
 pub(crate) fn holds_to(steps: usize, protocol: Protocol, happens: &[&'static str]) {
     let began = Instant::now();
-    // The first state is one deep, and the last one is not looked at.
+    // Add 2: the initial state has depth 1, and states at the depth limit are not checked.
     let checker = protocol.checker().target_max_depth(steps + 2);
     let checker = checker.spawn_bfs().join();
     let found = checker.discoveries();
@@ -57,7 +57,8 @@ pub(crate) fn holds_to(steps: usize, protocol: Protocol, happens: &[&'static str
     }
 }
 
-/// With the fault, this does not hold; the steps that show it are told.
+/// Asserts that the checker finds a violation of the property with this fault, and prints the
+/// steps.
 pub(crate) fn is_seen(protocol: Protocol, fault: Fault, against: &'static str) {
     assert!(SAFE.contains(&against));
     let began = Instant::now();
