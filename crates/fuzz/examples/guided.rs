@@ -1,5 +1,6 @@
-//! One of the targets under libFuzzer, which keeps the inputs that reach code that no other one did.
-//! `TIDEMARK_FUZZ_TARGET` names it; the arguments are libFuzzer's.
+//! Runs one fuzz target under libFuzzer, which keeps the inputs that reach new code.
+//!
+//! `TIDEMARK_FUZZ_TARGET` selects the target. Command-line arguments go to libFuzzer.
 #![no_main]
 #![allow(
     clippy::expect_used,
@@ -22,7 +23,7 @@ fuzz_target!(|bytes: &[u8]| {
     (TARGET.read)(bytes);
 });
 
-// libFuzzer knows which numbers and texts were compared with; we know what an input is made of.
+// Mixes libFuzzer's mutator, which knows the compared values, with our structure-aware mutator.
 fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
     if seed.is_multiple_of(4) {
         return fuzzer_mutate(data, size, max_size);

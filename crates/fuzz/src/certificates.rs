@@ -1,5 +1,5 @@
-//! Certificates and revocation lists as callers, cards and operators show them: what our authority
-//! did not sign is not believed.
+//! Fuzzes the parsers of X.509 certificates and revocation lists. A card proof with an invalid
+//! signature must never verify.
 
 use std::sync::LazyLock;
 
@@ -8,14 +8,14 @@ use credential::pki::{certificate, revocation};
 use domain::auth::portal::Portal;
 use domain::{ClusterId, LineId, LineRef, UnixMs};
 
-/// The authority that issued what `corpus/certificates` has.
+/// The CA that issued the files in `corpus/certificates`.
 const AUTHORITY: &str = include_str!("authority.pem");
 static ANCHORS: LazyLock<Anchors> = LazyLock::new(|| Anchors::from_pem(AUTHORITY).unwrap());
 
-/// When it was valid: 10 June 2023, 18:00 in Hong Kong.
+/// A time at which those certificates are valid: 10 June 2023, 18:00 in Hong Kong.
 pub const NOW: UnixMs = UnixMs(1_686_391_200_000);
 
-/// What a card is to sign then.
+/// The challenge that a card must sign at `NOW`.
 #[must_use]
 pub fn challenge() -> Challenge {
     Challenge {

@@ -1,8 +1,8 @@
-//! Chance that can be had again.
+//! A seeded random generator for reproducible mutations.
 
 use credential::{Entropy, SeededEntropy, SystemEntropy};
 
-/// A seed that nobody chose.
+/// Returns a random seed from the operating system.
 #[must_use]
 pub fn any_seed() -> u64 {
     number(&SystemEntropy::default())
@@ -14,18 +14,18 @@ fn number(entropy: &dyn Entropy) -> u64 {
     u64::from_le_bytes(bytes)
 }
 
-/// Numbers and bytes by a seed.
+/// Generates numbers and bytes deterministically from a seed.
 #[derive(Debug)]
 pub struct Dice(SeededEntropy);
 
 impl Dice {
-    /// What this seed gives.
+    /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(SeededEntropy::new(seed))
     }
 
-    /// Below `end`.
+    /// Returns a number in `0..end`.
     ///
     /// # Panics
     /// If `end` is 0.
@@ -35,22 +35,22 @@ impl Dice {
         usize::try_from(number(&self.0) % end).unwrap()
     }
 
-    /// Any number.
+    /// Returns a random `u64`.
     #[must_use]
     pub fn number(&self) -> u64 {
         number(&self.0)
     }
 
-    /// One of these.
+    /// Returns a random element of `items`.
     ///
     /// # Panics
-    /// If there are none.
+    /// If `items` is empty.
     #[must_use]
     pub fn one<'a, T>(&self, of: &'a [T]) -> &'a T {
         &of[self.below(of.len())]
     }
 
-    /// So many bytes at most.
+    /// Returns at most `most` random bytes.
     #[must_use]
     pub fn bytes(&self, most: usize) -> Vec<u8> {
         let mut bytes = vec![0; self.below(most + 1)];
@@ -58,7 +58,8 @@ impl Dice {
         bytes
     }
 
-    /// The bytes with something done to them: flipped, cut, doubled, taken out, put in.
+    /// Returns a mutated copy, in which bytes are flipped, truncated, duplicated, removed or
+    /// inserted.
     #[must_use]
     pub fn altered(&self, bytes: &[u8]) -> Vec<u8> {
         let mut bytes = bytes.to_vec();

@@ -1,7 +1,8 @@
-//! The log's entries, one after the other, on the main line and on branches. Whatever they say,
-//! `apply` answers: an entry that could end one node would end them all, at each start. A node that
-//! began with a snapshot gives the same answers and has the same state (I4), clock and audit go on
-//! (I7).
+//! Fuzzes `apply` with sequences of log entries on the main line and on branches.
+//!
+//! `apply` must never panic: such an entry would crash every node at every start. A node restored
+//! from a snapshot must have the same outcomes and state (I4). The clock must not go back, and the
+//! audit chain must have no gap (I7).
 
 use std::collections::BTreeMap;
 
@@ -11,9 +12,9 @@ use domain::{Envelope, LineId, LogId, Row, apply, line};
 
 use crate::tree;
 
-/// Entries after these are not applied: an input is to be over soon.
+/// The number of entries applied per input, limited to keep each run short.
 const ENTRIES_MAX: usize = 300;
-/// How often the second node begins with a snapshot again.
+/// The number of entries after which the second state is restored from a snapshot again.
 const SNAPSHOT_EVERY: u64 = 16;
 
 pub(crate) fn read(bytes: &[u8]) -> bool {
@@ -36,7 +37,7 @@ pub(crate) fn read(bytes: &[u8]) -> bool {
     taken
 }
 
-/// A line as a node has it that applied all of its entries, and as one that began with a snapshot.
+/// Two replicas of a line: `state` applies every entry, and `other` restarts from snapshots.
 struct Line {
     state: State,
     other: State,
@@ -52,7 +53,7 @@ impl Line {
         }
     }
 
-    /// Whether the entry did what it says. A node applies nothing by rules that it does not know.
+    /// Returns whether the command succeeded. Like a node, applies nothing under unknown rules.
     fn apply(&mut self, entry: &Envelope) -> bool {
         if self.state.header().rules_version > RULES_VERSION {
             return false;
@@ -97,7 +98,7 @@ impl Line {
     }
 }
 
-/// The rows that only one of them has.
+/// Returns the rows that are only in the first state, and those only in the second.
 fn differing(one: &State, other: &State) -> (Vec<Row>, Vec<Row>) {
     let (one, other): (Vec<Row>, Vec<Row>) = (one.rows().collect(), other.rows().collect());
     let only = |of: &[Row], not: &[Row]| {
@@ -109,7 +110,7 @@ fn differing(one: &State, other: &State) -> (Vec<Row>, Vec<Row>) {
     (only(&one, &other), only(&other, &one))
 }
 
-/// What a node has that restarts from a snapshot.
+/// Returns the state that a node has after restarting from a snapshot.
 fn restarted(state: &State) -> State {
     match State::from_rows(state.rows()) {
         Ok(restarted) => restarted,

@@ -1,6 +1,7 @@
-//! Inputs that nobody should give, for what reads them: the log's entries, the rows of snapshots,
-//! timetables and certificates. Each target says what must hold of every input, and how to make
-//! another one from it; `corpus/` has inputs of each to begin with. `scripts/fuzz` runs them.
+//! Fuzz targets for log entries, snapshot rows, timetables and certificates.
+//!
+//! Each target asserts invariants on any input, and has a mutator. `corpus/` holds the seed inputs,
+//! and `scripts/fuzz` runs the targets.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -21,19 +22,18 @@ use std::path::Path;
 pub use certificates::{NOW, challenge};
 pub use dice::{Dice, any_seed};
 
-/// What is given inputs.
+/// A fuzz target.
 #[derive(Debug)]
 pub struct Target {
-    /// Its name, and that of its folder in `corpus/`.
+    /// The target's name, and the name of its folder in `corpus/`.
     pub name: &'static str,
-    /// Reads an input: whether it was taken, rather than refused. Panics where something does not
-    /// hold that must.
+    /// Processes an input, and returns whether it was accepted. Panics if an invariant is violated.
     pub read: fn(&[u8]) -> bool,
-    /// Another input, made from this one.
+    /// Returns a mutated copy of an input.
     pub alter: fn(&Dice, &[u8]) -> Vec<u8>,
 }
 
-/// All of them.
+/// All fuzz targets.
 pub const TARGETS: [Target; 4] = [
     Target {
         name: "histories",
@@ -58,7 +58,7 @@ pub const TARGETS: [Target; 4] = [
 ];
 
 impl Target {
-    /// The inputs that the tree keeps for it.
+    /// Loads the target's checked-in seed inputs.
     ///
     /// # Panics
     /// If there are none.
@@ -77,11 +77,12 @@ impl Target {
 mod tests {
     use super::*;
 
-    /// Of one target: what the fuzzers keep by themselves is not for the tree.
+    /// The size limit of one target's corpus. Inputs that fuzzers generate should not be checked
+    /// in.
     const CORPUS_BYTES_MAX: usize = 512 << 10;
 
     #[test]
-    fn what_must_hold_does_for_each_input_that_is_kept_i4_i7() {
+    fn invariants_hold_for_every_corpus_input_i4_i7() {
         for target in &TARGETS {
             let corpus = target.corpus();
             let bytes: usize = corpus.iter().map(Vec::len).sum();

@@ -1,5 +1,5 @@
-//! The rows of a state, as snapshots, genesis files and backups hold them: they make a state that
-//! gives the same rows again, or none.
+//! Fuzzes the state rows of snapshots, genesis files and backups. The rows must either be rejected,
+//! or build a state that survives a round trip through rows.
 
 use domain::primitives::encoding;
 use domain::{Row, State};

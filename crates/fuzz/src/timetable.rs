@@ -1,14 +1,13 @@
-//! Timetables and lists of holidays: every problem is told, or the calendar answers whatever it is
-//! asked (R13, R15).
+//! Fuzzes timetables and holiday lists. Parsing must either report a problem, or give a calendar
+//! whose queries return consistent results (R13, R15).
 
 use std::collections::BTreeSet;
 
 use domain::schedule::calendar::{Calendar, Timetable, parse_holidays};
 use domain::{CentreName, UnixMs};
 
-/// A day.
 const DAY_MS: u64 = 86_400_000;
-/// How many days after the beginning of each session are looked at.
+/// The number of days to query from each session's opening time.
 const DAYS: u64 = 3;
 
 pub(crate) fn read(bytes: &[u8]) -> bool {

@@ -1,5 +1,5 @@
-//! Inputs that are values in MessagePack, one after the other. Altered as values, most of them can
-//! still be read, where bytes that are altered hardly ever can.
+//! A structure-aware mutator for sequences of MessagePack values. Mutating values keeps most inputs
+//! decodable, which mutating bytes rarely does.
 #![allow(
     clippy::wildcard_enum_match_arm,
     reason = "values that hold no others are all alike here"
@@ -9,10 +9,10 @@ use rmpv::Value;
 
 use crate::Dice;
 
-/// How many places are looked at for one whose value can take another one's place.
+/// The number of attempts to find a replacement value of the same type.
 const LOOKS: usize = 16;
 
-/// The bytes of each value, and the value; up to the first that is none.
+/// Yields each value with its bytes, up to the first that cannot be decoded.
 pub(crate) fn values(bytes: &[u8]) -> impl Iterator<Item = (&[u8], Value)> {
     let mut left = bytes;
     std::iter::from_fn(move || {
@@ -23,7 +23,7 @@ pub(crate) fn values(bytes: &[u8]) -> impl Iterator<Item = (&[u8], Value)> {
     })
 }
 
-/// The input with something done to it: values left out, doubled or moved, or changed within.
+/// Returns a mutated input, in which values are removed, duplicated, swapped or changed.
 pub(crate) fn altered(dice: &Dice, bytes: &[u8]) -> Vec<u8> {
     let mut all: Vec<Value> = values(bytes).map(|(_, value)| value).collect();
     if all.is_empty() || dice.below(32) == 0 {
@@ -45,7 +45,7 @@ pub(crate) fn altered(dice: &Dice, bytes: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Changes a value somewhere within the one at `at`.
+/// Mutates a random value nested in `all[at]`.
 fn change(dice: &Dice, all: &mut [Value], at: usize) {
     let place = dice.below(count(&all[at]));
     let other = (dice.below(2) == 0).then(|| one_like(dice, all, at, place));
@@ -56,7 +56,7 @@ fn change(dice: &Dice, all: &mut [Value], at: usize) {
     }
 }
 
-/// Another value of the same kind from anywhere in the input.
+/// Picks a value of the same type from anywhere in the input.
 fn one_like(dice: &Dice, all: &mut [Value], at: usize, place: usize) -> Option<Value> {
     let kind = std::mem::discriminant(nth(&mut all[at], &mut { place })?);
     (0..LOOKS).find_map(|_| {
@@ -67,7 +67,7 @@ fn one_like(dice: &Dice, all: &mut [Value], at: usize, place: usize) -> Option<V
     })
 }
 
-/// The value and all within it.
+/// Counts the value and all values nested in it.
 fn count(value: &Value) -> usize {
     1 + match value {
         Value::Array(items) => items.iter().map(count).sum(),
@@ -76,7 +76,7 @@ fn count(value: &Value) -> usize {
     }
 }
 
-/// The one at this place among them.
+/// Returns the nested value at `position`, counted in pre-order.
 fn nth<'a>(value: &'a mut Value, place: &mut usize) -> Option<&'a mut Value> {
     if *place == 0 {
         return Some(value);

@@ -1,4 +1,4 @@
-//! Nodes that join later get the audit trails that Raft does not replicate.
+//! Nodes that join later copy the audit trails that Raft does not replicate.
 
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::layout;

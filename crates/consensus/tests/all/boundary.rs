@@ -1,4 +1,4 @@
-//! The boundary of a session: every node keeps the state there, whatever happens right after.
+//! Every node keeps the state at a session's boundary, even if a fault follows immediately.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -32,7 +32,7 @@ fn evening() -> Session {
     }
 }
 
-/// Six nodes, not running, on the evening before a session at the secondary.
+/// Creates six stopped nodes, with clocks set to two hours before a session at the secondary.
 async fn saturday() -> Cluster {
     let mut cluster = Cluster::six().await;
     for clock in cluster.clocks.values() {
@@ -57,7 +57,7 @@ async fn carry_out(cluster: &Cluster, operator: &str, command: Command) -> LogId
     outcome.at
 }
 
-/// Opens the session, approved by two; gives the boundary.
+/// Approves the session with two operators, and opens it. Returns the boundary.
 async fn open(cluster: &Cluster) -> LogId {
     let session = evening().id;
     let plan = Plan::digest_of(&evening());
@@ -94,13 +94,13 @@ async fn each_node_keeps_the_state_at_the_boundary() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_genesis_that_was_not_written_is_rebuilt_after_snapshot_and_purge() {
+async fn unwritten_genesis_is_rebuilt_after_snapshot_and_purge() {
     let mut cluster = saturday().await;
     for id in 1..=6 {
         cluster.start(id).await;
     }
     cluster.founded().await;
-    // A file in the place of the folder: node 4 cannot write its genesis.
+    // A file blocks the `genesis` folder's path, so node 4 cannot write its genesis.
     let blocked = cluster.node(4).data().join("genesis");
     fs::write(&blocked, b"").unwrap();
     let boundary = open(&cluster).await;
@@ -142,8 +142,8 @@ async fn a_genesis_that_was_not_written_is_rebuilt_after_snapshot_and_purge() {
     );
 }
 
-/// No node could write its genesis, each has taken a snapshot after the boundary and purged its
-/// log, and then all lost their power.
+/// No node can write its genesis. Each takes a snapshot after the boundary, purges its log and
+/// restarts. All must then rebuild the genesis.
 async fn geneses_come_back() {
     let mut cluster = saturday().await;
     for id in 1..=6 {
@@ -182,13 +182,13 @@ async fn geneses_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn geneses_come_back_after_snapshots_purges_and_a_power_cut_i9() {
+async fn all_nodes_rebuild_genesis_after_snapshot_purge_and_restart_i9() {
     geneses_come_back().await;
 }
 
 #[test]
 #[ignore = "its process is of no use after it: scripts/check runs it"]
-fn a_forgotten_genesis_pin_is_seen() {
+fn planted_fault_skipping_genesis_pin_is_detected() {
     let fault = domain::apply::planted::Fault::SkipGenesisPin;
     assert!(crate::harness::is_seen(fault, geneses_come_back));
 }

@@ -1,4 +1,4 @@
-//! A branch beside the main line, and what moves between nodes as files.
+//! Running a branch beside the main line, and transferring genesis files and snapshots.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -33,7 +33,7 @@ async fn a_branch_runs_beside_the_main_line() {
     let accounts = |cluster: &Cluster| cluster.main(1).state().digests().account;
     let accounts_before = accounts(&cluster);
 
-    // The branch has a log of its own.
+    // The branch has its own log.
     for id in 4..=6 {
         let branch = cluster.node(id).branch().unwrap();
         let outcome = branch.propose(marking(10 + id)).await.unwrap();
@@ -44,7 +44,7 @@ async fn a_branch_runs_beside_the_main_line() {
     assert_eq!(accounts(&cluster), accounts_before);
     assert_eq!(mark_of(&cluster.main(4)), "mark 1");
 
-    // And the main line goes on.
+    // The main line continues independently.
     cluster.main(5).propose(marking(2)).await.unwrap();
     cluster.agree().await;
     let at = {
@@ -61,7 +61,7 @@ async fn a_branch_runs_beside_the_main_line() {
         );
     }
 
-    // Dropped, it is gone but for its audit trail.
+    // Dropping the branch removes everything except its audit trail.
     let reference = cluster.node(4).branch().unwrap().reference();
     for id in 4..=6 {
         cluster
@@ -85,7 +85,7 @@ async fn a_branch_runs_beside_the_main_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_genesis_is_fetched_only_if_it_is_the_one() {
+async fn genesis_is_fetched_only_if_its_digest_matches() {
     let mut cluster = Cluster::six_running().await;
     let boundary = cluster.main(4).propose(marking(1)).await.unwrap().at;
     let session = SessionId::parse("s2").unwrap();
@@ -117,7 +117,7 @@ async fn a_genesis_is_fetched_only_if_it_is_the_one() {
         (state.digests(), boundary, full)
     );
 
-    // Nobody has one of another digest, and nothing is kept of it.
+    // Fetching a genesis with an unknown digest fails, and stores nothing.
     let other = Digest([9; 32]);
     let refused = cluster
         .node(6)
@@ -135,7 +135,7 @@ async fn a_genesis_is_fetched_only_if_it_is_the_one() {
             .is_none()
     );
 
-    // A node that refused a branch never starts it, nor does it after a restart.
+    // A node that refused a branch never starts it, even after a restart.
     cluster
         .node(6)
         .branches()
@@ -185,7 +185,7 @@ async fn a_late_node_gets_a_snapshot_and_the_audit_rows_before_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_never_sends_its_genesis_is_given_up() {
+async fn genesis_fetch_from_stalled_peer_times_out_and_leaves_no_file() {
     let cluster = Cluster::six_running().await;
     let boundary = cluster.main(4).propose(marking(1)).await.unwrap().at;
     let session = SessionId::parse("s2").unwrap();

@@ -1,4 +1,4 @@
-//! A line over several nodes: who leads, what is kept, who is refused.
+//! One line on several nodes: leader election, durability, clock checks and rejected messages.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ async fn a_proposal_through_any_node_is_applied_on_all() {
             matches!(outcome.result, outcome::Result::Done(_)),
             "{outcome:?}"
         );
-        // The node that was asked shows it at once; any other after asking the leader.
+        // The proposing node sees the write at once. Any other node sees it after `read_index`.
         assert_eq!(mark_of(&main), format!("mark {id}"));
         let other = cluster.main(id % 6 + 1);
         assert!(other.read_index().await.unwrap() >= outcome.at);
@@ -36,9 +36,9 @@ async fn a_proposal_through_any_node_is_applied_on_all() {
     cluster.agree().await;
 }
 
-/// What comes at one moment goes to the leader in one message.
+/// A follower forwards concurrent proposals to the leader in one message.
 #[tokio::test(flavor = "multi_thread")]
-async fn proposals_of_one_moment_have_each_an_outcome_of_their_own() {
+async fn concurrent_proposals_each_get_their_own_outcome() {
     let cluster = Cluster::six_running().await;
     let leader = cluster.wait_leader().await;
     let follower = (1..=3).find(|id| *id != leader).unwrap();
@@ -54,7 +54,7 @@ async fn proposals_of_one_moment_have_each_an_outcome_of_their_own() {
     };
     let even = all_at_once((1..=100).map(|half| half * 2).collect()).await;
     assert_eq!(even, [true; 100]);
-    // A mark that is there is not entered again.
+    // Marks that already exist are rejected.
     let all = all_at_once((1..=200).collect()).await;
     let odd: Vec<bool> = (1..=200).map(|mark| mark % 2 == 1).collect();
     assert_eq!(all, odd);
@@ -75,7 +75,7 @@ async fn another_node_leads_when_the_leader_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_of_all_keeps_everything() {
+async fn state_and_membership_survive_a_restart_of_all_nodes() {
     let mut cluster = Cluster::six_running().await;
     let outcome = cluster.main(2).propose(marking(9)).await.unwrap();
     for id in 1..=6 {
@@ -180,7 +180,7 @@ async fn a_folder_of_another_cluster_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_a_year_ahead_neither_leads_nor_proposes() {
+async fn node_with_clock_a_year_ahead_neither_leads_nor_proposes() {
     let mut cluster = Cluster::six().await;
     cluster.clocks[&2].set_offset_ms(YEAR_MS);
     for id in 1..=6 {
@@ -195,14 +195,14 @@ async fn a_node_a_year_ahead_neither_leads_nor_proposes() {
         cluster.main(2).propose(marking(1)).await,
         Err(Error::ClockOff)
     );
-    // Its peers are not moved by it, and it follows.
+    // The wrong clock does not affect the peers' time, and node 2 still replicates.
     let outcome = cluster.main(3).propose(marking(2)).await.unwrap();
     let now = cluster.node(3).base_time();
     assert!(now.since(outcome.clock) < 60_000 && outcome.clock.since(now) < 60_000);
     cluster.agree().await;
     assert_eq!(mark_of(&cluster.main(2)), "mark 2");
 
-    // Without the leader, the only node left to lead is the third: two of three vote for it.
+    // After the leader stops, only the third voter can lead. Node 2's vote gives it a quorum.
     let leader = cluster.wait_leader().await;
     assert_ne!(leader, 2);
     cluster.stop(leader).await;
@@ -212,7 +212,7 @@ async fn a_node_a_year_ahead_neither_leads_nor_proposes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_clock_jumps_hands_over() {
+async fn leader_transfers_leadership_when_its_clock_jumps() {
     let cluster = Cluster::six_running().await;
     let first = cluster.wait_leader().await;
     cluster.clocks[&first].set_offset_ms(YEAR_MS);
@@ -232,10 +232,10 @@ async fn a_leader_whose_clock_jumps_hands_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_stamped_with_a_clock_that_stepped_since_it_was_compared() {
+async fn entries_never_get_timestamps_from_a_clock_that_just_jumped() {
     let cluster = Cluster::six_running().await;
     let first = cluster.wait_leader().await;
-    // Before the next comparison, the leader alone can know.
+    // Until the next clock comparison, only the leader can detect the jump.
     cluster.clocks[&first].set_offset_ms(YEAR_MS);
     let (leader, other) = (cluster.main(first), cluster.main(4));
     let (here, there) = tokio::join!(leader.propose(marking(1)), other.propose(marking(2)));
@@ -253,7 +253,7 @@ async fn nothing_is_stamped_with_a_clock_that_stepped_since_it_was_compared() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_nothing_is_promised() {
+async fn writes_and_reads_fail_without_a_quorum() {
     let mut cluster = Cluster::six_running().await;
     let before = cluster.main(4).propose(marking(1)).await.unwrap();
     let leader = cluster.wait_leader().await;
@@ -281,7 +281,7 @@ async fn without_a_quorum_nothing_is_promised() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_that_was_idle_for_an_hour_goes_on() {
+async fn line_accepts_proposals_after_an_idle_hour() {
     const HOUR_MS: i64 = 3_600_000;
     let cluster = Cluster::six_running().await;
     let before = cluster.main(4).propose(marking(1)).await.unwrap();
@@ -289,7 +289,7 @@ async fn a_line_that_was_idle_for_an_hour_goes_on() {
         clock.set_offset_ms(HOUR_MS);
     }
     let mut after = None;
-    // Nodes may have compared their clocks while these were being set.
+    // Retry, because nodes may have compared their clocks while the test was setting them.
     until("a proposal is answered", async || {
         after = cluster.main(5).propose(marking(2)).await.ok();
         after.is_some()
@@ -303,10 +303,10 @@ async fn a_line_that_was_idle_for_an_hour_goes_on() {
     assert!(after.clock.since(before.clock) >= HOUR_MS.unsigned_abs());
 }
 
-/// Connections that a leader makes within a second to a node that refuses them are a few dozen:
-/// streams, heartbeats and questions, each with its pause.
+/// In one second, the leader makes only a few dozen connections to a node that refuses them:
+/// replication streams, heartbeats and status polls each back off.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_refuses_connections_is_left_alone_for_a_while() {
+async fn leader_backs_off_from_a_node_that_refuses_connections() {
     let mut cluster = Cluster::of(3, 0).await;
     for id in 1..=3 {
         cluster.start(id).await;
@@ -328,9 +328,10 @@ async fn a_node_that_refuses_connections_is_left_alone_for_a_while() {
     assert!(refused < 200, "{refused} connections in a second");
 }
 
-/// Nothing is written here, so that nobody trails by an entry.
+/// The test writes nothing, so no log lags. Only the canary, the leader's periodic measurement of
+/// replication delay, can reveal that a node receives nothing.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_canary_of_a_node_that_is_sent_nothing_grows_old_on_a_quiet_line() {
+async fn canary_age_grows_for_node_without_replication_on_an_idle_line() {
     const OLD: Duration = Duration::from_secs(4);
     let mut cluster = Cluster::six_running().await;
     let is_old = |cluster: &Cluster, id| {
@@ -342,7 +343,7 @@ async fn the_canary_of_a_node_that_is_sent_nothing_grows_old_on_a_quiet_line() {
     })
     .await;
     cluster.hinder(6, "Append", Hindrance::Refuses);
-    // It answers all else, and has no stream from before.
+    // Restart node 6 to close its existing stream. It still serves all other RPCs.
     cluster.stop(6).await;
     cluster.start(6).await;
     until("the canary of node 6 alone is old", async || {

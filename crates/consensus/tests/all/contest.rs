@@ -1,4 +1,4 @@
-//! Two certificates for one epoch (replication.md, "Promotion", 6).
+//! Two conflicting promotion orders for the same epoch (replication.md, "Promotion", 6).
 
 use crate::harness::{Cluster, approved_by, marking, until};
 use crate::nodes::{address_of, change, has_members, say};
@@ -13,8 +13,8 @@ async fn mark(cluster: &Cluster, at: u64, mark: u64) {
     assert!(matches!(done.result, Came::Done(_)), "{done:?}");
 }
 
-/// Node 4 and nodes 5 and 6 have each begun a line of epoch 2, with the others named dead; and they
-/// see each other again.
+/// Splits the secondary into node 4 and nodes 5 and 6. Each side starts its own line of epoch 2,
+/// with the other side declared dead. Then the split heals.
 async fn healed() -> Cluster {
     let mut cluster = six(Mode::Sync).await;
     mark(&cluster, 1, 1).await;
@@ -57,7 +57,7 @@ async fn all_have_stopped(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_halves_of_a_split_secondary_that_both_began_both_stop() {
+async fn both_halves_of_a_split_secondary_stop_if_both_were_promoted() {
     let mut cluster = healed().await;
     all_have_stopped(&cluster).await;
     let of = |id: u64| cluster.node(id).failover().standing();
@@ -74,7 +74,7 @@ async fn two_halves_of_a_split_secondary_that_both_began_both_stop() {
     for id in 4..=6 {
         assert!(cluster.main(id).propose(marking(60 + id)).await.is_err());
     }
-    // A restart brings neither back, nor does a seal that is taken back.
+    // Neither a restart nor releasing a freeze resumes either line.
     for id in 4..=6 {
         cluster.stop(id).await;
     }
@@ -94,10 +94,10 @@ async fn two_halves_of_a_split_secondary_that_both_began_both_stop() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_half_that_two_operators_choose_goes_on_and_the_other_comes_back_wiped() {
+async fn chosen_half_continues_and_the_other_half_rejoins_wiped() {
     let mut cluster = healed().await;
     all_have_stopped(&cluster).await;
-    // The next certificate settles it; who has the other line is not of it.
+    // A new promotion order resolves the conflict. It excludes node 4, which has the other line.
     let found = seal(&cluster, 5).await;
     let nodes: Vec<u64> = found.keys().map(|node| node.0).collect();
     assert_eq!(nodes, [5, 6]);
@@ -129,7 +129,7 @@ async fn the_half_that_two_operators_choose_goes_on_and_the_other_comes_back_wip
     assert!(!has_mark(&cluster, 4, 40));
     assert!(cluster.node(4).failover().standing().conflicting.is_none());
 
-    // The old primary slept through both promotions. It knows no line between, and stops.
+    // The old primary was down during both promotions. It stops, although it never saw epoch 2.
     for id in 1..=3 {
         cluster.start(id).await;
     }
@@ -141,7 +141,7 @@ async fn the_half_that_two_operators_choose_goes_on_and_the_other_comes_back_wip
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lone_half_can_be_chosen_too_and_the_two_come_back_wiped() {
+async fn minority_half_can_be_chosen_and_the_majority_rejoins_wiped() {
     let mut cluster = healed().await;
     all_have_stopped(&cluster).await;
     let epoch = cluster.main(4).reference().epoch + 1;
@@ -182,7 +182,7 @@ async fn the_lone_half_can_be_chosen_too_and_the_two_come_back_wiped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_certificate_that_needs_the_same_voters_is_refused_and_begins_nothing() {
+async fn second_promotion_order_for_the_same_voters_is_rejected() {
     let mut cluster = six(Mode::Sync).await;
     for id in 1..=3 {
         cluster.stop(id).await;

@@ -1,5 +1,5 @@
-//! The primary is lost in the middle of a drill: the base is promoted, the branch dropped, and what
-//! it did is sealed on the new main line (replication.md, "A real disaster during a drill").
+//! The primary is lost during a drill. The main line is promoted, the branch is dropped, and the
+//! new main line records the branch's evidence (replication.md, "A real disaster during a drill").
 
 use consensus::storage::layout;
 use domain::directory::account;
@@ -18,7 +18,7 @@ pub(crate) async fn primary_lost(drill: &mut Drill) {
     }
 }
 
-/// Two operators promote the west, at node 4.
+/// Promotes the west through node 4, with two operators' approvals.
 pub(crate) async fn promote(drill: &Drill) {
     let found = seal(&drill.cluster, 4).await;
     let certificate = certified(&drill.cluster, 4, &found);
@@ -35,7 +35,7 @@ fn current(drill: &Drill, node: u64) -> Option<SessionId> {
     state.header().current.clone()
 }
 
-/// Waits until session 2 goes on, or has ended, on the new main line.
+/// Waits until `expected` is the current session of the main line on every running node.
 async fn held_on_main_line(drill: &Drill, expected: Option<SessionId>) {
     until("session 2 is where the timetable says", async || {
         let mut running = drill.cluster.running.keys();
@@ -44,7 +44,7 @@ async fn held_on_main_line(drill: &Drill, expected: Option<SessionId>) {
     .await;
 }
 
-/// What every running node has sealed of session 2.
+/// Waits until every running node has finalised the evidence of session 2, and returns it.
 pub(crate) async fn sealed(drill: &Drill) -> Evidence {
     let evidence_at = |node: &u64| {
         let state = drill.cluster.main(*node).state();
@@ -79,7 +79,7 @@ pub(crate) fn to_repeat(evidence: &Evidence) -> Vec<AccountId> {
         .collect()
 }
 
-/// Nothing is left of the branch but its audit, which is whole on each of its nodes.
+/// Asserts that only the branch's audit trail remains, complete on every running node.
 async fn branch_is_dropped(drill: &Drill, evidence: &Evidence) {
     drill.branch_is_gone().await;
     for (number, running) in &drill.cluster.running {
@@ -106,18 +106,18 @@ async fn monday(drill: &Drill) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_promotion_while_session_2_is_open_seals_what_was_done_there_and_the_session_goes_on() {
+async fn promotion_during_session_finalises_branch_evidence_and_session_continues() {
     let mut drill = Drill::running().await;
     let genesis = drill.open_session_2().await;
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
     primary_lost(&mut drill).await;
     let found = seal(&drill.cluster, 4).await;
-    // Until somebody promotes, the drill goes on.
+    // The drill continues until the promotion order is delivered.
     drill.suspend_on_branch(2).await;
     let certificate = certified(&drill.cluster, 4, &found);
     show(&drill.cluster, 4, &certificate).await;
-    // A node that is switched off and on in between goes on with the branch that it had.
+    // A node that restarts during the promotion resumes its branch.
     drill.cluster.stop(5).await;
     drill.cluster.start(5).await;
     serves(&drill.cluster, &[4, 5, 6], 2).await;
@@ -137,11 +137,11 @@ async fn a_promotion_while_session_2_is_open_seals_what_was_done_there_and_the_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_branch_serves_and_closes_by_the_timetable_though_its_nodes_are_sealed() {
+async fn branch_serves_and_closes_on_time_while_its_nodes_are_frozen() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     primary_lost(&mut drill).await;
-    // One operator has signed; until the other one does it is 22:00, and then 23:00.
+    // The session opens at 22:00 and closes at 23:00, while the order awaits its second signature.
     let found = seal(&drill.cluster, 4).await;
     assert_eq!(found.len(), 3);
     drill.serve_session_2().await;
@@ -157,7 +157,7 @@ async fn a_branch_serves_and_closes_by_the_timetable_though_its_nodes_are_sealed
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn i9_a_promotion_between_close_and_rollover_seals_it_though_every_node_was_restarted() {
+async fn i9_promotion_between_close_and_rollover_finalises_evidence_despite_restarts() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -190,10 +190,10 @@ async fn i9_a_promotion_between_close_and_rollover_seals_it_though_every_node_wa
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_branch_that_a_promotion_left_behind_is_dropped_by_the_one_node_that_began_it() {
+async fn node_drops_a_branch_that_the_old_primary_opened_after_promotion() {
     let mut drill = Drill::running().await;
     drill.end_session_1().await;
-    // Nodes 5 and 6 promote their centre while nobody else hears of it.
+    // Nodes 5 and 6 promote their centre while all other nodes are down.
     for node in 1..=4 {
         drill.cluster.stop(node).await;
     }
@@ -204,7 +204,7 @@ async fn a_branch_that_a_promotion_left_behind_is_dropped_by_the_one_node_that_b
     for node in 5..=6 {
         drill.cluster.stop(node).await;
     }
-    // The old primary opens the session, and node 4 alone of the west follows it.
+    // The old primary opens the session. In the west, only node 4 replicates that entry.
     for node in 1..=4 {
         drill.cluster.start(node).await;
     }
@@ -226,8 +226,7 @@ async fn a_branch_that_a_promotion_left_behind_is_dropped_by_the_one_node_that_b
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r41_a_session_without_the_primary_is_sealed_by_a_promotion_that_nobody_had_adopted_it_before()
- {
+async fn r41_promotion_adopts_an_unplanned_session_and_finalises_its_evidence() {
     let mut drill = unplanned::approved().await;
     unplanned::primary_off(&mut drill).await;
     let order = unplanned::order(&drill, 5).await.unwrap();
@@ -249,12 +248,12 @@ async fn r41_a_session_without_the_primary_is_sealed_by_a_promotion_that_nobody_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_lost_its_genesis_has_the_whole_trail_of_the_branch_before_it_drops_it() {
+async fn node_without_genesis_completes_the_branch_trail_before_dropping_the_branch() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
     primary_lost(&mut drill).await;
-    // It stands still by its promise, so that it does not come by the boundary again.
+    // Node 6 is frozen, so it does not apply the boundary again after its restart.
     let found = seal(&drill.cluster, 4).await;
     assert_eq!(found.len(), 3);
     drill.cluster.stop(6).await;
@@ -270,7 +269,7 @@ async fn a_node_that_lost_its_genesis_has_the_whole_trail_of_the_branch_before_i
     serves(&drill.cluster, &[4, 5], 2).await;
     let evidence = sealed(&drill).await;
     assert_eq!(to_repeat(&evidence), [who(1)]);
-    // It was not durable yet, or a power cut took it.
+    // Simulates a genesis file that a power cut lost before it was durable.
     let genesis = layout::genesis(drill.cluster.data(6), &id("S2"));
     layout::remove_file(&genesis).unwrap();
     drill.cluster.start(6).await;
@@ -279,7 +278,7 @@ async fn a_node_that_lost_its_genesis_has_the_whole_trail_of_the_branch_before_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_lone_survivor_cannot_know_of_the_branch_is_never_told_as_nothing() {
+async fn sole_survivor_records_an_evidence_gap_instead_of_empty_evidence() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -297,7 +296,7 @@ async fn what_a_lone_survivor_cannot_know_of_the_branch_is_never_told_as_nothing
     show(&drill.cluster, 4, &certificate).await;
     serves(&drill.cluster, &[4], 2).await;
     held_on_main_line(&drill, Some(id("S2"))).await;
-    // Nor does a restart make a branch up in which nothing was done.
+    // A restart must not create an empty branch, which would report that nothing changed.
     drill.cluster.stop(4).await;
     drill.cluster.start(4).await;
     serves(&drill.cluster, &[4], 2).await;

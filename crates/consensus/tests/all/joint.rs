@@ -1,5 +1,5 @@
-//! The link dies inside the joint phase of a switchover, and stays dead: promotion works at either
-//! centre (replication.md, "Switchover").
+//! The link fails permanently during a switchover's joint consensus phase. Either centre can still
+//! be promoted (replication.md, "Switchover").
 
 use crate::harness::{Cluster, asked, marking, until};
 use crate::promotion::{certified_for, has_mark, seal_of, serves, show, six};
@@ -10,8 +10,8 @@ use domain::topology::protection::Mode;
 
 const MARKS: [u64; 3] = [1, 2, 3];
 
-/// Both centres must agree from here on, as the east and node 4 have it in their logs; and nobody
-/// else of the west runs.
+/// Returns a cluster stuck in joint consensus: the east and node 4 have the joint membership in
+/// their logs, and nodes 5 and 6 are down.
 async fn in_the_joint_phase() -> Cluster {
     let mut cluster = six(Mode::Async).await;
     for mark in MARKS {
@@ -33,7 +33,7 @@ async fn in_the_joint_phase() -> Cluster {
     cluster
 }
 
-/// One centre is promoted, which has the other's nodes as voters too.
+/// Promotes one centre while its membership still includes the other centre's nodes as voters.
 async fn promoted_at(centre: &str, here: [u64; 3], there: [u64; 3]) {
     let mut cluster = in_the_joint_phase().await;
     for id in 1..=4 {
@@ -62,7 +62,7 @@ async fn promoted_at(centre: &str, here: [u64; 3], there: [u64; 3]) {
         assert!(MARKS.iter().all(|mark| has_mark(&cluster, id, *mark)));
         assert!(!cluster.main(id).group().membership().joint);
     }
-    // Whoever comes back of the other centre is shown that it is over.
+    // The other centre's nodes restart, receive the promotion order, and are fenced.
     for id in there {
         cluster.start(id).await;
     }

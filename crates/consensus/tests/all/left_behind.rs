@@ -1,4 +1,5 @@
-//! What a promotion leaves behind, and what only looks so (replication.md, "Promotion", "Reinstate").
+//! Nodes and genesis files that a promotion makes obsolete, and those that only appear obsolete
+//! (replication.md, "Promotion", "Reinstate").
 
 use consensus::storage::genesis;
 use domain::NodeId;
@@ -16,9 +17,9 @@ use crate::switchover::{is_at, start_to};
 use crate::undecided::cut_short;
 use crate::unplanned::{order, primary_on, silent};
 
-/// The old primary replaced it while the west was away, and the west goes on without having heard.
+/// The old primary replaces node 6 while the west is down. The west is promoted without that entry.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_that_a_dropped_line_replaced_is_in_the_new_one_once_that_replaces_it_too() {
+async fn node_replaced_only_on_old_line_joins_after_new_line_replaces_it() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     cluster.agree().await;
@@ -54,9 +55,9 @@ async fn a_machine_that_a_dropped_line_replaced_is_in_the_new_one_once_that_repl
     cluster.agree().await;
 }
 
-/// It was cut off from the new line, went on alone, and has other nodes there since.
+/// Cut off from the new line, the old primary continued alone and changed the west's membership.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_primary_that_replaced_a_node_of_the_promoted_centre_stops_for_it_i9() {
+async fn old_primary_stops_even_after_replacing_a_node_of_promoted_centre_i9() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     for id in 1..=3 {
@@ -89,7 +90,7 @@ async fn an_old_primary_that_replaced_a_node_of_the_promoted_centre_stops_for_it
     .await;
 }
 
-/// Two operators take the east back.
+/// Has two operators reinstate the east.
 async fn reinstate(cluster: &Cluster) {
     let back = [1, 2, 3].map(|id| (id + 1_000, address_of(cluster, 4, id)));
     let reinstatement = Change {
@@ -100,7 +101,7 @@ async fn reinstate(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_that_is_reinstated_under_the_id_that_it_has_says_so_and_is_replaced() {
+async fn node_reinstated_under_its_current_id_reports_fenced_until_replaced() {
     let mut cluster = six(Mode::Sync).await;
     cluster.agree().await;
     let found = seal(&cluster, 4).await;
@@ -134,8 +135,8 @@ async fn a_machine_that_is_reinstated_under_the_id_that_it_has_says_so_and_is_re
     assert!((1..=6).all(|id| !cluster.node(id).failover().is_fenced()));
 }
 
-/// Node 6 is replaced and keeps its disk, for nobody tells it who has its place. The east is lost once
-/// these nodes have the entry.
+/// Replaces node 6 but blocks status polls, so that it does not learn this and keeps its disk.
+/// Stops the east once the nodes in `knowing` have applied the change.
 async fn replaced_and_not_wiped(cluster: &mut Cluster, knowing: &[u64]) {
     for id in 1..=5 {
         cluster.hinder(id, "GetNodeStatus", Hindrance::Refuses);
@@ -154,7 +155,7 @@ async fn replaced_and_not_wiped(cluster: &mut Cluster, knowing: &[u64]) {
     }
 }
 
-/// The west goes on with nodes 4 and 5, where it has this one beside them.
+/// Promotes the west with nodes 4 and 5, and checks that its node `third` cannot be frozen.
 async fn is_promoted_without(cluster: &Cluster, third: u64) {
     let west = [4, 5, third].map(NodeId);
     until("its machine answers", async || {
@@ -180,7 +181,7 @@ async fn is_promoted_without(cluster: &Cluster, third: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_promotion_leaves_out_a_machine_that_has_yet_to_hear_that_it_was_replaced_i9() {
+async fn promotion_excludes_a_node_that_does_not_know_it_was_replaced_i9() {
     let mut cluster = six(Mode::Sync).await;
     cluster.agree().await;
     cluster.stop(6).await;
@@ -192,7 +193,7 @@ async fn a_promotion_leaves_out_a_machine_that_has_yet_to_hear_that_it_was_repla
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_promotion_leaves_out_a_node_that_alone_knows_that_it_was_replaced_i9() {
+async fn promotion_excludes_a_replaced_node_whose_peers_missed_the_replacement_i9() {
     let mut cluster = six(Mode::Async).await;
     cluster.agree().await;
     for id in 4..=5 {
@@ -205,7 +206,7 @@ async fn a_promotion_leaves_out_a_node_that_alone_knows_that_it_was_replaced_i9(
     is_promoted_without(&cluster, 6).await;
 }
 
-/// The west was promoted, and the east is the primary again.
+/// Promotes the west, reinstates the east, and switches the primary back to the east.
 async fn in_the_second_epoch() -> Drill {
     let mut drill = Drill::running().await;
     promote(&drill).await;
@@ -230,7 +231,7 @@ async fn in_the_second_epoch() -> Drill {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_genesis_of_an_order_that_is_not_decided_yet_was_left_behind_by_no_promotion_i9() {
+async fn cleanup_after_promotion_keeps_genesis_of_an_undecided_unplanned_open_i9() {
     let mut drill = in_the_second_epoch().await;
     drill.end_session_1().await;
     drill.approve().await;
@@ -239,7 +240,7 @@ async fn the_genesis_of_an_order_that_is_not_decided_yet_was_left_behind_by_no_p
     let accepted = (4..=6).find(|node| !drill.cluster.node(*node).branches().geneses().is_empty());
     let node = drill.cluster.node(accepted.unwrap()).clone();
     let ordered = node.branches().geneses();
-    // One that nobody wants shows when the node has tidied up.
+    // Add an unwanted genesis: its removal shows that the node's clean-up has run.
     node.branches()
         .fork(&id("S9"), end, &node.main().state())
         .await
@@ -256,13 +257,13 @@ async fn the_genesis_of_an_order_that_is_not_decided_yet_was_left_behind_by_no_p
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_order_that_is_accepted_while_a_drop_waits_its_turn_keeps_its_genesis_i9() {
+async fn unplanned_open_accepted_while_cleanup_is_queued_keeps_its_genesis_i9() {
     let drill = in_the_second_epoch().await;
     drill.end_session_1().await;
     drill.approve().await;
     let end = drill.cluster.agree().await;
     let node = drill.cluster.node(5).clone();
-    // A refusal that is written to a pipe keeps all other changes of branches waiting for its reader.
+    // Writing a refusal into a FIFO blocks all other branch changes until the test reads the FIFO.
     let pipe = genesis::path(node.data(), &id("S8")).with_extension("refused");
     std::fs::create_dir_all(pipe.parent().unwrap()).unwrap();
     let made = std::process::Command::new("mkfifo").arg(&pipe).status();
@@ -284,7 +285,7 @@ async fn an_order_that_is_accepted_while_a_drop_waits_its_turn_keeps_its_genesis
         };
         drill.cluster.hinder(of, method, Hindrance::Refuses);
     }
-    // It is not to learn the order anew.
+    // Prevent node 5 from learning the order again from node 4.
     drill.cluster.hinder(4, "GetNodeStatus", Hindrance::Refuses);
     silent(&drill).await;
     let opened = order(&drill, 4).await;
@@ -302,7 +303,8 @@ async fn an_order_that_is_accepted_while_a_drop_waits_its_turn_keeps_its_genesis
     );
 }
 
-/// Node 6 is in the first epoch still. It belongs to the line of the second, which the third stops.
+/// Leaves node 6 in epoch 1. Returns the order for epoch 2, which includes node 6, and the order
+/// for epoch 3, which fences it.
 async fn two_epochs_missed() -> (Cluster, Certificate, Certificate) {
     let mut cluster = six(Mode::Sync).await;
     cluster.agree().await;
@@ -314,14 +316,14 @@ async fn two_epochs_missed() -> (Cluster, Certificate, Certificate) {
     let second = certified(&cluster, 4, &seal_of(&cluster, 4, two.to_vec()).await);
     show(&cluster, 4, &second).await;
     serves(&cluster, &[4, 5], 2).await;
-    // Who slept through an epoch judges by the signatures and the centre alone.
+    // A node that missed an epoch validates only the order's signatures and centre.
     let found = seal_of(&cluster, 4, two.to_vec()).await;
     let third = certified_for(&cluster, 4, "east", &two, &found);
     (cluster, second, third)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_that_comes_late_does_not_take_a_later_ones_place_i12() {
+async fn late_promotion_order_does_not_replace_a_newer_order_i12() {
     let (cluster, second, third) = two_epochs_missed().await;
     let late = cluster.node(6);
     assert!(late.failover().accept(third.clone()).await.unwrap().fenced);
@@ -329,9 +331,9 @@ async fn a_certificate_that_comes_late_does_not_take_a_later_ones_place_i12() {
     assert_eq!(late.failover().standing().accepted, Some(third));
 }
 
-/// On one thread, so that the two certificates come in this order, and before the line begins.
+/// Single-threaded, so that both promotion orders arrive in sequence, before the line begins.
 #[tokio::test]
-async fn a_node_that_is_fenced_before_it_began_a_line_does_not_begin_it_i12() {
+async fn node_fenced_before_starting_a_new_line_never_starts_it_i12() {
     let (cluster, second, third) = two_epochs_missed().await;
     let late = cluster.node(6);
     let (begins, stops) = tokio::join!(
@@ -339,7 +341,7 @@ async fn a_node_that_is_fenced_before_it_began_a_line_does_not_begin_it_i12() {
         late.failover().accept(third.clone())
     );
     assert!(!begins.unwrap().fenced && stops.unwrap().fenced);
-    // This waits for whatever the first one set going.
+    // This call waits for any work that the first order started.
     late.failover().accept(third).await.unwrap();
     assert_eq!(late.main().reference().epoch, 1);
 }

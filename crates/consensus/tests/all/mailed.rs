@@ -1,4 +1,4 @@
-//! Branches that are over and have notices left, which no mail server took yet (accounts.md, "Mail").
+//! Finished branches with notices that no mail server has accepted yet (accounts.md, "Mail").
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use domain::schedule::calendar::{Calendar, Timetable};
 use domain::schedule::session::{Command, Phase};
 use domain::{LineId, SessionId};
 
-/// A session of the secondary on the morning after session 2.
+/// A session at the secondary on the morning after session 2.
 const SUNDAY: &str = r#"
 [[day]]
 heading = "11 June 2023 (Sunday)"
@@ -22,7 +22,7 @@ closes = "11:00"
 purpose = "connectivity-test"
 "#;
 
-/// Session 2 is rolled over, and nobody has mailed that somebody was suspended in it.
+/// Rolls session 2 over while the notice of a suspension in it is still unsent.
 async fn rolled_over_unmailed() -> Drill {
     let mut drill = Drill::begin().await;
     drill.cluster.mails_notices = true;
@@ -36,7 +36,7 @@ async fn rolled_over_unmailed() -> Drill {
     drill
 }
 
-/// The session whose branch runs on a node, if it has begun there.
+/// Returns the session whose branch has begun on a node, if any.
 fn runs(drill: &Drill, node: u64) -> Option<SessionId> {
     let branch = drill.cluster.node(node).branch()?;
     match branch.state().header().line.clone() {
@@ -61,10 +61,11 @@ fn all_keep(drill: &Drill, session: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_session_neither_waits_for_a_branchs_mail_nor_loses_it() {
+async fn unsent_branch_mail_survives_the_next_session_without_delaying_it() {
     let drill = Box::pin(rolled_over_unmailed()).await;
     drill.set_clocks(at(15));
-    // An approval ends half an hour after what its signer saw: the line is to know the time.
+    // An approval expires 30 minutes after the line's time, so first advance that time with a
+    // write.
     let suspend = domain::Command::Account(account::Command::Suspend {
         account: who(4),
         token: None,
@@ -80,7 +81,7 @@ async fn the_next_session_neither_waits_for_a_branchs_mail_nor_loses_it() {
     assert!(all_keep(&drill, "S2"));
     let rollover = drill.rollover_of("S3").await;
     drill.plan(rollover).await;
-    // It runs once more, with what it has left.
+    // The branch of session 2 runs again, with its unsent notice.
     all_run(&drill, "S2").await;
     until("the notice waits at all nodes", async || {
         (4..=6).all(|node| {
@@ -95,7 +96,7 @@ async fn the_next_session_neither_waits_for_a_branchs_mail_nor_loses_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_branch_is_kept_for_its_mail_for_five_days_at_most() {
+async fn branch_with_unsent_mail_is_kept_for_at_most_five_days() {
     let drill = Box::pin(rolled_over_unmailed()).await;
     // Session 2 was rolled over at 23:00 on Saturday.
     for day in 1..=4 {

@@ -1,4 +1,4 @@
-//! Lines under faults: one binary, a module a topic.
+//! Integration tests of lines under faults: one test binary, with one module per topic.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,4 +1,4 @@
-//! Nodes that come, go and come back (replication.md, "Reinstate").
+//! Adding, removing, replacing and reinstating nodes (replication.md, "Reinstate").
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub(crate) fn address_of(cluster: &Cluster, at: u64, id: u64) -> String {
     )
 }
 
-/// Has two operators say it, as soon as the line takes it.
+/// Submits a membership change as both operators, retrying until the line accepts it.
 pub(crate) async fn say(cluster: &Cluster, at: u64, change: &Change) {
     let command = || {
         domain::Command::Centre(Command::ChangeNodes {
@@ -83,7 +83,7 @@ pub(crate) async fn has_members(cluster: &Cluster, voters: &[u64], learners: &[u
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_voter_whose_disk_is_lost_comes_back_under_the_next_id() {
+async fn voter_that_lost_its_disk_rejoins_under_a_new_id() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     cluster.stop(2).await;
@@ -99,7 +99,7 @@ async fn a_voter_whose_disk_is_lost_comes_back_under_the_next_id() {
         has_mark(&cluster, 2, 1) && has_mark(&cluster, 2, 2)
     })
     .await;
-    // It counts: with another one gone, it and the third go on.
+    // The replacement votes: with node 3 down, it forms a quorum with node 1.
     cluster.stop(3).await;
     until("two of three go on", async || {
         cluster.main(1).propose(marking(3)).await.is_ok()
@@ -111,7 +111,7 @@ async fn a_voter_whose_disk_is_lost_comes_back_under_the_next_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn while_one_voter_is_replaced_no_other_may_give_up_its_disk() {
+async fn second_voter_cannot_be_replaced_until_the_first_replacement_completes() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     let replaced = |id: u64| {
@@ -145,7 +145,7 @@ async fn while_one_voter_is_replaced_no_other_may_give_up_its_disk() {
         cluster.node(1).membership().goes_on_through(&gone),
         "nobody is waited for"
     );
-    // One that is removed may be switched off, and votes until the one that comes instead does.
+    // A removed node may be switched off, yet it remains a voter until its successor becomes one.
     let address = cluster.machine(7).await;
     say(&cluster, 1, &change("east", &[(7, address)], &[3])).await;
     let address = address_of(&cluster, 1, 1_002);
@@ -154,7 +154,7 @@ async fn while_one_voter_is_replaced_no_other_may_give_up_its_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_was_lost_while_all_nodes_were_off_does_not_come_back_under_its_id() {
+async fn node_that_lost_its_disk_during_full_outage_cannot_reuse_its_id() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     let others = [1, 2, 3, 4, 6];
@@ -181,7 +181,7 @@ async fn a_disk_that_was_lost_while_all_nodes_were_off_does_not_come_back_under_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_is_lost_does_not_come_back_under_its_id_though_nobody_can_be_asked_i11() {
+async fn node_with_empty_disk_does_not_start_while_peers_are_unreachable_i11() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     cluster.stop(2).await;
@@ -202,9 +202,9 @@ async fn a_disk_that_is_lost_does_not_come_back_under_its_id_though_nobody_can_b
     has_members(&cluster, &[1, 3, 1_002], &[4, 5, 6]).await;
 }
 
-/// It begins where nobody answers: else no cluster would.
+/// The first node must start even if no peer responds, or no cluster could bootstrap.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_node_takes_part_in_nothing_once_its_disk_is_lost_i11() {
+async fn first_node_does_not_vote_after_losing_its_disk_i11() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     cluster.stop(1).await;
@@ -235,7 +235,7 @@ async fn the_first_node_takes_part_in_nothing_once_its_disk_is_lost_i11() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_replaced_while_it_runs_gives_up_all_but_its_audit() {
+async fn node_replaced_while_running_wipes_everything_except_its_audit() {
     let mut cluster = six(Mode::Strict).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     let address = address_of(&cluster, 1, 5);
@@ -244,7 +244,7 @@ async fn a_node_that_is_replaced_while_it_runs_gives_up_all_but_its_audit() {
     assert_eq!(cluster.node(5).id(), NodeId(1_005));
     has_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
     assert!(cluster.data(5).join("audit.5/main.e1").is_dir());
-    // Strict: nothing is answered that two of the west do not have, the new one among them.
+    // In `strict` mode with node 6 down, a write needs the replacement's acknowledgement.
     cluster.stop(6).await;
     cluster.main(1).propose(marking(2)).await.unwrap();
     until("it has it", async || has_mark(&cluster, 5, 2)).await;
@@ -252,7 +252,7 @@ async fn a_node_that_is_replaced_while_it_runs_gives_up_all_but_its_audit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_on_a_new_machine_joins_and_one_that_is_removed_is_gone_from_the_group() {
+async fn added_node_joins_and_removed_nodes_leave_the_raft_group() {
     let mut cluster = six(Mode::Sync).await;
     let address = cluster.machine(7).await;
     say(&cluster, 1, &change("east", &[(7, address)], &[])).await;
@@ -269,7 +269,7 @@ async fn a_node_on_a_new_machine_joins_and_one_that_is_removed_is_gone_from_the_
     cluster.agree().await;
 }
 
-/// Another machine is in the place of node 6, which has yet to start, and its centre knows of it.
+/// Replaces node 6 with an empty machine that has not started, and waits until the west knows.
 async fn replaced_at_six(cluster: &mut Cluster) {
     cluster.stop(6).await;
     cluster.lose_disk(6);
@@ -278,15 +278,15 @@ async fn replaced_at_six(cluster: &mut Cluster) {
     until("the west knows", async || {
         let states = [4, 5].map(|id| cluster.main(id).state());
         let nodes = states.map(|state| state.secondary_nodes().any(|id| id == NodeId(1_006)));
-        // The directory follows the state up to half a second later.
+        // The peer directory lags the state by up to half a second.
         let peers = cluster.node(4).peers().all();
         nodes == [true; 2] && peers.iter().any(|peer| peer.node == NodeId(1_006))
     })
     .await;
 }
 
-/// The east is lost and the west promoted, of which so many nodes are sealed; node 6 goes on with it
-/// once it can be reached.
+/// Stops the east and promotes the west, expecting `frozen` nodes to freeze. Checks that node 6
+/// joins the new line once it is reachable.
 async fn the_west_goes_on(cluster: &mut Cluster, sealed: usize) {
     for id in 1..=3 {
         cluster.stop(id).await;
@@ -303,9 +303,9 @@ async fn the_west_goes_on(cluster: &mut Cluster, sealed: usize) {
     cluster.agree().await;
 }
 
-/// It has nothing to judge the certificate by.
+/// The node has no state against which it could validate the promotion order.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_nothing_had_reached_before_a_promotion_is_in_the_new_line() {
+async fn node_with_an_empty_log_joins_the_new_line_after_promotion() {
     let mut cluster = six(Mode::Sync).await;
     replaced_at_six(&mut cluster).await;
     cluster.hinder(6, "Append", Hindrance::Refuses);
@@ -315,9 +315,9 @@ async fn a_node_that_nothing_had_reached_before_a_promotion_is_in_the_new_line()
     the_west_goes_on(&mut cluster, 2).await;
 }
 
-/// A snapshot has reached it that is older than what made it a node, and nothing after that.
+/// The node has only a snapshot from before the entry that added it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_does_not_find_itself_in_what_it_has_is_in_the_new_line() {
+async fn node_missing_from_its_own_snapshot_joins_new_line_after_promotion() {
     let mut cluster = six(Mode::Sync).await;
     let before = cluster.agree().await;
     for id in 1..=3 {
@@ -349,7 +349,7 @@ pub(crate) async fn found_tail(cluster: &Cluster, at: u64) -> Tail {
     tail.unwrap()
 }
 
-/// The firms that the kept log of a tail enters.
+/// Returns the participants that the stored log of a dropped tail adds.
 fn logged(cluster: &Cluster, id: u64, tail: &Tail) -> Vec<String> {
     let path = layout::dropped_log(cluster.data(id), &layout::dropped_name(tail));
     let log = export::read_log(&path).unwrap();
@@ -367,11 +367,11 @@ fn logged(cluster: &Cluster, id: u64, tail: &Tail) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_primary_comes_back_with_what_it_alone_had_kept_and_told_i11() {
+async fn old_primary_is_reinstated_with_its_dropped_writes_archived_and_reported_i11() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     let found = seal(&cluster, 4).await;
-    // The west listens no more: the east gives it up, and answers alone.
+    // The west is frozen, so the east degrades to asynchronous replication and continues.
     for mark in 2..=4 {
         let alone = cluster.main(1).propose(marking(mark)).await;
         assert!(alone.is_ok(), "{alone:?}");
@@ -448,7 +448,7 @@ async fn an_old_primary_comes_back_with_what_it_alone_had_kept_and_told_i11() {
     assert!(!has_mark(&cluster, 1, 2), "what was dropped is nowhere");
     cluster.agree().await;
 
-    // And the role goes back.
+    // Switch the primary back to the east.
     let to = CentreName::parse("east").unwrap();
     until("the switchover begins", async || {
         let main = cluster.main(4);
@@ -469,7 +469,7 @@ async fn an_old_primary_comes_back_with_what_it_alone_had_kept_and_told_i11() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_that_may_go_on_tells_nothing_of_a_tail() {
+async fn unfenced_primary_refuses_to_report_a_dropped_tail() {
     let cluster = six(Mode::Sync).await;
     let found = cluster
         .node(4)

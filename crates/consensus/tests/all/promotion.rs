@@ -1,4 +1,4 @@
-//! The other centre goes on without the primary (replication.md, "Promotion"; I11, I12).
+//! Promotion of the secondary when the primary is lost (replication.md, "Promotion"; I11, I12).
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub(crate) async fn six(mode: Mode) -> Cluster {
     running(3, 3, mode).await
 }
 
-/// So many nodes in the east and in the west, where everything is protected.
+/// Starts a cluster of the given size, and waits until replication is not degraded.
 pub(crate) async fn running(east: u64, west: u64, mode: Mode) -> Cluster {
     let mut cluster = Cluster::of(east, west).await;
     cluster.founding.policy.protection = mode;
@@ -34,18 +34,17 @@ pub(crate) async fn running(east: u64, west: u64, mode: Mode) -> Cluster {
     cluster
 }
 
-/// The nodes of the west.
 fn west(cluster: &Cluster) -> impl Iterator<Item = NodeId> {
     let west = cluster.founding.secondary.as_ref().unwrap();
     west.nodes.iter().map(|node| node.id)
 }
 
-/// Seals what runs of the west, and gives what was found by node.
+/// Freezes the west's running nodes through node `at`, and returns their reports.
 pub(crate) async fn seal(cluster: &Cluster, at: u64) -> BTreeMap<NodeId, Report> {
     seal_of(cluster, at, west(cluster).collect()).await
 }
 
-/// Seals what runs of these nodes, and gives what was found by node.
+/// Freezes those of `nodes` that are running, and returns their reports.
 pub(crate) async fn seal_of(
     cluster: &Cluster,
     at: u64,
@@ -65,7 +64,7 @@ pub(crate) async fn seal_of(
         .collect()
 }
 
-/// What two operators sign: the best node's tail, and who was sealed.
+/// Builds the west's promotion order from the freeze reports, approved by two operators.
 pub(crate) fn certified(
     cluster: &Cluster,
     at: u64,
@@ -75,7 +74,7 @@ pub(crate) fn certified(
     certified_for(cluster, at, "west", &nodes, found)
 }
 
-/// The same, for a centre with these nodes.
+/// Builds a promotion order for any centre with these nodes.
 pub(crate) fn certified_for(
     cluster: &Cluster,
     at: u64,
@@ -104,7 +103,7 @@ pub(crate) fn certified_for(
     let main = cluster.main(at);
     let by = ["op1", "op2"].map(|name| {
         let (operator, mut approval) = approved_by(&main, name, &act);
-        // The clock of a line that nobody uses stands still.
+        // Use the node's time, because an idle line's clock does not advance.
         approval.statement.expires_at = cluster.node(at).time().plus(LIFE_MS_MAX / 2);
         (operator, approval)
     });
@@ -141,7 +140,7 @@ pub(crate) fn has_mark(cluster: &Cluster, id: u64, mark: u64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_protected_is_there_after_the_primary_is_lost() {
+async fn protected_writes_survive_promotion_after_the_primary_is_lost() {
     let mut cluster = six(Mode::Strict).await;
     for mark in 1..=20 {
         let done = cluster.main(2).propose(marking(mark)).await.unwrap();
@@ -169,7 +168,7 @@ async fn what_was_protected_is_there_after_the_primary_is_lost() {
     assert!(state.header().protection.degraded_since.is_some());
     let done = cluster.main(4).propose(marking(21)).await.unwrap();
     assert!(matches!(done.result, Came::Done(_)), "{done:?}");
-    // A restart goes on in the new epoch.
+    // A restarted node continues in the new epoch.
     cluster.stop(6).await;
     cluster.start(6).await;
     until("the restarted node has it", async || {
@@ -181,11 +180,11 @@ async fn what_was_protected_is_there_after_the_primary_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_primary_that_is_shown_the_certificate_stops_and_stays_so() {
+async fn old_primary_stops_permanently_after_receiving_the_promotion_order() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     let found = seal(&cluster, 4).await;
-    // It goes on alone for a moment: the west has promised not to listen.
+    // The east briefly continues alone, because the frozen west ignores it.
     let alone = cluster.main(1).propose(marking(2)).await;
     assert!(alone.is_ok(), "{alone:?}");
     let certificate = certified(&cluster, 4, &found);
@@ -210,7 +209,7 @@ async fn an_old_primary_that_is_shown_the_certificate_stops_and_stays_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_seal_lets_the_line_go_on_and_its_certificate_does_not_hold() {
+async fn releasing_a_freeze_resumes_the_line_and_invalidates_the_promotion_order() {
     let cluster = six(Mode::Sync).await;
     let found = seal(&cluster, 4).await;
     let certificate = certified(&cluster, 4, &found);
@@ -240,10 +239,10 @@ async fn a_released_seal_lets_the_line_go_on_and_its_certificate_does_not_hold()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_best_node_is_the_one_with_the_greatest_last_log_id_and_a_late_one_joins() {
+async fn promotion_keeps_the_latest_write_and_a_lagging_node_joins_later() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
-    // One of the west lacks what the other two have, and is away as the others are sealed.
+    // Node 6 misses the last write, and is down while the other two are frozen.
     cluster.stop(6).await;
     cluster.main(1).propose(marking(2)).await.unwrap();
     for id in 1..=3 {
@@ -271,7 +270,7 @@ async fn the_best_node_is_the_one_with_the_greatest_last_log_id_and_a_late_one_j
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_primary_that_holds_its_giving_up_unapplied_says_that_it_gave_up_i11() {
+async fn old_primary_reports_degraded_even_if_that_entry_is_unapplied_i11() {
     let mut cluster = six(Mode::Sync).await;
     let leader = cluster.wait_leader().await;
     let found = seal(&cluster, 4).await;
@@ -279,8 +278,8 @@ async fn an_old_primary_that_holds_its_giving_up_unapplied_says_that_it_gave_up_
     for id in (1..=3).filter(|id| *id != leader) {
         cluster.stop(id).await;
     }
-    // Alone, it commits nothing: what it writes stands in its log and is not applied. It writes as long
-    // as it may still lead, which is shorter than it waits for the west by itself.
+    // Without a quorum, the leader logs entries but never applies them. It stops leading before it
+    // would degrade by itself, so the test proposes the degradation.
     let main = cluster.main(leader);
     let before = main.last_log_index().unwrap();
     let gives_up = Proposal {
@@ -305,7 +304,7 @@ async fn an_old_primary_that_holds_its_giving_up_unapplied_says_that_it_gave_up_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_known_to_be_committed_is_named_with_the_seal() {
+async fn freeze_report_lists_entries_not_known_to_be_committed() {
     let mut cluster = six(Mode::Async).await;
     let leader = cluster.wait_leader().await;
     cluster.main(leader).propose(marking(1)).await.unwrap();
@@ -313,7 +312,7 @@ async fn what_is_not_known_to_be_committed_is_named_with_the_seal() {
     for id in (1..=3).filter(|id| *id != leader) {
         cluster.stop(id).await;
     }
-    // It reaches the west and is never committed.
+    // The next entry reaches the west, but is never committed.
     let before = cluster.main(leader).last_log_index().unwrap();
     let alone = cluster.main(leader).propose(marking(2)).await;
     assert!(alone.is_err(), "{alone:?}");
@@ -338,7 +337,7 @@ async fn what_is_not_known_to_be_committed_is_named_with_the_seal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stronger_mode_that_is_not_known_to_be_committed_is_not_claimed_i11() {
+async fn freeze_report_ignores_an_uncommitted_change_to_a_stricter_mode_i11() {
     let mut cluster = six(Mode::Sync).await;
     let leader = cluster.wait_leader().await;
     let main = cluster.main(leader);
@@ -354,7 +353,7 @@ async fn a_stronger_mode_that_is_not_known_to_be_committed_is_not_claimed_i11() 
     for id in &rest {
         cluster.stop(*id).await;
     }
-    // The second signature reaches the west and is never committed.
+    // The second approval reaches the west, but is never committed.
     let before = main.last_log_index().unwrap();
     let alone = main.propose(asked(&main, "op2", strict)).await;
     assert!(alone.is_err(), "{alone:?}");
@@ -369,7 +368,8 @@ async fn a_stronger_mode_that_is_not_known_to_be_committed_is_not_claimed_i11() 
         assert!(report.applied < report.last);
         assert_eq!(report.mode, Mode::Sync, "node {}", report.node);
     }
-    // The others go on in `sync`, give the west up, and answer without it.
+    // The other two voters continue in `sync` mode, degrade, and acknowledge writes without the
+    // west.
     for id in &rest {
         cluster.start(*id).await;
     }
@@ -380,7 +380,7 @@ async fn a_stronger_mode_that_is_not_known_to_be_committed_is_not_claimed_i11() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_longer_log_of_an_older_leader_loses_to_a_shorter_one_of_a_later() {
+async fn promotion_prefers_a_higher_term_to_a_longer_log() {
     let mut cluster = six(Mode::Async).await;
     let old = cluster.wait_leader().await;
     cluster.main(old).propose(marking(1)).await.unwrap();
@@ -389,7 +389,7 @@ async fn a_longer_log_of_an_older_leader_loses_to_a_shorter_one_of_a_later() {
     for id in [rest[0], rest[1], 5, 6] {
         cluster.stop(id).await;
     }
-    // What it writes alone reaches node 4, and is never committed.
+    // The old leader's entries reach node 4, but are never committed.
     let before = cluster.main(old).last_log_index().unwrap();
     let line = cluster.main(old);
     let alone = (100..140).map(|mark| line.propose(marking(mark)));
@@ -404,7 +404,7 @@ async fn a_longer_log_of_an_older_leader_loses_to_a_shorter_one_of_a_later() {
     drop(line);
     cluster.stop(old).await;
     cluster.stop(4).await;
-    // The others elect a later leader, who has less to say.
+    // The other voters elect a leader with a higher term and a shorter log.
     for id in [rest[0], rest[1], 5, 6] {
         cluster.start(id).await;
     }
@@ -449,7 +449,7 @@ async fn a_longer_log_of_an_older_leader_loses_to_a_shorter_one_of_a_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_that_nobody_used_for_an_hour_is_promoted_as_any_other() {
+async fn line_can_be_promoted_after_an_idle_hour() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     cluster.agree().await;
@@ -471,14 +471,14 @@ async fn a_line_that_nobody_used_for_an_hour_is_promoted_as_any_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sealed_node_takes_no_snapshot_of_the_old_line() {
+async fn frozen_node_installs_no_snapshot_from_the_old_line() {
     let mut cluster = six(Mode::Sync).await;
     cluster.stop(6).await;
     for mark in 1..=3 {
         cluster.main(1).propose(marking(mark)).await.unwrap();
     }
     let upto = cluster.agree().await;
-    // Nobody has these entries any more: node 6 needs a snapshot.
+    // Purge the entries on all other nodes, so that node 6 needs a snapshot.
     for id in 1..=5 {
         purged(&cluster.main(id), upto.index).await;
     }
@@ -506,7 +506,7 @@ async fn a_sealed_node_takes_no_snapshot_of_the_old_line() {
         matches!(hindrances["InstallSnapshot"], Hindrance::StallsAfter(0))
     })
     .await;
-    // It is read from its disk then.
+    // Restart node 6, so that its report comes from its disk.
     cluster.stop(6).await;
     cluster.start(6).await;
     assert_eq!(told(&cluster).await, before);
@@ -522,7 +522,7 @@ async fn a_sealed_node_takes_no_snapshot_of_the_old_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_whose_signatures_have_expired_is_to_be_signed_anew() {
+async fn promotion_order_with_expired_signatures_must_be_signed_again() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     for id in 1..=3 {

@@ -1,4 +1,4 @@
-//! What an answer waits for beyond the primary's own quorum (replication.md, "Protection"; I11).
+//! Replication modes: when a response waits for the secondary (replication.md, "Protection"; I11).
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,10 @@ use domain::apply::request;
 use domain::topology::protection::{Mode, Protection};
 use domain::{Command, Digest, Outcome, Rejection, RequestId};
 
-/// Shorter than the time after which a line degrades.
+/// Shorter than the timeout after which a line degrades.
 const AT_ONCE: Duration = Duration::from_millis(900);
 
-/// Six nodes whose line has this mode, and where everything is protected.
+/// Starts six nodes in this mode, and waits until replication is not degraded.
 async fn six(mode: Mode) -> Cluster {
     let mut cluster = Cluster::six().await;
     cluster.founding.policy.protection = mode;
@@ -31,7 +31,7 @@ async fn six(mode: Mode) -> Cluster {
     cluster
 }
 
-/// Has both operators set a mode.
+/// Sets the replication mode, with both operators' approvals.
 async fn set_mode(cluster: &Cluster, mode: Mode) -> Result<Outcome, Error> {
     let main = cluster.main(1);
     let policy = Policy {
@@ -47,7 +47,7 @@ fn promise(cluster: &Cluster, node: u64) -> Protection {
     cluster.main(node).state().header().protection
 }
 
-/// Stops so many of the secondary that the rest protects nothing.
+/// Stops a majority of the secondary, so that it cannot protect writes.
 async fn cut_off(cluster: &mut Cluster) {
     cluster.stop(5).await;
     cluster.stop(6).await;
@@ -59,20 +59,21 @@ async fn bring_back(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strict_answers_nothing_that_the_secondary_has_not_persisted() {
+async fn strict_mode_acknowledges_nothing_that_the_secondary_has_not_persisted() {
     let mut cluster = six(Mode::Strict).await;
     cluster.stop(6).await;
     let with_two = cluster.main(2).propose(marking(1)).await;
     assert!(matches!(with_two.unwrap().result, Came::Done(_)));
     cluster.stop(5).await;
-    // Through the leader and through another node alike.
+    // The result is the same through the leader and through a follower.
     for node in 1..=2 {
         let alone = cluster.main(node).propose(marking(2)).await;
         assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
     }
     let leader = cluster.wait_leader().await;
     assert_eq!(mark_of(&cluster.main(leader)), "mark 2", "it is committed");
-    // A read would tell of it; that nobody confirms it is said through every node.
+    // A read would reveal the unprotected write, so every node reports the secondary as
+    // unreachable.
     for node in 1..=3 {
         let read = cluster.main(node).read_index().await;
         assert_eq!(read.unwrap_err(), Error::SecondaryUnreachable);
@@ -87,13 +88,13 @@ async fn strict_answers_nothing_that_the_secondary_has_not_persisted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_that_is_lost_while_an_answer_waits_leaves_the_outcome_unknown() {
+async fn losing_leadership_while_waiting_for_the_secondary_returns_outcome_unknown() {
     let mut cluster = six(Mode::Strict).await;
     cut_off(&mut cluster).await;
     let leader = cluster.wait_leader().await;
     let main = cluster.main(leader);
     let asked = main.clone();
-    // Without a request id: nobody can ask the next leader for the answer.
+    // The proposal has no request id, so it cannot be retried at the next leader.
     let answer = tokio::spawn(async move { asked.propose(marking(1)).await });
     until("it is committed", async || mark_of(&main) == "mark 1").await;
     assert!(!answer.is_finished(), "it waits for the secondary");
@@ -115,7 +116,7 @@ async fn a_leader_that_stops_tries_the_next_voter_if_the_first_refuses() {
     cluster.agree().await;
     let leader = cluster.wait_leader().await;
     let others: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
-    // Neither starts an election by itself. Of two equal logs, the higher id is tried first.
+    // Neither follower starts an election by itself. With equal logs, the higher id is tried first.
     for node in &others {
         cluster.node(*node).leave().await;
     }
@@ -127,9 +128,10 @@ async fn a_leader_that_stops_tries_the_next_voter_if_the_first_refuses() {
     .await;
 }
 
-/// A promoted secondary may have changed what is read, so that it is asked, too, where it has all.
+/// A promoted secondary could have changed the data, so a read must contact it even if it is
+/// current.
 #[tokio::test(flavor = "multi_thread")]
-async fn strict_reads_nothing_while_the_secondary_is_away_though_it_has_everything_i12() {
+async fn strict_mode_rejects_reads_while_an_up_to_date_secondary_is_unreachable_i12() {
     let mut cluster = six(Mode::Strict).await;
     let written = cluster.main(2).propose(marking(1)).await;
     assert!(matches!(written.unwrap().result, Came::Done(_)));
@@ -149,12 +151,12 @@ async fn strict_reads_nothing_while_the_secondary_is_away_though_it_has_everythi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_told_already_so_by_a_change_that_can_be_lost() {
+async fn duplicate_rejection_waits_until_the_first_write_is_protected() {
     let mut cluster = six(Mode::Strict).await;
     cut_off(&mut cluster).await;
     let first = cluster.main(1).propose(marking(1)).await;
     assert_eq!(first.unwrap_err(), Error::OutcomeUnknown);
-    // The rejection rests on the first change, and would tell that it stands.
+    // The rejection depends on the first write, and would imply that this write is safe.
     let second = cluster.main(2).propose(marking(1)).await;
     assert_eq!(second.unwrap_err(), Error::OutcomeUnknown);
     bring_back(&mut cluster).await;
@@ -166,7 +168,7 @@ async fn nobody_is_told_already_so_by_a_change_that_can_be_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stored_answer_waits_as_the_first_did() {
+async fn retried_request_waits_until_its_stored_response_is_protected() {
     let mut cluster = six(Mode::Strict).await;
     cut_off(&mut cluster).await;
     let now = cluster.node(1).time().0;
@@ -187,7 +189,7 @@ async fn a_stored_answer_waits_as_the_first_did() {
     assert_eq!(first.unwrap_err(), Error::OutcomeUnknown);
     let leader = cluster.wait_leader().await;
     assert_eq!(mark_of(&cluster.main(leader)), "mark 1", "it is committed");
-    // Its answer is in the state, and can be lost with what it tells of.
+    // The stored response is part of the state, so it can be lost together with the write.
     let other = (1..=3).find(|node| *node != leader).unwrap();
     for node in [leader, other] {
         let again = call(&cluster, node).await;
@@ -211,21 +213,22 @@ async fn a_stored_answer_waits_as_the_first_did() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sync_degrades_before_it_answers_alone_and_recovers() {
+async fn sync_mode_degrades_before_responding_without_the_secondary_and_recovers() {
     let mut cluster = six(Mode::Sync).await;
-    // A busy machine may degrade it as it starts.
+    // On a busy machine, the line may already have degraded during start-up.
     let before = promise(&cluster, 2).degraded_count;
     let degrade_after = Duration::from_millis(cluster.main(1).state().policy().degrade_after_ms);
     cut_off(&mut cluster).await;
     let began = Instant::now();
     let asked = cluster.main(2).propose(marking(1)).await.unwrap();
-    // The leader may have heard of the secondary for the last time shortly before.
+    // The timeout runs from the last contact with the secondary, which may be shortly before
+    // `began`.
     assert!(
         began.elapsed() >= degrade_after / 2,
         "{:?}",
         began.elapsed()
     );
-    // Whoever answers knows by its own state that the answer is not protected.
+    // The responding node's own state already shows that replication is degraded.
     let known = promise(&cluster, 2);
     assert!(known.degraded_since.is_some());
     assert_eq!(known.degraded_count, before + 1);
@@ -235,7 +238,7 @@ async fn sync_degrades_before_it_answers_alone_and_recovers() {
     cluster.main(3).propose(marking(2)).await.unwrap();
     assert!(began.elapsed() < AT_ONCE, "{:?}", began.elapsed());
 
-    // A new leader has it from the log, and does not wait anew.
+    // A new leader reads the degraded state from the log, and does not wait for the timeout again.
     let first = cluster.wait_leader().await;
     cluster.stop(first).await;
     let second = cluster.wait_leader().await;
@@ -257,7 +260,7 @@ async fn sync_degrades_before_it_answers_alone_and_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_lost_node_of_the_secondary_degrades_nothing() {
+async fn losing_one_secondary_node_does_not_degrade_replication() {
     let mut cluster = six(Mode::Sync).await;
     cluster.stop(4).await;
     for mark in 1..=3 {
@@ -273,7 +276,7 @@ async fn one_lost_node_of_the_secondary_degrades_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn async_waits_for_nobody() {
+async fn async_mode_does_not_wait_for_the_secondary() {
     let mut cluster = six(Mode::Async).await;
     cut_off(&mut cluster).await;
     cluster.stop(4).await;
@@ -284,7 +287,7 @@ async fn async_waits_for_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strict_ends_only_once_the_secondary_knows_it() {
+async fn leaving_strict_mode_takes_effect_only_after_the_secondary_persists_it() {
     let mut cluster = six(Mode::Strict).await;
     cut_off(&mut cluster).await;
     let lowered = set_mode(&cluster, Mode::Async).await;

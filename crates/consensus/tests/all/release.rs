@@ -1,5 +1,7 @@
-//! Seals that are taken back between the fence and the certificate: the old primary has stopped for
-//! a line that never begins, and the next promotion is as any other (replication.md, "Promotion").
+//! Freezes that are released in the middle of a promotion (replication.md, "Promotion").
+//!
+//! The old primary may then be fenced for a line that never begins. The next promotion must still
+//! work.
 
 use consensus::cluster::failover::promotion::{best, stopped};
 use domain::NodeId;
@@ -11,7 +13,7 @@ use crate::harness::{marking, until};
 use crate::promotion::{certified, has_mark, seal, seal_of, serves, show, six};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_release_in_the_middle_the_next_promotion_knows_the_loss_and_raises_no_alarm() {
+async fn promotion_after_a_released_attempt_reports_known_loss_and_no_conflict() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     let east: Vec<NodeId> = (1..=3).map(NodeId).collect();
@@ -39,7 +41,7 @@ async fn after_a_release_in_the_middle_the_next_promotion_knows_the_loss_and_rai
         .await;
     assert!(shown.is_err(), "its promises were taken back");
 
-    // One of the east is away, and hears of the second certificate late.
+    // Node 3 is down, and receives the second promotion order late.
     cluster.stop(3).await;
     let again = seal(&cluster, 5).await;
     assert_eq!(again.len(), 3);
@@ -76,7 +78,7 @@ async fn after_a_release_in_the_middle_the_next_promotion_knows_the_loss_and_rai
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_primary_that_was_let_go_since_it_was_read_does_not_accept_the_certificate_i11() {
+async fn old_primary_released_after_its_assessment_rejects_the_promotion_order_i11() {
     let cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     let east: Vec<NodeId> = (1..=3).map(NodeId).collect();
@@ -109,7 +111,7 @@ async fn an_old_primary_that_was_let_go_since_it_was_read_does_not_accept_the_ce
     }
     assert!((1..=3).all(|id| cluster.main(id).running().is_ok()));
 
-    // Read anew, it tells of what it answered since, and stands still until it accepts.
+    // Frozen again, the old primary reports its writes since the release, and accepts the order.
     let again = seal_of(&cluster, 5, east).await;
     let old: Vec<_> = again.values().collect();
     let new = best(found.values()).unwrap();
@@ -126,7 +128,7 @@ async fn an_old_primary_that_was_let_go_since_it_was_read_does_not_accept_the_ce
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_promise_is_made_and_taken_back_whole_where_who_asked_gives_up() {
+async fn freeze_and_release_complete_even_if_the_caller_cancels() {
     let cluster = six(Mode::Sync).await;
     let node = cluster.node(4);
     let id = SealId([7; 16]);

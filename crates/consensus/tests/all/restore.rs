@@ -1,4 +1,4 @@
-//! A cluster that begins with a backup (decision 15).
+//! Bootstrapping a cluster from a backup (decision 15).
 
 use domain::topology::backup::{self, Backup, BackupId, Restored, Taken};
 use domain::{ClusterId, NodeId, OperatorId};
@@ -8,7 +8,7 @@ use crate::harness::drill::Drill;
 use crate::harness::until;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_that_was_taken_after_a_promotion_founds_a_cluster_i11() {
+async fn backup_taken_after_a_promotion_bootstraps_a_cluster_i11() {
     let mut lost = Drill::running().await;
     lost.cluster.agree().await;
     primary_lost(&mut lost).await;

@@ -25,7 +25,7 @@ fn copy_folder(from: &Path, to: &Path) {
     }
 }
 
-/// Stops a node, and waits until it has let go of its folder.
+/// Stops a node, and waits until it has unlocked its data folder.
 async fn stop(cluster: &mut Cluster, id: u64) {
     cluster.stop(id).await;
     until("the folder is free", async || {
@@ -93,8 +93,8 @@ async fn voter_and_learner_on_an_older_copy_stop_until_they_are_replaced() {
     cluster.agree().await;
 }
 
-/// Nodes 1 and 2 commit entries that node 3 lacks. Nodes 2 and 3 could then elect a leader without
-/// them. No leader is left to notice: only a learner that has restarted since knows.
+/// Nodes 1 and 2 commit entries that node 3 lacks. After node 2's rollback, nodes 2 and 3 could
+/// elect a leader without them. No leader is left to notice; only a restarted learner can.
 #[tokio::test(flavor = "multi_thread")]
 async fn voter_on_an_older_copy_elects_no_leader_that_lacks_committed_entries_i11() {
     let mut cluster = six(Mode::Sync).await;
@@ -102,7 +102,7 @@ async fn voter_on_an_older_copy_elects_no_leader_that_lacks_committed_entries_i1
     let snapshot = snapshot_then_write(&mut cluster, 2).await;
     cluster.node(4).monitor().hear().await;
     let progress = cluster.data(4).join("peer-progress");
-    // The second write after this point must hold what node 4 has just heard.
+    // Node 4's second save after this point must include the progress that it has just polled.
     for mark in 21..=22 {
         let before = std::fs::read(&progress).ok();
         cluster.main(2).propose(marking(mark)).await.unwrap();

@@ -1,5 +1,5 @@
-//! A Saturday with two sessions and the Monday after it: nodes follow the timetable and the plan
-//! by themselves (I1, I2, I4, I9; R15–R18).
+//! A Saturday with two sessions, and the following Monday. Nodes follow the timetable and the plan
+//! automatically (I1, I2, I4, I9; R15–R18).
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use domain::schedule::session::{Command, Phase, Reply, Whose};
 use domain::topology::protection::Mode;
 use domain::{LineId, NodeId};
 #[tokio::test(flavor = "multi_thread")]
-async fn a_saturday_and_its_monday_by_the_timetable() {
+async fn saturday_drill_and_monday_follow_the_timetable() {
     let drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
     for number in 1..=3 {
         drill.suspend_on_branch(number).await;
     }
-    // The main line goes on being applied at the secondary during the session.
+    // The secondary keeps applying the main line during the session.
     let main_during = drill.cluster.agree().await;
     drill.roll_over().await;
     let state = drill.cluster.main(1).state();
@@ -30,7 +30,7 @@ async fn a_saturday_and_its_monday_by_the_timetable() {
     assert!(drill.cluster.agree().await > main_during);
     drill.branch_is_gone().await;
     drill.monday().await;
-    // The branch's trail is whole in both centres.
+    // The branch's trail is complete in both centres.
     let mut whole = BTreeMap::new();
     for (number, running) in &drill.cluster.running {
         let branch = running
@@ -47,12 +47,12 @@ async fn a_saturday_and_its_monday_by_the_timetable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn evidence_is_given_only_over_audit_rows_that_are_durable() {
+async fn evidence_covers_only_durable_audit_rows() {
     let drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
-    // So that only this test asks for it.
+    // Block the RPC, so that only this test requests the evidence.
     for node in 4..=6 {
         let method = "GetBranchEvidence";
         drill.cluster.hinder(node, method, Hindrance::Refuses);
@@ -75,7 +75,7 @@ async fn evidence_is_given_only_over_audit_rows_that_are_durable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn audit_rows_that_one_node_does_not_give_are_copied_from_another() {
+async fn audit_rows_are_copied_from_another_node_if_one_refuses() {
     let drill = Drill::running().await;
     drill.cluster.hinder(4, "FetchAudit", Hindrance::Refuses);
     drill.open_session_2().await;
@@ -85,7 +85,7 @@ async fn audit_rows_that_one_node_does_not_give_are_copied_from_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_away_completes_its_trail_of_the_branch() {
+async fn node_that_was_down_completes_its_branch_trail() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -114,7 +114,7 @@ async fn a_node_that_was_away_completes_its_trail_of_the_branch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_node_gives_evidence_once_it_has_the_audit_rows_before_its_snapshot() {
+async fn late_node_returns_evidence_only_after_filling_its_audit_gap() {
     let mut drill = Drill::running().await;
     drill.end_session_1().await;
     drill.cluster.stop(6).await;
@@ -158,7 +158,7 @@ async fn a_late_node_gives_evidence_once_it_has_the_audit_rows_before_its_snapsh
 async fn a_node_whose_branch_has_failed_still_follows_the_plan() {
     let mut drill = Drill::running().await;
     drill.end_session_1().await;
-    // Alone, node 4 starts the branch and finds no majority: it tries again and again.
+    // Node 4 starts the branch without a majority, and keeps retrying.
     drill.cluster.stop(5).await;
     drill.cluster.stop(6).await;
     drill.approve_and_open().await;
@@ -191,10 +191,10 @@ async fn a_node_whose_branch_has_failed_still_follows_the_plan() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_stop_at_any_phase_go_on_i9() {
+async fn drill_continues_after_node_restarts_in_every_phase_i9() {
     let mut drill = Drill::running().await;
     let genesis = drill.open_session_2().await;
-    // All of the secondary at once, and a node of the primary.
+    // Restart the whole secondary and one node of the primary.
     for node in [4, 5, 6, 2] {
         drill.cluster.stop(node).await;
     }
@@ -221,7 +221,7 @@ async fn nodes_that_stop_at_any_phase_go_on_i9() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_branch_closes_by_the_timetable_and_a_rollover_nobody_ordered_runs_in_time() {
+async fn branch_closes_and_rolls_over_automatically_before_the_next_session() {
     let drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -238,8 +238,8 @@ async fn a_branch_closes_by_the_timetable_and_a_rollover_nobody_ordered_runs_in_
     drill.monday().await;
 }
 
-/// A promotion could go on from nodes that have yet to hear of the rollover, and would want what was
-/// done in the session.
+/// A promotion could start from nodes that lack the rollover entry, and would need the branch's
+/// evidence.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_branch_stays_until_its_rollover_is_protected_i9() {
     let mut drill = Drill::begin().await;
@@ -255,8 +255,8 @@ async fn a_branch_stays_until_its_rollover_is_protected_i9() {
     let main = drill.cluster.main(1);
     let rolled = main.propose(asked(&main, "op1", command)).await;
     assert_eq!(rolled.unwrap_err(), line::Error::OutcomeUnknown);
-    // It is committed and applied at the one that is left, which is told so much sooner than that
-    // nobody confirms it.
+    // Node 6 applies the rollover. It then has ample time to drop the branch, while the read waits
+    // for the unreachable secondary.
     drill.phase("S2", Phase::RolledOver).await;
     let read = drill.cluster.main(6).read_index().await;
     assert_eq!(read.unwrap_err(), line::Error::SecondaryUnreachable);
@@ -268,8 +268,7 @@ async fn a_branch_stays_until_its_rollover_is_protected_i9() {
     drill.monday().await;
 }
 
-/// A node of the secondary that was away at the boundary, and comes back when the main line has
-/// gone on.
+/// A node of the secondary is down at the boundary, and restarts after further main-line writes.
 async fn late_node_starts_from_the_boundary() {
     let mut drill = Drill::running().await;
     drill.end_session_1().await;
@@ -300,7 +299,7 @@ async fn late_node_starts_from_the_boundary() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_node_starts_from_the_boundary_and_not_from_what_it_has_i1() {
+async fn late_node_starts_branch_from_the_boundary_not_its_current_state_i1() {
     Box::pin(late_node_starts_from_the_boundary()).await;
 }
 
@@ -320,7 +319,7 @@ mod faults {
 
     #[test]
     #[ignore = "its process is of no use after it: scripts/check runs it"]
-    fn a_forgotten_wait_for_the_boundary_is_seen() {
+    fn planted_fault_skipping_boundary_wait_is_detected() {
         let fault = Fault::SkipBoundaryWait;
         assert!(crate::harness::is_seen(
             fault,
@@ -330,16 +329,16 @@ mod faults {
 
     #[test]
     #[ignore = "its process is of no use after it: scripts/check runs it"]
-    fn a_skipped_discard_is_seen() {
+    fn planted_fault_skipping_discard_is_detected() {
         assert!(crate::harness::is_seen(Fault::SkipDiscard, discarded));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_clock_is_off_does_not_stand_for_the_branch() {
+async fn node_with_a_wrong_clock_does_not_become_branch_leader() {
     let mut drill = Drill::running().await;
     drill.end_session_1().await;
-    // Two of three: each could vote for the other.
+    // With node 6 down, nodes 4 and 5 are a quorum, and either could vote for the other.
     drill.cluster.stop(6).await;
     for node in [4, 5] {
         drill.cluster.clocks[&node].set_now(at(2000));
@@ -367,7 +366,7 @@ async fn a_node_whose_clock_is_off_does_not_stand_for_the_branch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_session_that_was_given_up_did_is_kept_until_it_is_attached() {
+async fn abandoned_session_keeps_its_branch_until_the_evidence_is_attached() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -376,7 +375,7 @@ async fn what_a_session_that_was_given_up_did_is_kept_until_it_is_attached() {
         drill.cluster.stop(node).await;
     }
     drill.give_up().await;
-    // Its nodes come back after all: the branch closes, and leaves what it did behind.
+    // The secondary restarts after all. The branch closes, and keeps its evidence.
     for node in 4..=6 {
         drill.cluster.start(node).await;
     }
@@ -417,7 +416,7 @@ async fn a_session_that_closed_before_it_was_confirmed_rolls_over() {
     let drill = Drill::running().await;
     drill.end_session_1().await;
     drill.approve_and_open().await;
-    // The timetable's end comes before anybody could say that the branch runs.
+    // The session's end time arrives before the branch is confirmed.
     drill.roll_over().await;
     drill.branch_is_gone().await;
     drill.monday().await;

@@ -31,7 +31,7 @@ fn degraded(cluster: &Cluster, at: u64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_one_node_a_centre_the_role_moves_both_ways() {
+async fn two_node_cluster_switches_over_in_both_directions() {
     let mut cluster = running(1, 1, Mode::Sync).await;
     mark(&cluster, 2, 1).await;
     switches_to(&cluster, 1, "west").await;
@@ -39,7 +39,7 @@ async fn with_one_node_a_centre_the_role_moves_both_ways() {
     mark(&cluster, 1, 2).await;
     switches_to(&cluster, 2, "east").await;
     ends_at(&cluster, "east", &[1], &[1, 2]).await;
-    // A restart of each goes on where it was.
+    // Each node resumes after a restart.
     for id in 1..=2 {
         cluster.stop(id).await;
         cluster.start(id).await;
@@ -48,7 +48,7 @@ async fn with_one_node_a_centre_the_role_moves_both_ways() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_one_node_a_centre_the_one_there_protects() {
+async fn two_node_cluster_in_strict_mode_requires_the_secondary_node() {
     let mut cluster = running(1, 1, Mode::Strict).await;
     mark(&cluster, 1, 1).await;
     until("the other one has it", async || has_mark(&cluster, 2, 1)).await;
@@ -66,7 +66,7 @@ async fn with_one_node_a_centre_the_one_there_protects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_one_node_a_centre_the_primary_goes_on_alone_and_relies_on_the_other_again() {
+async fn two_node_cluster_degrades_without_the_secondary_and_recovers() {
     let mut cluster = running(1, 1, Mode::Sync).await;
     cluster.stop(2).await;
     mark(&cluster, 1, 1).await;
@@ -80,7 +80,7 @@ async fn with_one_node_a_centre_the_primary_goes_on_alone_and_relies_on_the_othe
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_one_node_a_centre_the_other_goes_on_without_the_primary_and_takes_it_back() {
+async fn two_node_cluster_promotes_the_secondary_and_reinstates_the_old_primary() {
     let mut cluster = running(1, 1, Mode::Sync).await;
     mark(&cluster, 1, 1).await;
     cluster.stop(1).await;
@@ -113,7 +113,7 @@ async fn with_one_node_a_centre_the_other_goes_on_without_the_primary_and_takes_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_single_centre_answers_in_every_mode_and_has_nowhere_to_move_to() {
+async fn single_centre_serves_in_every_mode_and_rejects_a_switchover() {
     for mode in [Mode::Async, Mode::Sync, Mode::Strict] {
         let mut cluster = running(1, 0, mode).await;
         mark(&cluster, 1, 1).await;
@@ -130,7 +130,7 @@ async fn a_single_centre_answers_in_every_mode_and_has_nowhere_to_move_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_single_centre_of_three_goes_on_without_one_of_them_and_replaces_it() {
+async fn single_centre_of_three_survives_losing_a_node_and_replaces_it() {
     let mut cluster = running(3, 0, Mode::Strict).await;
     mark(&cluster, 2, 1).await;
     let leader = cluster.wait_leader().await;

@@ -1,4 +1,4 @@
-//! The primary's role moves to the other centre and back (replication.md, "Switchover"; I11, I12).
+//! Switchover of the primary to the other centre and back (replication.md, "Switchover"; I11, I12).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,8 +54,8 @@ async fn six(mode: Mode) -> Cluster {
     cluster
 }
 
-/// A client that marks one firm after another through all nodes, and keeps its own record of what
-/// was acknowledged and of the longest time without.
+/// A client that writes marks through all nodes in turn. It records the acknowledged marks, and the
+/// longest gap between acknowledgements.
 struct Client {
     stop: Arc<AtomicBool>,
     task: tokio::task::JoinHandle<(Vec<u64>, Duration)>,
@@ -92,7 +92,7 @@ impl Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_role_moves_and_back_and_nothing_acknowledged_is_lost() {
+async fn switchover_in_both_directions_loses_no_acknowledged_write() {
     let cluster = six(Mode::Sync).await;
     let lines: Vec<Line> = (1..=6).map(|id| cluster.main(id)).collect();
     let client = Client::start(lines, 1);
@@ -121,7 +121,7 @@ async fn the_role_moves_and_back_and_nothing_acknowledged_is_lost() {
                 .is_some_and(|leader| voters.contains(&leader))
         })
         .await;
-        // What is answered now is protected by the centre that was the primary.
+        // From here on, the former primary protects the writes.
         until("a change is answered", async || {
             main.propose(marking(9_000)).await.is_ok()
         })
@@ -138,13 +138,13 @@ async fn the_role_moves_and_back_and_nothing_acknowledged_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_lost_in_the_middle_is_followed_by_one_that_ends_it() {
+async fn next_leader_completes_a_switchover_after_the_leader_stops() {
     let mut cluster = six(Mode::Sync).await;
     let leader = cluster.wait_leader().await;
     let main = cluster.main(leader);
     let outcome = main.propose(asked(&main, "op1", start_to("west"))).await;
     assert!(matches!(outcome.unwrap().result, Came::Done(_)));
-    // A handle of its line keeps the data folder in use.
+    // A `Line` handle keeps the data folder locked.
     drop(main);
     cluster.stop(leader).await;
     until("the role has moved", async || {
@@ -160,7 +160,7 @@ async fn a_leader_lost_in_the_middle_is_followed_by_one_that_ends_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_centre_that_does_not_keep_pace_does_not_get_the_role() {
+async fn switchover_to_a_lagging_centre_is_cancelled() {
     let mut cluster = six(Mode::Async).await;
     for id in 5..=6 {
         cluster.stop(id).await;
@@ -178,7 +178,7 @@ async fn a_centre_that_does_not_keep_pace_does_not_get_the_role() {
     .await;
     main.propose(marking(101)).await.unwrap();
     assert_eq!(primary_of(&main), "east");
-    // It is the secondary still, and follows.
+    // The west is still the secondary, and catches up.
     for id in 5..=6 {
         cluster.start(id).await;
     }
@@ -186,7 +186,7 @@ async fn a_centre_that_does_not_keep_pace_does_not_get_the_role() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_link_that_dies_in_the_joint_phase_strands_nobody() {
+async fn switchover_completes_after_an_outage_during_the_joint_phase() {
     let mut cluster = six(Mode::Async).await;
     let main = cluster.main(2);
     main.propose(marking(1)).await.unwrap();

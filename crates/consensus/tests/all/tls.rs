@@ -1,4 +1,4 @@
-//! Mutual TLS between nodes: each must be the one that its address was given for.
+//! Mutual TLS between nodes: a peer's certificate must name the node expected at its address.
 
 use crate::harness::{Certificates, Cluster, marking, name_of, until};
 use domain::NodeId;
@@ -16,9 +16,9 @@ async fn a_line_runs_over_mutual_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_under_another_name_is_not_spoken_to() {
+async fn peers_reject_a_node_whose_certificate_names_another_node() {
     let mut cluster = Cluster::six().await;
-    // Node 2 shows the certificate of a node 9.
+    // Node 2 presents a certificate for node 9.
     let names = |id| name_of(NodeId(if id == 2 { 9 } else { id }));
     cluster.certificates = Some(Certificates::new(names));
     for id in 1..=4 {

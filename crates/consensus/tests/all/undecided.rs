@@ -1,5 +1,5 @@
-//! An opening without the primary was cut short, and the primary is back: what it has left at nodes
-//! is not taken for the boundary of the next opening (I1, I9; R41).
+//! An unplanned opening is interrupted, and the primary returns. The genesis left by that attempt
+//! must not be used for the next opening (I1, I9; R41).
 
 use std::fs;
 
@@ -11,8 +11,8 @@ use crate::harness::hindrance::Hindrance;
 use crate::harness::{asked, marking, purged, until};
 use crate::unplanned::{approved, order, primary_off, primary_on};
 
-/// The order is accepted by node 4 alone where the others refuse, and by all where they are not heard.
-/// Gives the node of the primary that went last.
+/// Stops the primary, and interrupts an unplanned opening. With `Refuses`, only node 4 accepts the
+/// order; with `LosesResponse`, all do. Returns the primary's node that stopped last.
 pub(crate) async fn cut_short(drill: &mut Drill, others: Hindrance) -> u64 {
     let last = primary_off(drill).await;
     for node in 5..=6 {
@@ -23,7 +23,7 @@ pub(crate) async fn cut_short(drill: &mut Drill, others: Hindrance) -> u64 {
     last
 }
 
-/// Opens session 2 as planned, and has these nodes purge its boundary. Gives the digest there.
+/// Opens session 2 as planned, and purges its boundary on `nodes`. Returns the boundary's digest.
 async fn opened_and_purged(drill: &Drill, nodes: &[u64]) -> Digest {
     let leader = drill.cluster.main(drill.cluster.wait_leader().await);
     let open = domain::Command::Session(Command::Open { session: id("S2") });
@@ -40,7 +40,7 @@ async fn opened_and_purged(drill: &Drill, nodes: &[u64]) -> Digest {
     leader.digests_at(boundary).unwrap().full
 }
 
-/// From its next connection on the secondary says what it has, and takes nothing of the log.
+/// Blocks replication to the secondary from its next connection on. Status polls still work.
 fn take_no_log(drill: &Drill) {
     for node in 4..=6 {
         for method in ["Append", "InstallSnapshot"] {
@@ -50,7 +50,7 @@ fn take_no_log(drill: &Drill) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_order_that_no_majority_took_gives_way_to_what_the_main_line_did_since_i3() {
+async fn open_order_without_a_majority_is_superseded_by_later_main_line_writes_i3() {
     let mut drill = approved().await;
     let last = cut_short(&mut drill, Hindrance::Refuses).await;
     primary_on(&mut drill, last).await;
@@ -63,17 +63,17 @@ async fn an_order_that_no_majority_took_gives_way_to_what_the_main_line_did_sinc
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_genesis_that_was_not_written_is_rebuilt_over_that_of_an_order_i9() {
+async fn rebuilt_genesis_replaces_that_of_an_interrupted_unplanned_open_i9() {
     let mut drill = approved().await;
     let last = cut_short(&mut drill, Hindrance::Unheard).await;
-    // A file in the place of the folder: node 4 cannot write the next genesis.
+    // A file blocks the `genesis` folder's path, so node 4 cannot write the next genesis.
     let folder = drill.cluster.data(4).join("genesis");
     let aside = folder.with_extension("aside");
     fs::rename(&folder, &aside).unwrap();
     fs::write(&folder, b"").unwrap();
     primary_on(&mut drill, last).await;
     let genesis = opened_and_purged(&drill, &[4]).await;
-    // Nobody is left to fetch it from.
+    // Stop all nodes, so that node 4 cannot fetch the genesis from a peer.
     for node in 1..=6 {
         drill.cluster.stop(node).await;
     }
@@ -87,13 +87,13 @@ async fn a_genesis_that_was_not_written_is_rebuilt_over_that_of_an_order_i9() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_has_forgotten_the_digest_confirms_no_genesis_of_an_order_i1() {
+async fn leader_without_the_boundary_digest_confirms_no_stale_genesis_i1() {
     let mut drill = approved().await;
     let last = cut_short(&mut drill, Hindrance::Unheard).await;
     take_no_log(&drill);
     primary_on(&mut drill, last).await;
     let genesis = opened_and_purged(&drill, &[1, 2, 3]).await;
-    // With their processes go the digests of what was purged.
+    // A restart discards the in-memory digests of the purged entries.
     let last = primary_off(&mut drill).await;
     primary_on(&mut drill, last).await;
     let leader = drill.cluster.node(drill.cluster.wait_leader().await);
@@ -110,7 +110,7 @@ async fn a_leader_that_has_forgotten_the_digest_confirms_no_genesis_of_an_order_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_secondary_that_passes_the_boundary_by_a_snapshot_fetches_its_genesis_i9() {
+async fn secondary_fetches_the_genesis_if_a_snapshot_skips_the_boundary_i9() {
     let mut drill = approved().await;
     for node in 4..=6 {
         drill.cluster.stop(node).await;

@@ -1,5 +1,5 @@
-//! A branch serves while the main line has not heard of it, and the main line goes on meanwhile: what
-//! the branch did is sealed all the same, and Monday opens (I5; R41, R54).
+//! A branch serves while the main line continues without knowing about it. The branch's evidence
+//! must still be finalised, and Monday must open (I5; R41, R54).
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ closes = "23:50"
 purpose = "connectivity-test"
 "#;
 
-/// The secondary takes the log, and says nothing of itself.
+/// Blocks the secondary's status responses. It still replicates the log.
 fn mute(drill: &Drill) {
     for node in 4..=6 {
         drill
@@ -44,7 +44,7 @@ async fn somebody_is_suspended(drill: &Drill) {
     drill.suspend_on_branch(1).await;
 }
 
-/// Session 2 serves without the primary, which is back and does not know.
+/// Opens session 2 without the primary, and then restarts the primary without informing it.
 async fn not_taken_over(drill: &mut Drill) {
     let last = primary_off(drill).await;
     order(drill, 4).await.unwrap();
@@ -58,7 +58,8 @@ async fn not_taken_over(drill: &mut Drill) {
     .await;
 }
 
-/// The primary has opened session 3, and then heard of session 2, which is over.
+/// Leaves two sessions pending: the primary opens session 3, and then learns of the ended session
+/// 2.
 async fn two_stand() -> Drill {
     let mut drill = Drill::begin().await;
     let timetable = Timetable::parse(&format!("{TIMETABLE}{SESSION_3}")).unwrap();
@@ -70,7 +71,7 @@ async fn two_stand() -> Drill {
     not_taken_over(&mut drill).await;
     drill.set_clocks(at(5).plus(60_000));
     drill.branch_has_ended().await;
-    // Approvals are signed by the clock of the line, which an entry moves.
+    // Approvals use the line's clock, so advance it with a write.
     drill.operator("op1", marking(1).command).await;
     drill.cluster.agree().await;
     drill.approve_session("S3").await;
@@ -80,7 +81,7 @@ async fn two_stand() -> Drill {
     drill
 }
 
-/// Session 2 serves as planned, and the primary does not know that its branch began.
+/// Opens session 2 as planned, but keeps the primary from learning that its branch has begun.
 async fn not_confirmed() -> Drill {
     let drill = approved().await;
     mute(&drill);
@@ -99,7 +100,7 @@ async fn not_confirmed() -> Drill {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_switchover_before_an_order_is_heard_of_drops_its_branch_and_monday_opens() {
+async fn switchover_during_unreported_unplanned_session_drops_its_branch_and_monday_opens() {
     let mut drill = approved().await;
     not_taken_over(&mut drill).await;
     drill.operator("op1", start_to("west")).await;
@@ -115,7 +116,7 @@ async fn a_switchover_before_an_order_is_heard_of_drops_its_branch_and_monday_op
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_that_is_opened_before_an_order_is_heard_of_begins_once_that_is_rolled_over() {
+async fn session_opened_during_unreported_session_begins_after_that_session_rolls_over() {
     let drill = two_stand().await;
     drill.plan(drill.rollover_of("S2").await).await;
     drill.set_clocks(at(6));
@@ -125,7 +126,7 @@ async fn a_session_that_is_opened_before_an_order_is_heard_of_begins_once_that_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_branches_that_a_promotion_drops_the_one_that_served_is_sealed() {
+async fn promotion_that_drops_two_branches_finalises_the_branch_that_served() {
     let mut drill = two_stand().await;
     primary_lost(&mut drill).await;
     promote(&drill).await;
@@ -133,7 +134,7 @@ async fn of_two_branches_that_a_promotion_drops_the_one_that_served_is_sealed() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_boundary_that_the_primary_has_purged_is_found_on_the_main_line() {
+async fn unplanned_boundary_is_found_on_the_main_line_even_after_a_purge() {
     let mut drill = approved().await;
     let leader = leader_leaves_a_tail(&mut drill).await;
     let order = order(&drill, 4).await.unwrap();
@@ -148,7 +149,7 @@ async fn a_boundary_that_the_primary_has_purged_is_found_on_the_main_line() {
     for node in 1..=3 {
         purged(&drill.cluster.main(node), end.index).await;
     }
-    // With their processes go the digests of the latest entries.
+    // A restart discards the in-memory digests of the latest entries.
     let last = primary_off(&mut drill).await;
     unmute(&drill);
     primary_on(&mut drill, last).await;
@@ -159,7 +160,7 @@ async fn a_boundary_that_the_primary_has_purged_is_found_on_the_main_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_branch_that_is_given_up_before_it_is_confirmed_is_kept_until_it_is_attached() {
+async fn branch_abandoned_before_confirmation_is_kept_until_its_evidence_is_attached() {
     let drill = not_confirmed().await;
     drill.give_up().await;
     drill.phase("S2", Phase::Abandoned).await;
@@ -173,7 +174,7 @@ async fn a_branch_that_is_given_up_before_it_is_confirmed_is_kept_until_it_is_at
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_branch_that_is_not_confirmed_is_sealed_though_one_node_alone_has_its_genesis() {
+async fn unconfirmed_branch_is_finalised_even_if_only_one_node_has_its_genesis() {
     let mut drill = not_confirmed().await;
     until("the genesis is in files", async || {
         (4..=6).all(|node| !drill.cluster.node(node).branches().geneses().is_empty())
@@ -196,14 +197,14 @@ async fn a_dropped_branch_that_is_not_confirmed_is_sealed_though_one_node_alone_
     assert_eq!(to_repeat(&sealed(&drill).await), [who(1)]);
 }
 
-/// Of the two that have what the branch answered, the primary replaces one. The new node and the one
-/// that was away would be a majority with nothing.
+/// Nodes 4 and 6 hold the branch's writes, and the primary replaces node 6. The replacement and
+/// node 5, which was down, could form a majority without those writes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_replaced_before_an_order_is_heard_of_forms_no_second_group_i11() {
+async fn node_replaced_during_unplanned_open_does_not_recreate_branch_group_i11() {
     let mut drill = approved().await;
     drill.cluster.stop(5).await;
     not_taken_over(&mut drill).await;
-    // Approvals are signed by the clock of the line, which an entry moves.
+    // Approvals use the line's clock, so advance it with a write.
     drill.operator("op1", marking(1).command).await;
     drill.cluster.agree().await;
     let next = [(1_006, address_of(&drill.cluster, 1, 6))];

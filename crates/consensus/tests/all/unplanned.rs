@@ -1,5 +1,5 @@
-//! Session 2 is opened with the primary switched off, and taken over when it is back (R41;
-//! replication.md, "Opening, unplanned").
+//! Session 2 is opened while the primary is down, and the main line adopts it when the primary
+//! returns (R41; replication.md, "Opening, unplanned").
 
 use consensus::cluster::session::unplanned::OpenRequest;
 use domain::schedule::session::Phase;
@@ -23,13 +23,13 @@ async fn order_by(name: &str, drill: &Drill, node: u64) -> Result<Order, String>
     opened.map_err(|error| error.to_string())
 }
 
-/// An operator orders the opening at a node; why not, if it is not done.
+/// Requests an unplanned opening of session 2 at a node. Returns the order or the error message.
 pub(crate) async fn order(drill: &Drill, node: u64) -> Result<Order, String> {
     order_by("op1", drill, node).await
 }
 
-/// Two operators order it at these nodes at the same moment. It opens by one order; whoever gave
-/// the other is told so, or to try again.
+/// Two operators request the opening concurrently. Exactly one order wins; the other request gets
+/// that order, "is open already" or "try again".
 async fn order_at_once(drill: &Drill, nodes: [u64; 2]) -> Order {
     let (first, second) = tokio::join!(
         order_by("op1", drill, nodes[0]),
@@ -53,7 +53,7 @@ async fn order_at_once(drill: &Drill, nodes: [u64; 2]) -> Order {
     stands.clone()
 }
 
-/// Session 1 is over and session 2 is approved, on all nodes.
+/// Returns a drill in which all nodes have closed session 1 and approved session 2.
 pub(crate) async fn approved() -> Drill {
     let drill = Drill::running().await;
     drill.end_session_1().await;
@@ -62,8 +62,8 @@ pub(crate) async fn approved() -> Drill {
     drill
 }
 
-/// The leader goes last: what it alone has sent the secondary by then is on its disk. Gives its
-/// number.
+/// Stops the primary, and returns its leader's id. The leader stops last, so its disk has every
+/// entry that it sent to the secondary.
 pub(crate) async fn primary_off(drill: &mut Drill) -> u64 {
     let leader = drill.cluster.wait_leader().await;
     for node in (1..=3).filter(|node| *node != leader) {
@@ -74,7 +74,7 @@ pub(crate) async fn primary_off(drill: &mut Drill) -> u64 {
     leader
 }
 
-/// As `primary_off`, and the leader has sent the secondary a change that is not committed.
+/// Like `primary_off`, but the leader first sends the secondary an uncommitted entry.
 pub(crate) async fn leader_leaves_a_tail(drill: &mut Drill) -> u64 {
     let leader = drill.cluster.wait_leader().await;
     for node in (1..=3).filter(|node| *node != leader) {
@@ -93,8 +93,8 @@ pub(crate) async fn leader_leaves_a_tail(drill: &mut Drill) -> u64 {
     leader
 }
 
-/// Who may have more than the others is there before they choose a leader: without it they would
-/// go on without what it has.
+/// Restarts the primary. Node `last` may have the longest log, so it starts before the election;
+/// otherwise its extra entries would be lost.
 pub(crate) async fn primary_on(drill: &mut Drill, last: u64) {
     let rest: Vec<u64> = (1..=3).filter(|node| *node != last).collect();
     drill.cluster.start(last).await;
@@ -129,8 +129,7 @@ pub(crate) async fn adopted(drill: &Drill) -> Unplanned {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r41_a_session_opens_with_the_primary_off_and_is_taken_over_and_rolled_over_when_it_is_back()
- {
+async fn r41_session_opened_without_primary_is_adopted_and_rolled_over_later() {
     let mut drill = approved().await;
     let before = drill.cluster.main(4).state().digests();
     let last = primary_off(&mut drill).await;
@@ -155,7 +154,7 @@ async fn r41_a_session_opens_with_the_primary_off_and_is_taken_over_and_rolled_o
         );
         assert_eq!(state.digests().full, before.full, "I2");
     }
-    // A node that is switched off and on again goes on with it.
+    // A restarted node resumes the branch.
     drill.cluster.stop(6).await;
     drill.cluster.start(6).await;
     assert_eq!(drill.branch_runs().await, order.genesis);
@@ -179,7 +178,7 @@ async fn r41_a_session_opens_with_the_primary_off_and_is_taken_over_and_rolled_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r41_two_operators_open_it_at_once_and_it_closes_while_the_primary_is_still_away() {
+async fn r41_concurrent_opens_start_one_session_that_closes_without_the_primary() {
     let mut drill = approved().await;
     let last = primary_off(&mut drill).await;
     let order = order_at_once(&drill, [4, 6]).await;
@@ -199,7 +198,7 @@ async fn r41_two_operators_open_it_at_once_and_it_closes_while_the_primary_is_st
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_is_refused_while_the_primary_answers_or_approvals_are_missing_or_a_node_is_sealed() {
+async fn unplanned_open_is_rejected_if_primary_reachable_unapproved_or_node_frozen() {
     let mut drill = Drill::running().await;
     drill.set_clocks(at(0));
     drill.phase("S1", Phase::Open).await;
@@ -228,7 +227,7 @@ async fn it_is_refused_while_the_primary_answers_or_approvals_are_missing_or_a_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn i9_an_opening_that_was_cut_short_goes_on_with_the_order_that_was_begun() {
+async fn i9_interrupted_unplanned_open_resumes_with_the_original_order() {
     let mut drill = approved().await;
     primary_off(&mut drill).await;
     for node in 5..=6 {
@@ -239,7 +238,7 @@ async fn i9_an_opening_that_was_cut_short_goes_on_with_the_order_that_was_begun(
     let cut = order(&drill, 4).await.unwrap_err();
     assert!(cut.contains("a majority is needed"), "{cut}");
     assert!((4..=6).all(|node| drill.cluster.node(node).branch().is_none()));
-    // What one node has durably is not forgotten over its restart.
+    // Node 4's accepted order survives its restart.
     drill.cluster.stop(4).await;
     drill.cluster.start(4).await;
     for node in [4, 6] {
@@ -260,7 +259,7 @@ async fn i9_an_opening_that_was_cut_short_goes_on_with_the_order_that_was_begun(
     .await;
     let opened = opened.unwrap();
     assert!(opened.at <= first, "it is the order that was begun");
-    // Who was not told learns it from who was.
+    // Nodes that missed the decision learn it from a peer.
     assert_eq!(drill.branch_runs().await, opened.genesis);
     assert!((4..=6).all(|node| {
         drill
@@ -274,10 +273,10 @@ async fn i9_an_opening_that_was_cut_short_goes_on_with_the_order_that_was_begun(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_returning_main_line_overwrote_is_listed_as_not_on_it() {
+async fn entries_overwritten_by_the_returning_main_line_are_listed_as_lost() {
     let mut drill = approved().await;
     let leader = leader_leaves_a_tail(&mut drill).await;
-    // Both are given the same ballot there.
+    // Both requests get the same ballot at node 4.
     let order = order_at_once(&drill, [4, 4]).await;
     assert!(order.committed < order.boundary);
     assert!(order.used_count > 0, "{order:?}");
@@ -285,7 +284,7 @@ async fn what_the_returning_main_line_overwrote_is_listed_as_not_on_it() {
     drill.serve_session_2().await;
     drill.suspend_on_branch(2).await;
 
-    // Those that never had it go on without it.
+    // The two voters without the uncommitted entry continue, and overwrite it.
     for node in (1..=3).filter(|node| *node != leader) {
         drill.cluster.start(node).await;
     }

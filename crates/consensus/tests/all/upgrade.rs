@@ -1,4 +1,4 @@
-//! A cluster whose nodes are started anew one by one, with a later program (R55).
+//! Rolling upgrade: nodes restart one by one with a newer version (R55).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use domain::topology::protection::Mode;
 use proto::peer::v1::GetNodeStatusRequest;
 use tonic::Code;
 
-/// The next program: it speaks one protocol more, and knows rules that nobody else does.
+/// A newer version, with one more peer protocol and a higher rules version.
 fn later() -> Versions {
     Versions {
         protocols: 1..=2,
@@ -24,8 +24,8 @@ fn rules(cluster: &Cluster, at: u64) -> u32 {
     cluster.main(at).state().header().rules_version
 }
 
-/// Makes one change after another at a node that stays, as a client that tries again, and counts
-/// what was answered.
+/// Writes marks in a loop at node `at`, with retries. Returns a stop flag and the acknowledged
+/// count.
 fn changes(cluster: &Cluster, at: u64) -> (Arc<AtomicBool>, Arc<AtomicU64>) {
     let (ended, done) = (
         Arc::new(AtomicBool::new(false)),
@@ -44,10 +44,10 @@ fn changes(cluster: &Cluster, at: u64) -> (Arc<AtomicBool>, Arc<AtomicU64>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_are_upgraded_one_by_one_and_the_rules_are_raised_after_the_last_r55() {
+async fn rolling_upgrade_raises_the_rules_version_after_the_last_node_r55() {
     let mut cluster = six(Mode::Sync).await;
     let (ended, done) = changes(&cluster, 6);
-    // The secondary first. Node 6, where the client is, comes last.
+    // Upgrade the secondary first, except node 6, which serves the client and comes last.
     for node in [4, 5, 1, 2, 3] {
         let before = done.load(Ordering::SeqCst);
         cluster.stop(node).await;
@@ -77,7 +77,7 @@ async fn nodes_are_upgraded_one_by_one_and_the_rules_are_raised_after_the_last_r
     assert!(all, "every change that was answered is there");
     cluster.agree().await;
 
-    // The way back is closed, in words, and the others go on.
+    // A downgrade is rejected with a clear message, and the other nodes continue.
     cluster.stop(5).await;
     cluster.versions.remove(&5);
     until("the earlier program says what to do", async || {
@@ -95,7 +95,7 @@ async fn nodes_are_upgraded_one_by_one_and_the_rules_are_raised_after_the_last_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_with_no_protocol_in_common_is_told_so_and_the_others_go_on() {
+async fn node_without_a_common_protocol_is_rejected_while_the_others_continue() {
     let mut cluster = six(Mode::Async).await;
     cluster.stop(5).await;
     cluster.versions.insert(
@@ -139,7 +139,7 @@ async fn a_program_with_no_protocol_in_common_is_told_so_and_the_others_go_on() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_about_to_stop_hands_over_first() {
+async fn leader_transfers_leadership_before_it_stops() {
     let cluster = six(Mode::Sync).await;
     let leader = cluster.wait_leader().await;
     let term = cluster.main(leader).term();

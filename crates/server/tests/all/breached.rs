@@ -1,4 +1,4 @@
-//! The list of stolen passwords in a node's configuration (S18).
+//! The breached-password list in a node's configuration (S18).
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
@@ -11,13 +11,13 @@ use proto::auth::v1::auth_service_client::AuthServiceClient;
 use tonic::transport::Channel;
 use tonic_types::StatusExt as _;
 
-/// The SHA-1 of a password that was stolen elsewhere, `harbour-lantern-17`, between two others.
+/// A list with the SHA-1 of the breached password `harbour-lantern-17` between two other hashes.
 const LIST: &str = "0000000000000000000000000000000000000001:3\n\
     {stolen}:12\n\
     FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF\n";
 const STOLEN: &str = "harbour-lantern-17";
 
-/// A world whose node has the list, which anybody may write if `mode` says so.
+/// Prepares a world whose first node has this list, in a file with the permissions `mode`.
 fn listed(mode: u32, list: &str, shape: Shape) -> World {
     let world = prepared(shape);
     let path = world.folder().join("pwned.txt");
@@ -43,7 +43,7 @@ fn list() -> String {
     LIST.replace("{stolen}", &hex)
 }
 
-/// A login by card in session 1, and the password that it was made with.
+/// Imports an account with this password, and logs in by card. Returns the client and access token.
 async fn logged_in(world: &World, password: &str) -> (AuthServiceClient<Channel>, String) {
     let row = AccountRow {
         line: 2,
@@ -62,7 +62,7 @@ async fn logged_in(world: &World, password: &str) -> (AuthServiceClient<Channel>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s18_a_stolen_password_is_refused_as_a_new_one() {
+async fn s18_breached_password_is_rejected_as_a_new_password() {
     let mut world = listed(0o600, &list(), Shape::TwoCentres);
     for node in 0..2 {
         let started = world.start(node).await.unwrap();
@@ -92,7 +92,7 @@ async fn s18_a_stolen_password_is_refused_as_a_new_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s18_a_node_does_not_start_with_a_list_that_it_cannot_rely_on() {
+async fn s18_node_does_not_start_with_an_insecure_or_invalid_list() {
     for (mode, text, told) in [
         (0o622, list(), "is writable by other users"),
         (0o600, "password\n".to_owned(), "SHA-1"),

@@ -1,5 +1,5 @@
-//! What a card login costs is the same for everybody (S23): for a user id that nobody has, the
-//! chain and the signature are checked too.
+//! A card login does the same work for every user id (S23): the certificate chain and the signature
+//! are verified even if the account does not exist.
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -41,7 +41,7 @@ impl Subscriber for Log {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_card_of_a_user_id_that_nobody_has_is_checked_like_any_s23() {
+async fn card_is_fully_verified_even_for_an_unknown_user_id_s23() {
     let log = Log::default();
     tracing::subscriber::set_global_default(log.clone()).unwrap();
     let world = world(Shape::TwoCentres).await;
@@ -53,7 +53,7 @@ async fn the_card_of_a_user_id_that_nobody_has_is_checked_like_any_s23() {
     assert_eq!(info.reason, "CREDENTIALS_REJECTED");
     let lines = log.0.lock().unwrap().join("\n");
     assert!(lines.contains("card verification failed"), "{lines:?}");
-    // The last of all that is checked.
+    // The signature is the last check, so all other checks have run.
     assert!(
         lines.contains("the signature over the challenge"),
         "{lines:?}"

@@ -1,4 +1,4 @@
-//! A node identifies cards as its `card_identity` says.
+//! A node identifies cards according to its `card_identity` setting.
 
 use credential::pki::card::CardIdentity;
 use proto::account::v1::AccountClass;

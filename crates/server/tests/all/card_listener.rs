@@ -31,7 +31,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// KAY01 has the card K1, and a session is open.
+    /// Starts a cluster with an open session, in which KAY01 has the card K1.
     async fn start() -> Self {
         let mut world = prepared(Shape::TwoCentres);
         for node in 1..=2 {
@@ -63,7 +63,7 @@ impl Fixture {
         Self { world, auth }
     }
 
-    /// The login's id, and the path and query of its browser URL.
+    /// Begins a login. Returns its id, and the path and query of its browser URL.
     async fn begin(&self, user: &str) -> (String, String) {
         let begun = until("the session opens", async || {
             let message = BeginLoginRequest {
@@ -99,7 +99,7 @@ impl Fixture {
         refused.is_ok()
     }
 
-    /// A browser that shows the first card's certificate, and signs with the second one's key.
+    /// A browser that presents the first card's certificate, and signs with the second card's key.
     fn browser(
         &self,
         card: Option<(&SoftwareCard, &SoftwareCard)>,
@@ -123,7 +123,8 @@ impl Fixture {
         self.browser(Some((card, card)), &rustls::version::TLS13)
     }
 
-    /// The whole HTTP response; empty if the handshake fails.
+    /// Sends a GET request. Returns the whole HTTP response, or an empty string if the handshake
+    /// fails.
     async fn get(&self, browser: &Arc<ClientConfig>, path: &str) -> String {
         let address = self.world.nodes[EAST].addresses().card.unwrap();
         let socket = TcpStream::connect(address).await.unwrap();
@@ -151,7 +152,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proof_logs_in_once_for_its_own_login_and_card_within_a_minute_s35() {
+async fn card_proof_is_single_use_expires_and_is_bound_to_its_login_s35() {
     let it = Fixture::start().await;
     let card = it.world.card("K1");
     for version in rustls::ALL_VERSIONS {
@@ -189,7 +190,7 @@ async fn a_proof_logs_in_once_for_its_own_login_and_card_within_a_minute_s35() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failure_gets_a_readable_page_and_no_proof_s36() {
+async fn failed_card_login_returns_an_error_page_and_no_proof_s36() {
     let it = Fixture::start().await;
     let (card, stranger) = (it.world.card("K1"), prepared(Shape::TwoCentres).card("K1"));
     let (login, path) = it.begin("KAY01").await;

@@ -7,7 +7,7 @@ use tonic_types::StatusExt;
 
 use crate::world::{Shape, World, request_at, until, world};
 
-/// Makes a change with a request id of the node's time, and returns the reason of a refusal.
+/// Makes a write whose request id has the node's time. Returns the error reason if it is rejected.
 async fn write(world: &World) -> Result<(), String> {
     let request = SetTimetableRequest {
         request_id: request_at(world.nodes[0].lines().time()),

@@ -1,5 +1,5 @@
-//! What operators look at of the main line, with and without somebody who can confirm it (replication.md,
-//! "Protection").
+//! Operators' reads of the main line, with and without a peer that can confirm that they are
+//! current (replication.md, "Protection").
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use proto::operator::v1::{
 use server::transport::gate::{PROTECTION, UNCONFIRMED};
 use tonic::{Request, Response, Status};
 
-/// How soon each look is answered; a call that finds no leader gives up later.
+/// The deadline for each read. It is shorter than the time that a call waits for a leader.
 const SOON: Duration = Duration::from_secs(4);
 
 fn soon<T>(message: T) -> Request<T> {
@@ -32,13 +32,13 @@ fn soon<T>(message: T) -> Request<T> {
     request
 }
 
-/// What an answer says of its protection.
+/// Returns a response's protection header, if any.
 fn word<T>(answer: &Result<Response<T>, Status>) -> Option<String> {
     let said = answer.as_ref().unwrap().metadata().get(PROTECTION)?;
     Some(said.to_str().unwrap().to_owned())
 }
 
-/// What a node says of them with the policy, the calendar, the sessions and the audit.
+/// Returns the protection headers of a node's policy, calendar, session and audit responses.
 async fn words(world: &World, node: usize) -> [Option<String>; 4] {
     let channel = world.operator(node, &world.kay).await;
     let policy = PolicyServiceClient::new(channel.clone())
@@ -97,14 +97,14 @@ async fn is_strict(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_nobody_confirms_is_shown_as_the_node_has_it_and_says_so() {
+async fn unconfirmed_reads_return_local_state_and_are_flagged() {
     let mut world = world(Shape::TwoCentres).await;
     is_strict(&world).await;
     for node in [EAST, WEST] {
         is_confirmed(&world, node).await;
     }
 
-    // Without the secondary: a change is committed, and whoever asked for it is not told.
+    // Without the secondary, a write is committed but its caller gets no acknowledgement.
     world.nodes.remove(WEST).stop().await;
     let main = world.nodes[EAST].lines().main();
     let mut calendar = main.state().calendar().clone();
@@ -124,7 +124,7 @@ async fn what_nobody_confirms_is_shown_as_the_node_has_it_and_says_so() {
     assert_eq!(shown.unwrap().into_inner().holidays, ["2023-06-22"]);
     assert_eq!(words(&world, EAST).await, unconfirmed());
 
-    // Without the primary: the secondary shows what it has, and soon.
+    // Without the primary, the secondary returns its local state within the deadline.
     let west = world.start(WEST).await.unwrap();
     world.nodes.push(west);
     is_confirmed(&world, WEST).await;

@@ -1,4 +1,4 @@
-//! The server through its gRPC surface: one binary, a module a topic.
+//! Integration tests of the server's gRPC API: one test binary, with one module per topic.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

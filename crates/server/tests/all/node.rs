@@ -1,4 +1,4 @@
-//! One node, real sockets, real disk: what a caller meets at each listener.
+//! A node's start-up checks, listeners and health, with real sockets and a real disk.
 
 use crate::world::drill::reason;
 use crate::world::{Shape, World, prepared, until, world};
@@ -16,7 +16,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 use uuid::Uuid;
 
-/// Why a login from this address is refused.
+/// Attempts a login from this address, and returns the expected error.
 async fn refused_login(world: &World, client_address: &str) -> Status {
     let front = world.nodes[0].addresses().front;
     let channel = world.channel(front, &world.front).await.unwrap();
@@ -32,13 +32,14 @@ async fn refused_login(world: &World, client_address: &str) -> Status {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_tells_its_status_refuses_logins_and_keeps_callers_apart() {
+async fn node_reports_status_rejects_early_logins_and_separates_its_listeners() {
     let world = world(Shape::OneNode).await;
     let status = world.status(0).await;
     assert_eq!(status.node_id, 1);
     assert_eq!(status.node_centre, "east");
 
-    // A front end at its own listener: facts of the service, and no login outside a session.
+    // At the front listener, a front end can list the login options, but not log in outside a
+    // session.
     let addresses = world.nodes[0].addresses();
     let channel = world.channel(addresses.front, &world.front).await.unwrap();
     let mut client = AuthServiceClient::new(channel);
@@ -52,7 +53,7 @@ async fn a_node_tells_its_status_refuses_logins_and_keeps_callers_apart() {
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
     assert_eq!(reason(&refused), "SESSION_CLOSED");
 
-    // The operators' services are not there, nor would the operators' listener let it in.
+    // The front listener has no operator services, and the operator listener rejects a front end.
     let channel = world.channel(addresses.front, &world.front).await.unwrap();
     let absent = ClusterServiceClient::new(channel)
         .get_status(GetStatusRequest {})
@@ -71,7 +72,7 @@ async fn a_node_tells_its_status_refuses_logins_and_keeps_callers_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_primarys_only_node_is_not_replaced_and_nobody_is_told_to_try_again() {
+async fn replacing_the_only_primary_node_fails_with_a_permanent_error() {
     let world = world(Shape::OneNode).await;
     let next = NodePlace {
         node_id: 1_001,
@@ -108,7 +109,7 @@ async fn events(world: &World, line: &str) -> Vec<AuditEvent> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn logins_outside_a_session_are_counted_at_the_node_for_good_and_on_no_line() {
+async fn logins_outside_a_session_are_durably_counted_in_the_local_audit_only() {
     let mut world = world(Shape::OneNode).await;
     for address in ["192.0.2.1", "192.0.2.7", "192.0.2.1"] {
         until("it is refused since no session is open", async || {
@@ -137,7 +138,7 @@ async fn logins_outside_a_session_are_counted_at_the_node_for_good_and_on_no_lin
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_key_file_than_the_clusters_is_refused_also_with_an_empty_folder() {
+async fn wrong_key_file_is_rejected_even_without_a_data_folder() {
     let world = prepared(Shape::OneNode);
     let ours = std::fs::read(world.folder().join("keys.toml")).unwrap();
     let entropy = credential::SystemEntropy::new();
@@ -153,7 +154,7 @@ async fn another_key_file_than_the_clusters_is_refused_also_with_an_empty_folder
     world.start(0).await.unwrap().stop().await;
 }
 
-/// Gives the cluster another title in the founding file.
+/// Changes the cluster's title in `founding.json`.
 fn retitle(folder: &std::path::Path) {
     let path = folder.join("founding.json");
     let text = std::fs::read_to_string(&path).unwrap();
@@ -163,7 +164,7 @@ fn retitle(folder: &std::path::Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_founding_file_than_the_folders_is_refused() {
+async fn founding_file_that_differs_from_the_data_folder_is_rejected() {
     let mut world = world(Shape::OneNode).await;
     world.nodes.remove(0).stop().await;
     retitle(world.folder());
@@ -175,7 +176,7 @@ async fn another_founding_file_than_the_folders_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_node_with_another_founding_file_than_its_clusters_fails() {
+async fn new_node_fails_if_its_founding_file_differs_from_the_cluster() {
     let mut world = prepared(Shape::TwoCentres);
     let east = world.start(0).await.unwrap();
     world.nodes.push(east);
@@ -188,7 +189,7 @@ async fn a_new_node_with_another_founding_file_than_its_clusters_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_crash_left_of_exports_is_gone_after_a_start() {
+async fn unfinished_export_files_are_removed_at_start() {
     let world = prepared(Shape::OneNode);
     let data = world.folder().join("data-1");
     world.start(0).await.unwrap().stop().await;
@@ -197,7 +198,7 @@ async fn what_a_crash_left_of_exports_is_gone_after_a_start() {
     assert!(!data.join("export-1.unfinished").exists());
 }
 
-/// What health says of a service at a node; the node as a whole for an empty name.
+/// Whether the health check reports a service as serving. An empty name means the whole node.
 async fn serves(world: &World, node: usize, service: &str) -> bool {
     let channel = world.operator(node, &world.kay).await;
     let request = HealthCheckRequest {
@@ -208,7 +209,7 @@ async fn serves(world: &World, node: usize, service: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_hears_its_leader_no_more_does_not_say_that_it_serves() {
+async fn health_check_fails_when_the_leader_is_unreachable() {
     let mut world = world(Shape::TwoCentres).await;
     let west = 1;
     until("the secondary serves", async || {
@@ -216,7 +217,7 @@ async fn a_node_that_hears_its_leader_no_more_does_not_say_that_it_serves() {
     })
     .await;
     world.nodes.remove(0).stop().await;
-    // The others stay where they are in the list.
+    // Removing the east moved the west to index 0.
     let west = 0;
     assert!(world.nodes[west].lines().main().leader().is_some());
     for service in ["", "tidemark.audit.v1.AuditService"] {
@@ -231,7 +232,7 @@ async fn a_node_that_hears_its_leader_no_more_does_not_say_that_it_serves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_engine_has_stopped_serves_nothing_and_says_error() {
+async fn node_with_stopped_raft_group_fails_health_checks_and_reports_error() {
     let world = world(Shape::OneNode).await;
     assert!(serves(&world, 0, "").await);
     world.nodes[0].lines().main().stop().await;

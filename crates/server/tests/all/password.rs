@@ -1,4 +1,4 @@
-//! Verifiers of an import: which are taken, and what becomes of them at the first login.
+//! Imported password hashes: which are accepted, and how the first login rehashes them.
 
 use crate::world::{Shape, World, at, prepared, request_at, until, verifier, world};
 use domain::auth::portal::LandingOption;
@@ -14,7 +14,7 @@ use tonic::Status;
 use tonic_types::StatusExt;
 
 const EAST: usize = 0;
-/// "password", at a small part of our cost: from the reference implementation's own tests.
+/// A hash of "password" at far below our cost, from the Argon2 reference implementation's tests.
 const CHEAP: &str =
     "$argon2id$v=19$m=256,t=2,p=1$c29tZXNhbHQ$nf65EOgLrQMR/uIPnA4rEsF5h7TKyQwu9U1bMCHGi/4";
 /// "abc", as an LDAP directory stores it.
@@ -39,7 +39,7 @@ async fn import(world: &World, verifiers: &[&str]) -> Result<(), Status> {
     world.import(rows).await.map(drop)
 }
 
-/// Session 1 is open.
+/// Advances the clock to 18:01, and waits until session 1 is open.
 async fn session_1(world: &World) {
     let to = at(18, 1);
     let time = prost_types::Timestamp {
@@ -82,7 +82,7 @@ fn account(world: &World, user_id: &str) -> Account {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_password_kept_at_less_than_our_cost_is_kept_anew_once_it_was_right_s21() {
+async fn low_cost_hash_is_rehashed_after_a_correct_password_s21() {
     let world = world(Shape::TwoCentres).await;
     let ours = verifier("a password of our own");
     import(&world, &[CHEAP, &ours]).await.unwrap();
@@ -101,7 +101,7 @@ async fn a_password_kept_at_less_than_our_cost_is_kept_anew_once_it_was_right_s2
     let [before, password] = [imported, after].map(|account| account.card.unwrap().password);
     assert_eq!(password.version, before.version);
     assert_eq!(password.set_at, before.set_at);
-    // It is still the password, and is not hashed again.
+    // The password still works, and is not rehashed a second time.
     begin(&world, "U1", "password").await;
     let attempts = account(&world, "U1").attempts;
     assert_eq!(attempts, failed, "the wrong one alone has failed");
@@ -126,7 +126,7 @@ async fn hash_above_the_cost_limit_or_of_an_unknown_kind_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn foreign_hashes_log_in_as_typed_before_and_after_the_rehash_s21() {
+async fn passwords_with_foreign_hashes_work_before_and_after_the_rehash_s21() {
     let long = "long ".repeat(80);
     let cases = [
         (SALTED_SHA, "abc"),
@@ -135,7 +135,7 @@ async fn foreign_hashes_log_in_as_typed_before_and_after_the_rehash_s21() {
             "$2b$10$xSDIVyl2UIBLPNzDqJoIHeUnx4fREdQ8GHbNTrM06vzYT6kqUiOIy",
             "correct harbour staple",
         ),
-        // Made without normalisation, and with our own parameters.
+        // Hashed with our own parameters, but without Unicode normalisation.
         (
             "$argon2id$v=19$m=19456,t=2,p=1$7Nsy+TgMye2AjyZBudNwzw$13e0TQHy1tRxrkmIIxWGuDJaXE6sv3eALRb9os4pknU",
             "測試密碼，１２３４",
@@ -189,7 +189,7 @@ async fn foreign_hash_is_refused_until_the_rules_are_raised() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn too_many_rows_are_refused_before_any_is_looked_at() {
+async fn import_with_too_many_rows_is_rejected_before_row_validation() {
     let world = world(Shape::TwoCentres).await;
     let wrong = vec!["$argon2"; 600];
     let refused = import(&world, &wrong).await.unwrap_err();
@@ -200,7 +200,7 @@ async fn too_many_rows_are_refused_before_any_is_looked_at() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_password_in_clear_is_refused_and_not_told_s25() {
+async fn plaintext_password_in_an_import_is_rejected_and_not_echoed_s25() {
     let world = world(Shape::TwoCentres).await;
     let clear = "harbour-lantern-18";
     let refused = import(&world, &[CHEAP, clear]).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! The policy, as operators set it.
+//! Setting the policy through the operators' API.
 
 use crate::world::drill::{EAST, now, reason, sign};
 use crate::world::{Shape, world};
@@ -8,7 +8,7 @@ use proto::operator::v1::policy_service_client::PolicyServiceClient;
 use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_policies_with_one_etag_the_second_is_refused_and_a_repeat_is_not() {
+async fn policy_update_with_stale_etag_is_rejected_but_a_retry_succeeds() {
     let world = world(Shape::TwoCentres).await;
     let mut client = PolicyServiceClient::new(world.operator(EAST, &world.kay).await);
     let seen = client.get_policy(GetPolicyRequest {}).await.unwrap();
@@ -53,7 +53,7 @@ async fn of_two_policies_with_one_etag_the_second_is_refused_and_a_repeat_is_not
     let second = set(&world.kay, "the second");
     let refused = client.set_policy(second).await.unwrap_err();
     assert_eq!(reason(&refused), "ETAG_MISMATCH");
-    // The caller that did not hear of its success hears of it now.
+    // A retry of the request that succeeded succeeds again, despite its stale etag.
     let again = SetPolicyRequest {
         approval: set(&world.kay, "the first").approval,
         ..first

@@ -107,7 +107,7 @@ async fn an_expired_certificate_in_the_chain_fails_the_probes_and_sets_the_metri
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_that_was_written_with_a_clock_hours_ahead_is_reported() {
+async fn line_clock_hours_ahead_is_reported_by_probes_metrics_and_status() {
     let world = prepared(Shape::OneNode);
     world.clocks[0].set_now(WallClock.now().plus(8 * HOUR_MS));
     let mut world = start(world, 1).await;

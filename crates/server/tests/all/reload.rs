@@ -101,7 +101,7 @@ async fn peers_reach_each_other_after_their_authority_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_file_is_named_and_nothing_is_replaced() {
+async fn failed_reload_names_the_bad_file_and_changes_nothing() {
     let world = world(Shape::OneNode).await;
     let other = Authority::create("other", VALID).unwrap();
     // If any part of a failed reload applied, this file would lock the operator out.

@@ -1,5 +1,5 @@
-//! Cards of two authorities at once, the later of which has another one issue in its place, and the
-//! revocation list of each (S36).
+//! Revocation lists of two card CAs in use at once. The newer CA issues through an intermediate
+//! (S36).
 
 use credential::pki::authority::{Authority, Validity};
 use credential::pki::card::{self, Anchors, Challenge};
@@ -16,7 +16,7 @@ use crate::world::drill::{EAST, advance, reason};
 use crate::world::{BEGINS, Shape, VALID, at, prepared, request_at, verifier};
 
 const PASSWORD: &str = "ferry pier seven";
-/// Who has a card of the former authority, and who has one of the later.
+/// The holder of a card from the older CA, and the holder of a card from the newer CA.
 const PEOPLE: [(&str, &str); 2] = [("KAY01", "CARD-1"), ("LEE01", "CARD-2")];
 
 fn row((user, card): (&str, &str)) -> AccountRow {
@@ -32,7 +32,7 @@ fn row((user, card): (&str, &str)) -> AccountRow {
     }
 }
 
-/// The serial numbers of a card's certificate and of those above it.
+/// The serial numbers of a card's certificate and of its intermediate CAs.
 fn serials(card: &SoftwareCard, anchor: &Authority) -> Vec<Serial> {
     let challenge = Challenge {
         line: LineRef {
@@ -53,7 +53,7 @@ fn serials(card: &SoftwareCard, anchor: &Authority) -> Vec<Serial> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_authority_s_list_revokes_its_own_cards_and_authorities_alone_s36() {
+async fn revocation_list_affects_only_its_own_cards_and_intermediates_s36() {
     let mut world = prepared(Shape::TwoCentres);
     let root = Authority::create_root("later card CA", VALID).unwrap();
     let issuing = root.create_below("later issuing CA", VALID).unwrap();
@@ -102,7 +102,8 @@ async fn each_authority_s_list_revokes_its_own_cards_and_authorities_alone_s36()
 
     assert_eq!(enter().await, [true, true]);
     set(world.card_authority().revoke(7, &[], day).unwrap()).await;
-    // The later authority's first list has a lower number, and revokes the one below it.
+    // The newer root's first list has a lower number than the older CA's, and revokes the
+    // intermediate.
     set(root.revoke(1, &[above], day).unwrap()).await;
     assert_eq!(enter().await, [true, false]);
     set(root.revoke(2, &[], day).unwrap()).await;

@@ -68,7 +68,7 @@ impl ListServer {
         self.response.send_replace([head.as_bytes(), body].concat());
     }
 
-    /// Waits until a single node has finished an attempt that began after this call.
+    /// Waits until the only polling node has finished a fetch that began after this call.
     async fn polled(&self) {
         let before = self.requests.load(Ordering::SeqCst);
         until("the node polls", async || {
@@ -104,7 +104,7 @@ async fn start(world: &mut World, count: usize, urls: &[&str], more: &str) {
     world.founded().await;
 }
 
-/// Waits until the first node's metric `tidemark_revocation_fetch_<name>` passes the test.
+/// Waits until the first node's metric `tidemark_revocation_fetch_<name>` satisfies `holds`.
 async fn metric(world: &World, name: &str, url: &str, holds: impl Fn(u64) -> bool) {
     let series = format!("tidemark_revocation_fetch_{name}{{url=\"{url}\"}} ");
     until(&series, async || {
@@ -179,7 +179,7 @@ async fn unacceptable_responses_are_counted_and_store_nothing() {
     ] {
         servers.push(ListServer::start(None, &body).await);
     }
-    // The list is good, but the server's certificate is from no public authority.
+    // The list is valid, but the server's certificate is not from a public CA.
     servers.push(ListServer::start(Some(world.server()), &list(cards, 9)).await);
     let target = ListServer::start(None, &list(cards, 9)).await;
     for head in [
@@ -191,7 +191,7 @@ async fn unacceptable_responses_are_counted_and_store_nothing() {
         server.response.send_replace(response.into_bytes());
         servers.push(server);
     }
-    // Connections to it complete in the kernel, and get no response.
+    // The kernel accepts connections to this listener, but nothing responds.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent_url = format!("http://{}/", silent.local_addr().unwrap());
     let mut urls: Vec<&str> = servers.iter().map(|server| server.url.as_str()).collect();
@@ -207,7 +207,7 @@ async fn unacceptable_responses_are_counted_and_store_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_intermediate_s_list_in_der_is_fetched_over_https() {
+async fn der_list_of_an_intermediate_ca_is_fetched_over_https() {
     let mut world = prepared(Shape::OneNode);
     let root = Authority::create_root("root", VALID).unwrap();
     let issuing = root.create_below("issuing", VALID).unwrap();

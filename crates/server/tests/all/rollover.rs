@@ -1,4 +1,4 @@
-//! What comes after session 2: its rollover, the answers that it wants, and what is told of it.
+//! The rollover of session 2: answers to the must-repeat list, and reports of discarded changes.
 
 use crate::world::drill::{
     EAST, WEST, advance, branch_runs, now, open, reason, roll_over, sessions,
@@ -20,7 +20,7 @@ use proto::operator::v1::{
     PreviewRolloverResponse,
 };
 
-/// Two accounts of one firm.
+/// Imports two accounts of one participant.
 async fn import(world: &World) {
     let row = |line: u32, user_id: &str| AccountRow {
         line,
@@ -46,7 +46,7 @@ async fn suspend(world: &World, node: usize, user_id: &str) {
         .unwrap();
 }
 
-/// Two people are suspended in session 2, and it closes; what a rollover would do.
+/// Suspends two accounts in session 2, closes the session, and returns the rollover preview.
 async fn two_suspended(world: &World) -> PreviewRolloverResponse {
     import(world).await;
     open(world).await;
@@ -73,7 +73,7 @@ async fn two_suspended(world: &World) -> PreviewRolloverResponse {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_answer_repeats_nothing_and_what_was_answered_is_not_repeated_later() {
+async fn rejected_rollover_repeats_nothing_and_waived_items_cannot_be_repeated_later() {
     let world = world(Shape::TwoCentres).await;
     let preview = two_suspended(&world).await;
     let items: Vec<String> = preview.must_repeat.into_iter().map(|of| of.item).collect();
@@ -98,7 +98,7 @@ async fn a_refused_answer_repeats_nothing_and_what_was_answered_is_not_repeated_
     let waived = answer(&items[1], Answer::Waive, "a drill");
     roll_over(&world, vec![repeated(), waived]).await.unwrap();
     assert_eq!(active(), 1);
-    // Nothing is held: nothing is left to repeat.
+    // No account is on hold, so nothing is left to repeat.
     let refused = sessions(&world, EAST, &world.kay)
         .await
         .answer_holds(AnswerHoldsRequest {
@@ -114,8 +114,7 @@ async fn a_refused_answer_repeats_nothing_and_what_was_answered_is_not_repeated_
     world.stop().await;
 }
 
-/// What is repeated of a suspension, as the rollover does it: an entry of its own, before the one
-/// that rolls over.
+/// Repeats a suspension as the rollover does: as a separate entry before the rollover entry.
 async fn repeated(world: &World, user_id: &str) {
     let command = account::Command::Suspend {
         account: user_id.parse().unwrap(),
@@ -132,7 +131,7 @@ async fn repeated(world: &World, user_id: &str) {
     assert!(matches!(done.result, outcome::Result::Done(_)), "{done:?}");
 }
 
-/// The accounts that the main line's trail says were suspended, or were to be.
+/// Returns the account of each `AccountSuspended` event in the main line's audit trail.
 async fn suspended(world: &World) -> Vec<String> {
     let request = ListAuditEventsRequest {
         line: "main".to_owned(),
@@ -147,7 +146,7 @@ async fn suspended(world: &World) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rollover_that_was_lost_between_two_items_repeats_the_one_that_is_left_i9() {
+async fn rollover_interrupted_between_two_items_repeats_only_the_remaining_item_i9() {
     let mut world = world(Shape::TwoCentres).await;
     let preview = two_suspended(&world).await;
     repeated(&world, "U1").await;
@@ -184,7 +183,7 @@ async fn a_rollover_that_was_lost_between_two_items_repeats_the_one_that_is_left
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_forgotten_is_told_in_pages() {
+async fn list_of_discarded_changes_is_paginated() {
     let world = world(Shape::TwoCentres).await;
     let preview = two_suspended(&world).await;
     assert_eq!(preview.forgotten_count, 2);

@@ -1,5 +1,5 @@
-//! Two centres with a node each, on a simulated clock: what operators do with the session at the
-//! secondary, through their listener.
+//! Operators' actions on a session at the secondary, with one node per centre and a simulated
+//! clock.
 
 use crate::world::drill::{
     EAST, WEST, advance, approve, branch_runs, now, open, reason, roll_over, sessions,
@@ -38,9 +38,9 @@ async fn abandon(world: &World, node: usize) -> Result<AbandonSessionResponse, S
         .map(tonic::Response::into_inner)
 }
 
-/// An opening ends every token and fences the primary: not for a centre that nobody can log in at.
+/// Opening ends every token and pauses the main line, so it needs a centre that can serve logins.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_is_not_opened_at_a_centre_that_is_dark() {
+async fn session_is_not_opened_at_an_unreachable_centre() {
     let mut world = world(Shape::TwoCentres).await;
     advance(&world, at(20, 1)).await;
     approve(&world, PlanAct::Open).await;
@@ -64,10 +64,10 @@ async fn a_session_is_not_opened_at_a_centre_that_is_dark() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_whose_nodes_refused_its_branch_is_given_up_before_its_end() {
+async fn session_can_be_abandoned_early_if_its_nodes_refused_the_branch() {
     let world = world(Shape::TwoCentres).await;
     let session = SessionId::parse(S2).unwrap();
-    // As after a lost disk: the branch will not start there.
+    // Simulates a lost disk: the branch will not start on this node.
     let west = world.nodes[WEST].lines();
     west.branches().refuse_branch(&session).await.unwrap();
     open(&world).await;
@@ -81,7 +81,7 @@ async fn a_session_whose_nodes_refused_its_branch_is_given_up_before_its_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_whose_branch_runs_is_given_up_after_its_end_alone() {
+async fn session_with_running_branch_can_be_abandoned_only_after_its_end() {
     let world = world(Shape::TwoCentres).await;
     let session = SessionId::parse(S2).unwrap();
     open(&world).await;
@@ -103,7 +103,7 @@ async fn a_session_whose_branch_runs_is_given_up_after_its_end_alone() {
     approve(&world, PlanAct::Abandon).await;
     let done = abandon(&world, EAST).await.unwrap();
     assert_eq!(done.session.unwrap().stage(), PlanStage::Abandoned);
-    // The branch was not lost: what it did is attached, once.
+    // The branch was not lost, so the rollover attaches its evidence, exactly once.
     let done = roll_over(&world, Vec::new()).await.unwrap();
     assert!(!done.already_done);
     let evidence = done.evidence.unwrap();
@@ -119,7 +119,7 @@ async fn a_session_whose_branch_runs_is_given_up_after_its_end_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rollover_right_after_the_close_waits_for_the_branchs_records() {
+async fn rollover_right_after_the_close_waits_for_the_branch_records() {
     let world = world(Shape::TwoCentres).await;
     open(&world).await;
     branch_runs(&world).await;
@@ -163,7 +163,7 @@ async fn a_rollover_right_after_the_close_waits_for_the_branchs_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_status_has_every_nodes_lines_and_names_who_is_away() {
+async fn status_lists_the_lines_of_every_node_and_names_unreachable_nodes() {
     let mut world = world(Shape::TwoCentres).await;
     let status = until("both nodes are heard", async || {
         let status = world.status(EAST).await;
@@ -199,7 +199,7 @@ async fn the_status_has_every_nodes_lines_and_names_who_is_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn holidays_are_set_without_touching_the_timetable_or_all_faults_are_told() {
+async fn setting_holidays_keeps_the_timetable_and_reports_every_invalid_line() {
     let world = world(Shape::TwoCentres).await;
     let mut client = CalendarServiceClient::new(world.operator(EAST, &world.kay).await);
     let set = |holidays: &str| SetTimetableRequest {
@@ -226,7 +226,7 @@ async fn holidays_are_set_without_touching_the_timetable_or_all_faults_are_told(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_of_the_audit_are_bounded_whatever_is_asked() {
+async fn audit_listing_handles_invalid_and_extreme_page_sizes_and_tokens() {
     let world = world(Shape::TwoCentres).await;
     let mut client = AuditServiceClient::new(world.operator(EAST, &world.kay).await);
     let mut ask = async |page_size: i32, page_token: &str| {
@@ -256,7 +256,7 @@ async fn pages_of_the_audit_are_bounded_whatever_is_asked() {
     world.stop().await;
 }
 
-/// An operator suspends an account on the line that serves; there is none.
+/// Tries to suspend an account that does not exist, and returns the error.
 async fn suspends(world: &World, node: usize) -> Status {
     let message = SuspendAccountRequest {
         request_id: now(world),
@@ -310,9 +310,9 @@ async fn each(world: &World, node: usize) -> [String; 3] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fenced_main_line_serves_neither_operators_nor_back_ends_nor_people_i2() {
+async fn paused_main_line_rejects_account_changes_token_checks_and_logins_i2() {
     let world = world(Shape::TwoCentres).await;
-    // The branch does not come up in time.
+    // The branch fails to start in time.
     let west = world.nodes[WEST].lines();
     let session = SessionId::parse(S2).unwrap();
     west.branches().refuse_branch(&session).await.unwrap();
@@ -335,7 +335,7 @@ async fn a_fenced_main_line_serves_neither_operators_nor_back_ends_nor_people_i2
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_is_closed_before_its_times_at_either_centre_and_once() {
+async fn session_closed_early_cannot_be_closed_again_at_either_centre() {
     let world = world(Shape::TwoCentres).await;
     open(&world).await;
     branch_runs(&world).await;
@@ -363,7 +363,7 @@ async fn a_session_is_closed_before_its_times_at_either_centre_and_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_clock_is_off_serves_nobody_also_not_reads() {
+async fn node_with_a_wrong_clock_rejects_even_reads() {
     let world = world(Shape::TwoCentres).await;
     let read = async || {
         AccountServiceClient::new(world.operator(EAST, &world.kay).await)
@@ -374,7 +374,7 @@ async fn a_node_whose_clock_is_off_serves_nobody_also_not_reads() {
             .unwrap_err()
     };
     assert_eq!(read().await.code(), Code::NotFound);
-    // Of two clocks that differ, the one is off that has stepped.
+    // When two clocks disagree, the clock that jumped counts as wrong.
     world.clocks[EAST].set_offset_ms(10_000);
     until("the clocks are compared", async || {
         let verdict = world.nodes[EAST].lines().clock_verdict();
@@ -389,7 +389,7 @@ async fn a_node_whose_clock_is_off_serves_nobody_also_not_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_branch_whose_engine_has_stopped_is_told_by_health_status_and_the_node() {
+async fn stopped_branch_fails_the_health_check_the_status_and_the_node() {
     let world = world(Shape::TwoCentres).await;
     open(&world).await;
     branch_runs(&world).await;

@@ -1,4 +1,4 @@
-//! Mail from a running node: notices through a faulty relay, and addresses on entry.
+//! Mail from a running node: notices through a faulty relay, and address validation on import.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ fn row(number: u32, email: &str) -> AccountRow {
     }
 }
 
-/// Each suspension causes one notice.
+/// Suspends these accounts. Each suspension queues one notice.
 async fn suspend(world: &World, user_ids: &[&str]) {
     for user_id in user_ids {
         let request = SuspendAccountRequest {
@@ -104,7 +104,7 @@ async fn a_mail_server_that_is_down_or_hangs_up_delays_notices_and_loses_none() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_recipient_holds_up_no_other_and_is_tried_again() {
+async fn rejected_recipient_is_retried_without_delaying_other_notices() {
     let (world, relay) = node_with_relay().await;
     relay.script(|event| match event {
         "RCPT TO:<u1@firm.example>" => Some(Fault::Reply("451 4.7.1 greylisted\r\n")),
@@ -121,7 +121,7 @@ async fn a_refused_recipient_holds_up_no_other_and_is_tried_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn silent_connections_hold_up_neither_later_notices_nor_shutdown() {
+async fn silent_connections_delay_neither_later_notices_nor_shutdown() {
     let (world, relay) = node_with_relay().await;
     relay.fail("RCPT", Fault::Silence);
     suspend(&world, &["U1", "U2"]).await;

@@ -17,7 +17,7 @@ async fn assert_stops_for_the_planted_task(world: World) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_panic_in_a_task_of_the_node_is_a_fault() {
+async fn panic_in_a_node_task_fails_the_node() {
     let world = world(Shape::OneNode).await;
     let tasks = world.nodes[0].lines().tasks();
     tasks.spawn("planted", async { panic!("planted") });
@@ -25,7 +25,7 @@ async fn a_panic_in_a_task_of_the_node_is_a_fault() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_panic_in_a_task_of_a_line_is_a_fault() {
+async fn panic_in_a_line_task_fails_the_node() {
     let world = world(Shape::OneNode).await;
     let main = world.nodes[0].lines().main();
     main.tasks().spawn("planted", async { panic!("planted") });

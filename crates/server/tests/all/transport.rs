@@ -31,7 +31,7 @@ fn login(client_address: &str) -> BeginLoginRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn gzip_is_accepted_up_to_the_message_limit_and_other_encodings_are_named() {
+async fn gzip_is_accepted_up_to_the_message_limit_and_other_encodings_are_rejected() {
     let world = world(Shape::OneNode).await;
     let front = world.nodes[0].addresses().front;
     let channel = world.channel(front, &world.front).await.unwrap();

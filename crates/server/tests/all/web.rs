@@ -1,5 +1,5 @@
-//! gRPC-Web as a browser speaks it, over HTTP/1.1 and byte by byte: pages of configured origins
-//! are served, others are not, and by default there is none.
+//! gRPC-Web over raw HTTP/1.1, as a browser sends it. Only configured origins are served, and by
+//! default none is configured.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 const ORIGIN: &str = "https://www.ccass.com";
 const PATH: &str = "/tidemark.auth.v1.AuthService/ListLandingOptions";
 
-/// What came back.
+/// A parsed HTTP response.
 struct Answer {
     status: u16,
     headers: Vec<(String, String)>,
@@ -28,7 +28,7 @@ impl Answer {
     }
 }
 
-/// A world of one node that was started with these lines before its configuration.
+/// Starts one node, with these lines prepended to its configuration.
 async fn started(lines: &str) -> World {
     let mut world = prepared(Shape::OneNode);
     let file = world.folder().join("node-1.toml");
@@ -40,7 +40,7 @@ async fn started(lines: &str) -> World {
     world
 }
 
-/// Sends one HTTP/1.1 request as the front end's connection carries it, and reads to the end.
+/// Sends one HTTP/1.1 request with the front end's certificate, and reads the whole response.
 async fn send(world: &World, head: &str, body: &[u8]) -> Option<Answer> {
     let mut stream = connect_as_front_end(world).await;
     let request = format!(
@@ -50,7 +50,7 @@ async fn send(world: &World, head: &str, body: &[u8]) -> Option<Answer> {
     stream.write_all(request.as_bytes()).await.unwrap();
     stream.write_all(body).await.unwrap();
     let mut bytes = Vec::new();
-    // A server that does not speak HTTP/1.1 cuts the connection.
+    // A server without HTTP/1.1 support closes the connection.
     let _cut_off = stream.read_to_end(&mut bytes).await;
     read(&bytes)
 }
@@ -89,7 +89,7 @@ fn unchunked(mut left: &[u8]) -> Vec<u8> {
     whole
 }
 
-/// The frames of a gRPC-Web answer: a flag, and what it holds.
+/// Splits a gRPC-Web response body into frames, each a flag byte and a payload.
 fn frames(mut left: &[u8]) -> Vec<(u8, Vec<u8>)> {
     let mut frames = Vec::new();
     while let Some((head, rest)) = left.split_at_checked(5) {
@@ -124,7 +124,7 @@ fn preflight(origin: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_of_a_configured_origin_calls_by_grpc_web_and_no_other() {
+async fn grpc_web_is_served_only_to_configured_origins() {
     let world = started(&format!(
         "web_origins = [\"{ORIGIN}\"]\nweb_address_header = \"x-real-ip\""
     ))
@@ -149,7 +149,7 @@ async fn a_page_of_a_configured_origin_calls_by_grpc_web_and_no_other() {
     let trailers = String::from_utf8(frames[1].1.clone()).unwrap();
     assert!(trailers.contains("grpc-status:0"), "{trailers}");
 
-    // Never `*`, never cookies: for nobody.
+    // No response allows credentials or sets a cookie.
     for answer in [&asked, &answer] {
         assert!(answer.header("access-control-allow-credentials").is_none());
         assert!(answer.header("set-cookie").is_none());
@@ -172,7 +172,7 @@ async fn a_page_of_a_configured_origin_calls_by_grpc_web_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_configured_origins_no_page_is_served() {
+async fn grpc_web_is_disabled_without_configured_origins() {
     let world = started("").await;
     for (head, body) in [(preflight(ORIGIN), Vec::new()), (post(ORIGIN), message())] {
         let answer = send(&world, &head, &body).await;

@@ -1,6 +1,7 @@
-//! gRPC-Web through the client of `tonic-web`, whose other half the server uses, over HTTP/1.1 and
-//! TLS with the front end's certificate: answers, statuses and their details arrive whole, and at a
-//! configured origin alone. `scripts/web` tries clients of others, in a browser.
+//! gRPC-Web through the `tonic-web` client, over HTTP/1.1 and TLS with the front end's certificate.
+//!
+//! Responses, statuses and error details arrive intact, and only for a configured origin.
+//! `scripts/web` tests third-party clients in a browser.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -28,13 +29,13 @@ use tonic_web::{GrpcWebCall, GrpcWebClientLayer, GrpcWebClientService};
 use tower::{Layer, Service};
 
 const PAGE: &str = "https://www.ccass.com";
-/// Where the page says that its person is.
+/// The client address that the page claims.
 const STATED: &str = "192.0.2.1";
-/// Where the proxy sees the person.
+/// The client address that the proxy observes.
 const SEEN: &str = "198.51.100.7";
 
-/// What a browser and the proxy behind it are to a page: one connection, and on each of its requests
-/// the page's origin and the person's address.
+/// Simulates a browser and its proxy: one connection that adds the page's origin and the client's
+/// address to each request.
 #[derive(Clone)]
 struct Browser {
     origin: HeaderValue,
@@ -71,12 +72,12 @@ impl Service<Request<GrpcWebCall<Body>>> for Browser {
 
 type Client = AuthServiceClient<GrpcWebClientService<Browser>>;
 
-/// A page of this origin, connected to the first node as the front end.
+/// Connects a client with this origin to the first node, as the front end.
 async fn page(world: &World, origin: &'static str) -> Client {
     page_seen(world, origin, Some(SEEN)).await
 }
 
-/// As `page`, with what the proxy says of the person's address.
+/// Like `page`, with the client address that the proxy reports, if any.
 async fn page_seen(world: &World, origin: &'static str, seen: Option<&'static str>) -> Client {
     let stream = crate::web::connect_as_front_end(world).await;
     let (connection, driver) = http1::handshake(TokioIo::new(stream)).await.unwrap();
@@ -90,7 +91,7 @@ async fn page_seen(world: &World, origin: &'static str, seen: Option<&'static st
     AuthServiceClient::with_origin(service, Uri::from_static("https://localhost"))
 }
 
-/// Two centres in session 1; pages of one origin may call.
+/// Starts two centres with one allowed web origin, and advances the clock to session 1.
 async fn started() -> World {
     let mut world = prepared(Shape::TwoCentres);
     for node in 0..2 {
@@ -128,7 +129,7 @@ fn login(world: &World) -> BeginLoginRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_grpc_web_client_gets_answers_statuses_and_details() {
+async fn grpc_web_client_receives_responses_statuses_and_error_details() {
     let world = started().await;
     let mut client = page(&world, PAGE).await;
 
@@ -163,7 +164,7 @@ async fn a_grpc_web_client_gets_answers_statuses_and_details() {
     let local = refused.get_details_localized_message().unwrap();
     assert_eq!(local.locale, "zh-Hant");
 
-    // The token of a page comes in a header of its request, as any front end's does.
+    // A page sends its token in a request header, like any other front end.
     let mut request = tonic::Request::new(LogoutRequest {
         request_id: now(&world),
         client_address: STATED.to_owned(),
@@ -194,7 +195,7 @@ async fn a_grpc_web_client_of_another_origin_is_refused_and_changes_nothing() {
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused:?}");
     let refused = other.begin_login(login(&world)).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused:?}");
-    // It was refused before any rpc: nothing was proposed.
+    // The request was rejected before it reached a handler, so nothing was proposed.
     assert!(refused.get_details_error_info().is_none());
     let allowed = refused.metadata().get("access-control-allow-origin");
     assert!(allowed.is_none(), "{allowed:?}");
@@ -204,7 +205,7 @@ async fn a_grpc_web_client_of_another_origin_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_s_person_is_where_the_proxy_sees_them_whatever_the_page_says_s13() {
+async fn client_address_comes_from_the_proxy_header_not_the_page_s13() {
     let world = started().await;
     let mut client = page(&world, PAGE).await;
     let begun = until("the session opens", async || {
@@ -217,7 +218,7 @@ async fn a_page_s_person_is_where_the_proxy_sees_them_whatever_the_page_says_s13
     let opened = state.login(&id, state.header().clock).unwrap();
     assert_eq!(opened.address, Some(SEEN.parse().unwrap()));
 
-    // Without a word of the proxy's there is nobody to count the call by.
+    // Without a valid address from the proxy, the call cannot be rate limited, so it is rejected.
     for seen in [None, Some("unknown")] {
         let mut client = page_seen(&world, PAGE, seen).await;
         let refused = client.begin_login(login(&world)).await.unwrap_err();

@@ -1,10 +1,10 @@
-//! The file `acknowledged`: the number of the last batch that the store acknowledged.
+//! The `acknowledged` file, which holds the number of the last batch that the store acknowledged.
 //!
-//! Damage to the log's very last record looks like a torn write, and a missing newest segment leaves
-//! no trace. A log with fewer batches than this file has lost some.
+//! It detects lost writes that the log alone cannot: damage to the last record looks like a torn
+//! write, and a missing newest segment leaves no trace. A log with fewer batches has lost data.
 //!
-//! The file is written after each sync and is never synced itself. It cannot be ahead of the log,
-//! and a power cut can only leave it behind.
+//! The file is written after each fsync of the log, and is never fsynced itself. It can therefore
+//! lag behind the log after a power cut, but it is never ahead.
 
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use crate::storage::layout;
 pub(super) const CONTEXT: &[u8] = b"witness";
 const FRAMED_BYTES: usize = frame::HEAD_BYTES + 8;
 
-/// The open file.
+/// The open `acknowledged` file.
 pub(super) struct Witness {
     path: PathBuf,
     file: File,

@@ -1,8 +1,8 @@
-//! The one thread that writes a node's log, for all its lines.
+//! The single thread that writes the log for all lines of a node.
 //!
-//! It takes the waiting tasks, writes one record per line, syncs it, and then acknowledges them in
-//! order. After the first error nothing is acknowledged any more: the state of the disk after a
-//! failed sync is unknown, and a retry that succeeds would prove nothing.
+//! It takes the queued tasks, writes and fsyncs one record per line, and acknowledges the tasks in
+//! order. After the first error it acknowledges nothing: the disk's state after a failed fsync is
+//! unknown, and a successful retry would prove nothing.
 
 use std::io;
 use std::panic::AssertUnwindSafe;
@@ -25,7 +25,7 @@ pub(super) struct Writer {
     pub(super) syncs: Arc<AtomicU64>,
 }
 
-/// The writes for one line among the tasks that were taken together.
+/// One line's writes, merged from a batch of tasks.
 struct LineWrites {
     line: Arc<LineStore>,
     items: Vec<Item>,
@@ -49,7 +49,7 @@ impl WriterHandle {
     }
 }
 
-/// The first failure, which every later task gets too.
+/// The first failure. Every later task fails with it too.
 #[derive(Default)]
 struct Failure(Option<String>);
 
@@ -73,7 +73,7 @@ impl Failure {
 }
 
 impl Writer {
-    /// Works until the queue is closed.
+    /// Starts the writer thread, which runs until the queue is closed.
     #[cfg(not(feature = "simulation"))]
     pub(super) fn start(self) -> io::Result<WriterHandle> {
         let thread = std::thread::Builder::new().name("tidemark-disk".to_owned());
@@ -81,7 +81,7 @@ impl Writer {
         Ok(WriterHandle(thread.spawn(run)?))
     }
 
-    /// Works until the queue is closed.
+    /// Starts the writer task, which runs until the queue is closed.
     #[cfg(feature = "simulation")]
     pub(super) fn start(self) -> io::Result<WriterHandle> {
         Ok(WriterHandle(tokio::spawn(self.run())))
@@ -120,7 +120,7 @@ impl Writer {
                     items,
                     ticket,
                 } => (line, items, ticket),
-                // A line must not appear or vanish before the earlier writes that justify it.
+                // Flush earlier writes first: they are the reason for adding or removing the line.
                 Task::Create { line } => {
                     self.flush(&mut pending).await?;
                     self.wal.add_line(Arc::clone(&line.wal))?;
@@ -155,7 +155,7 @@ impl Writer {
             if !self.wal.contains(&line.wal) {
                 continue;
             }
-            // After the entries: the commit mark must not survive without them.
+            // The commit mark goes after the entries, so that it cannot be durable without them.
             let committed = line.take_committed(writes.ticket).map(Change::Committed);
             writes.items.extend(committed.map(Item::Change));
             let (mut record, mut bytes) = (Vec::new(), 0);
@@ -179,7 +179,7 @@ impl Writer {
     async fn commit(&mut self, line: &LineStore, items: Vec<Item>) -> Result<(), Error> {
         let batch = self.wal.batches() + 1;
         let record = self.wal.write(&line.wal.name, batch, items)?;
-        // Time passes between the write and its sync, so that the power can go.
+        // Let simulated time pass before the fsync, so that a power cut can happen here.
         #[cfg(feature = "simulation")]
         crate::simulated::files::sync_delay(&line.wal.path()).await;
         self.wal.sync(record)?;

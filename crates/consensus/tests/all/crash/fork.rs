@@ -1,4 +1,4 @@
-//! Nodes are lost at each step of a planned opening after its boundary: before the branch has begun,
+//! Nodes crash at each step of a planned opening after the boundary: before the branch has begun,
 //! and before the main line has confirmed it.
 
 use super::crash;
@@ -8,8 +8,8 @@ use crate::unplanned::approved;
 use domain::schedule::session::{Command, Phase};
 use domain::{Digest, LineId};
 
-/// The boundary of session 2 is taken, and node 4 alone of the secondary starts the branch: neither
-/// can it begin, nor can the main line confirm it.
+/// Opens session 2 while node 4 is the secondary's only running node. Without a quorum, the branch
+/// cannot begin and the main line cannot confirm it.
 async fn forked_at_one() -> (Drill, Digest) {
     let mut drill = approved().await;
     drill.cluster.stop(5).await;
@@ -30,7 +30,7 @@ async fn started_at_4(drill: &Drill) {
     assert_eq!(line, LineId::Main, "it has begun");
 }
 
-/// The main line knows of the boundary, and of nobody who has verified it.
+/// Asserts that the main line has the boundary, but no confirmed genesis digest.
 async fn is_unconfirmed(drill: &Drill) {
     drill.cluster.agree().await;
     for node in drill.cluster.running.keys() {
@@ -41,7 +41,8 @@ async fn is_unconfirmed(drill: &Drill) {
     }
 }
 
-/// The others come back: the branch is the one of the boundary, and its day goes by as any.
+/// Restarts nodes 5 and 6. Checks that the branch has the boundary's digest and the drill
+/// completes.
 async fn goes_on(drill: &mut Drill, own: Digest) {
     for node in [5, 6] {
         drill.cluster.start(node).await;
@@ -56,7 +57,7 @@ async fn goes_on(drill: &mut Drill, own: Digest) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_lost_between_the_start_of_the_branch_and_its_first_entry_begins_it_once() {
+async fn branch_begins_once_if_node_crashes_before_its_first_entry() {
     let (mut drill, own) = forked_at_one().await;
     crash(&mut drill.cluster, 4).await;
     started_at_4(&drill).await;
@@ -65,7 +66,7 @@ async fn a_node_lost_between_the_start_of_the_branch_and_its_first_entry_begins_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leaders_lost_before_the_opening_is_confirmed_leave_it_to_the_next_one() {
+async fn next_leader_confirms_the_opening_after_a_leader_crash() {
     let (mut drill, own) = forked_at_one().await;
     let leader = drill.cluster.wait_leader().await;
     drill.cluster.stop(leader).await;
@@ -75,7 +76,7 @@ async fn leaders_lost_before_the_opening_is_confirmed_leave_it_to_the_next_one()
     .await;
     is_unconfirmed(&drill).await;
     drill.cluster.start(leader).await;
-    // And all who know of the boundary.
+    // Next, restart every node that has the boundary.
     for node in 1..=4 {
         drill.cluster.stop(node).await;
     }

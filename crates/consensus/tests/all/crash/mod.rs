@@ -1,5 +1,5 @@
-//! A node is lost at each step of each operation, with what is on its disk, and comes back: the end
-//! is before or after, never between (I9).
+//! A node crashes at each step of each operation, and restarts from its disk. The operation must
+//! end up complete or not done at all, never half done (I9).
 
 mod fork;
 mod nodes;
@@ -12,8 +12,8 @@ use crate::harness::{Cluster, marking, until};
 use crate::promotion::has_mark;
 use crate::switchover::is_at;
 
-/// The primary is this centre with these voters, everywhere alike; one node leads, nothing that was
-/// acknowledged is lost, and changes are answered.
+/// Asserts that all nodes agree on the primary and its voters, exactly one of those voters leads,
+/// writes succeed, and no acknowledged mark is lost.
 pub(crate) async fn ends_at(
     cluster: &Cluster,
     primary: &str,
@@ -47,7 +47,7 @@ pub(crate) async fn ends_at(
     .await;
 }
 
-/// Stops a node where it is, and starts it again on what is on its disk.
+/// Stops a node abruptly, clears its RPC faults, and restarts it from its disk.
 async fn crash(cluster: &mut Cluster, id: u64) {
     cluster.stop(id).await;
     cluster.clear(id);

@@ -1,4 +1,4 @@
-//! A node that gives up its disk, or joins, is lost at each step of it.
+//! A node crashes at each step of wiping its data folder or joining the cluster.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use domain::apply::outcome::Result as Came;
 use domain::topology::centre::nodes::Change;
 use domain::topology::protection::Mode;
 
-/// What a wipe removes, in its order; before it the audit is put aside, after it the marker goes.
+/// The paths that a wipe removes, in order. It moves the audit aside first, and removes the
+/// `wiping` marker last.
 const REMOVED: [&str; 6] = [
     "wal",
     "snapshots",
@@ -23,7 +24,7 @@ const REMOVED: [&str; 6] = [
     "identity",
 ];
 
-/// The node at this place is given another id in its centre.
+/// Replaces node `id` with the id `id + 1000` at the same address, through node `at`.
 async fn replace(cluster: &Cluster, at: u64, centre: &str, id: u64) {
     let address = address_of(cluster, at, id);
     say(
@@ -34,7 +35,7 @@ async fn replace(cluster: &Cluster, at: u64, centre: &str, id: u64) {
     .await;
 }
 
-/// Does the first steps of a wipe that a crash then cuts short.
+/// Performs the first `steps` removals of a wipe, as if a crash had interrupted it.
 fn wipe_begun(data: &Path, id: u64, steps: usize) {
     assert!(data.join("wiping").is_file(), "the marker is durable");
     std::fs::rename(data.join("audit"), data.join(format!("audit.{id}"))).unwrap();
@@ -48,7 +49,7 @@ fn wipe_begun(data: &Path, id: u64, steps: usize) {
     }
 }
 
-/// Waits until a node has noted that it gives its disk up, and stops it there.
+/// Waits until a node has written its `wiping` marker, and then stops it.
 async fn marked_to_wipe(cluster: &mut Cluster, id: u64) {
     let life = cluster.node(id).membership().another_life();
     tokio::time::timeout(Duration::from_secs(30), life)
@@ -58,11 +59,11 @@ async fn marked_to_wipe(cluster: &mut Cluster, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_lost_as_it_was_replaced_hears_of_it_when_it_is_back() {
+async fn node_replaced_while_down_rejoins_under_its_new_id() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     cluster.agree().await;
-    // The change is committed, and the node does not know it yet.
+    // Node 5 is down while its replacement is committed.
     cluster.stop(5).await;
     replace(&cluster, 1, "west", 5).await;
     cluster.start(5).await;
@@ -73,9 +74,10 @@ async fn a_node_that_was_lost_as_it_was_replaced_hears_of_it_when_it_is_back() {
     ends_at(&cluster, "east", &[1, 2, 3], &[1]).await;
 }
 
-/// The east comes back in the epoch of the west, and its nodes are lost at different steps of that.
+/// The east is reinstated after the west's promotion. Each of its nodes crashes at a different
+/// step.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_primary_whose_nodes_are_lost_in_the_middle_of_the_wipe_comes_back_whole() {
+async fn old_primary_is_reinstated_despite_crashes_during_the_wipe() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     let found = seal(&cluster, 4).await;
@@ -97,7 +99,7 @@ async fn an_old_primary_whose_nodes_are_lost_in_the_middle_of_the_wipe_comes_bac
             .len(),
         3
     );
-    // A keeper that is lost right after has it still.
+    // A node that stored the dropped tail still has it after a crash.
     super::crash(&mut cluster, 5).await;
     let rows = cluster
         .node(5)
@@ -113,7 +115,7 @@ async fn an_old_primary_whose_nodes_are_lost_in_the_middle_of_the_wipe_comes_bac
         ..change("east", &back, &[])
     };
     say(&cluster, 4, &back).await;
-    // The marker alone; in the middle; all but the marker.
+    // The nodes crash right after the marker, halfway, and just before the marker is removed.
     for (id, steps) in [(1, 0), (2, 3), (3, REMOVED.len())] {
         marked_to_wipe(&mut cluster, id).await;
         if id > 1 {
@@ -129,14 +131,15 @@ async fn an_old_primary_whose_nodes_are_lost_in_the_middle_of_the_wipe_comes_bac
     ends_at(&cluster, "west", &[4, 5, 6], &[1]).await;
 }
 
-/// Records that are fetched of a tail at once.
+/// The number of dropped-tail records in one fetch.
 const PAGE: u64 = 4_096;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_keeper_lost_in_the_middle_of_a_tail_goes_on_where_it_was() {
+async fn copy_of_dropped_tail_resumes_after_a_crash() {
     let mut cluster = six(Mode::Async).await;
     let found = seal(&cluster, 4).await;
-    // The west listens no more, and nobody waits for it: more than a page is answered alone.
+    // The west is frozen and replication is asynchronous, so over a page of writes is only in the
+    // east.
     let leader = cluster.wait_leader().await;
     let marks: Vec<u64> = (1..=PAGE + 100).collect();
     for some in marks.chunks(128) {
@@ -164,7 +167,7 @@ async fn a_keeper_lost_in_the_middle_of_a_tail_goes_on_where_it_was() {
             .unwrap();
         u64::try_from(rows.len()).unwrap()
     };
-    // One page comes, and the next one does not.
+    // The first page arrives, and the second fetch stalls.
     let giver = tail.node.0;
     cluster.hinder(giver, "FetchAudit", Hindrance::StallsAfter(1));
     let keeper = cluster.node(5).clone();
@@ -178,7 +181,7 @@ async fn a_keeper_lost_in_the_middle_of_a_tail_goes_on_where_it_was() {
     cluster.stop(5).await;
     cluster.start(5).await;
     assert_eq!(kept(&cluster).await, PAGE, "it is on its disk");
-    // The one page that comes now is all that it needs.
+    // Allow only one more page. That is enough only if the copy resumes.
     cluster.hinder(giver, "FetchAudit", Hindrance::StallsAfter(1));
     let again = cluster.node(5).dropped_tails().keep_tail(&tail);
     let again = tokio::time::timeout(Duration::from_secs(30), again).await;
@@ -187,7 +190,7 @@ async fn a_keeper_lost_in_the_middle_of_a_tail_goes_on_where_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_lost_before_it_knows_who_it_is_asks_again() {
+async fn wiped_node_retries_join_after_crashing_without_an_id() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
     replace(&cluster, 1, "west", 5).await;
@@ -196,7 +199,7 @@ async fn a_node_that_is_lost_before_it_knows_who_it_is_asks_again() {
     for id in others {
         cluster.hinder(id, "Join", Hindrance::Stalls);
     }
-    // Wiped, and nobody answers: it waits, or comes up as nobody's place.
+    // The node wipes its folder. No peer responds to `Join`, so it must wait for its new id.
     let came = tokio::time::timeout(Duration::from_secs(2), cluster.start(5)).await;
     assert!(came.is_err(), "nobody told it who it is");
     let data = cluster.data(5);
@@ -212,13 +215,13 @@ async fn a_node_that_is_lost_before_it_knows_who_it_is_asks_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_lost_before_its_first_snapshot_joins_as_the_same() {
+async fn joining_node_keeps_its_id_after_crashing_before_first_snapshot() {
     let mut cluster = six(Mode::Sync).await;
     for mark in 1..=5 {
         cluster.main(1).propose(marking(mark)).await.unwrap();
     }
     let upto = cluster.agree().await;
-    // Nobody has the first entries any more: who joins needs a snapshot.
+    // Purge the log on all nodes, so that a joining node needs a snapshot.
     for id in 1..=6 {
         purged(&cluster.main(id), upto.index).await;
     }

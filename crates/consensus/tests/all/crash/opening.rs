@@ -1,4 +1,4 @@
-//! Nodes of the secondary are lost at each step of an opening without the primary.
+//! The secondary's nodes crash at each step of an unplanned opening (without the primary).
 
 use crate::harness::drill::Drill;
 use crate::harness::hindrance::Hindrance;
@@ -16,7 +16,7 @@ async fn opens(drill: &Drill, node: u64) -> Order {
     opened.unwrap()
 }
 
-/// The secondary's nodes are lost, all of them, and back.
+/// Crashes and restarts all nodes of the secondary.
 async fn secondary_lost(drill: &mut Drill) {
     for node in 4..=6 {
         drill.cluster.stop(node).await;
@@ -35,7 +35,7 @@ fn hinder(drill: &Drill, nodes: &[u64], method: &'static str, hindrance: Hindran
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_lost_after_their_promises_open_it_once() {
+async fn session_opens_once_if_nodes_crash_after_paxos_promises() {
     let mut drill = approved().await;
     primary_off(&mut drill).await;
     hinder(&drill, &[5, 6], "PromiseUnplanned", Hindrance::Unheard);
@@ -49,10 +49,10 @@ async fn nodes_lost_after_their_promises_open_it_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_lost_between_the_order_and_its_decision_open_by_that_order() {
+async fn order_accepted_by_majority_survives_a_crash_before_the_decision() {
     let mut drill = approved().await;
     primary_off(&mut drill).await;
-    // A majority has it durably, and nobody knows that.
+    // A majority stores the order durably, but the responses are lost.
     hinder(&drill, &[5, 6], "AcceptUnplanned", Hindrance::Unheard);
     let first = drill.cluster.node(4).time();
     let cut = order(&drill, 4).await.unwrap_err();
@@ -69,7 +69,7 @@ async fn nodes_lost_between_the_order_and_its_decision_open_by_that_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_lost_after_the_decision_at_one_of_them_follow_it() {
+async fn decision_known_to_one_node_reaches_all_after_a_crash() {
     let mut drill = approved().await;
     primary_off(&mut drill).await;
     hinder(&drill, &[5, 6], "DecideUnplanned", Hindrance::Refuses);

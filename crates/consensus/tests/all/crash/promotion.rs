@@ -1,4 +1,4 @@
-//! Nodes of the centre that is promoted are lost at each step of it.
+//! Nodes crash at each step of a promotion.
 
 use super::{crash, ends_at};
 use crate::harness::hindrance::Hindrance;
@@ -12,7 +12,7 @@ use domain::topology::protection::Mode;
 
 const MARKS: [u64; 3] = [1, 2, 3];
 
-/// Six nodes that have acknowledged the marks, protected.
+/// Starts six nodes in `strict` mode, and writes `MARKS`.
 async fn marked() -> Cluster {
     let cluster = six(Mode::Strict).await;
     for mark in MARKS {
@@ -35,7 +35,7 @@ fn refuses_certificates(cluster: &Cluster, nodes: &[u64]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_lost_between_its_seal_and_its_word_of_it_keeps_the_seal() {
+async fn node_stays_frozen_after_crashing_before_its_response() {
     let mut cluster = marked().await;
     cluster.hinder(5, "Seal", Hindrance::Unheard);
     let first = seal(&cluster, 4).await;
@@ -47,7 +47,7 @@ async fn a_node_lost_between_its_seal_and_its_word_of_it_keeps_the_seal() {
         .standing()
         .sealed
         .expect("it is sealed");
-    // The primary runs, and nothing of it is acknowledged by who is sealed.
+    // The primary still runs, but frozen nodes acknowledge none of its entries.
     let alone = cluster.main(1).propose(marking(4)).await;
     assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
     let found = seal(&cluster, 4).await;
@@ -65,7 +65,7 @@ async fn a_node_lost_between_its_seal_and_its_word_of_it_keeps_the_seal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_lost_after_their_tails_were_read_have_the_same_to_say_and_go_on_from_it() {
+async fn frozen_nodes_report_the_same_log_end_after_a_crash() {
     let mut cluster = marked().await;
     primary_dead(&mut cluster).await;
     let found = seal(&cluster, 6).await;
@@ -73,7 +73,7 @@ async fn nodes_lost_after_their_tails_were_read_have_the_same_to_say_and_go_on_f
     for id in 4..=6 {
         cluster.stop(id).await;
     }
-    // The primary is back before they are: nobody listens to it.
+    // The primary restarts first, but the frozen secondary ignores it.
     for id in 1..=6 {
         cluster.start(id).await;
     }
@@ -100,7 +100,7 @@ async fn nodes_lost_after_their_tails_were_read_have_the_same_to_say_and_go_on_f
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_lost_between_the_certificate_and_its_word_of_it_goes_on_with_it() {
+async fn node_keeps_accepted_order_after_crashing_before_its_response() {
     let mut cluster = marked().await;
     primary_dead(&mut cluster).await;
     let found = seal(&cluster, 4).await;
@@ -114,7 +114,7 @@ async fn a_node_lost_between_the_certificate_and_its_word_of_it_goes_on_with_it(
     assert!(shown.is_err(), "it was not heard");
     cluster.stop(6).await;
     cluster.clear(6);
-    // It is alone with it: nothing can have begun.
+    // Only node 6 has the order, so the new line cannot have begun.
     refuses_certificates(&cluster, &[4, 5]);
     cluster.start(6).await;
     let accepted = cluster.node(6).failover().standing().accepted;
@@ -128,7 +128,7 @@ async fn a_node_lost_between_the_certificate_and_its_word_of_it_goes_on_with_it(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_lost_as_the_new_epoch_begins_at_it_alone_is_still_in_it() {
+async fn only_node_in_the_new_epoch_stays_there_after_a_crash() {
     let mut cluster = marked().await;
     primary_dead(&mut cluster).await;
     let found = seal(&cluster, 4).await;
@@ -147,7 +147,7 @@ async fn a_node_lost_as_the_new_epoch_begins_at_it_alone_is_still_in_it() {
     crash(&mut cluster, 4).await;
     assert_eq!(cluster.main(4).reference().epoch, 2, "from its disk");
     assert_eq!(cluster.main(4).state().header().epoch, 1, "nobody began it");
-    // It has nothing yet to go on from to a third, and does not stand still for one.
+    // Epoch 2 has not begun here, so the node refuses to freeze for epoch 3.
     let line = cluster.node(4).main_named();
     let sealed = cluster
         .node(4)
@@ -166,7 +166,7 @@ async fn a_node_lost_as_the_new_epoch_begins_at_it_alone_is_still_in_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_node_of_all_goes_on_alone_though_it_was_lost_before_it_began() {
+async fn sole_survivor_completes_its_promotion_after_a_crash() {
     let mut cluster = marked().await;
     primary_dead(&mut cluster).await;
     for id in 5..=6 {
@@ -184,7 +184,7 @@ async fn the_last_node_of_all_goes_on_alone_though_it_was_lost_before_it_began()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_the_certificate_tells_the_others_when_who_decided_is_lost() {
+async fn promotion_order_spreads_between_peers_after_the_coordinator_crashes() {
     let mut cluster = marked().await;
     primary_dead(&mut cluster).await;
     let found = seal(&cluster, 4).await;
@@ -196,11 +196,11 @@ async fn who_has_the_certificate_tells_the_others_when_who_decided_is_lost() {
         .show_certificate(NodeId(5), &certificate)
         .await;
     assert!(shown.is_ok(), "{shown:?}");
-    // Who decided has not accepted it, and what was signed there is lost with it.
+    // Node 4, the coordinator, crashes before accepting the order, and loses its signed copy.
     cluster.stop(4).await;
     cluster.clear(6);
     serves(&cluster, &[5, 6], 2).await;
-    // It comes back when the operators' word has long expired.
+    // Node 4 restarts long after the operators' signatures have expired.
     for clock in cluster.clocks.values() {
         clock.set_offset_ms(3_600_000);
     }
@@ -210,7 +210,7 @@ async fn who_has_the_certificate_tells_the_others_when_who_decided_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_seal_nobody_heard_of_joins_the_line_that_began_without_it() {
+async fn node_whose_freeze_response_was_lost_joins_the_new_line() {
     let mut cluster = marked().await;
     primary_dead(&mut cluster).await;
     cluster.hinder(5, "Seal", Hindrance::Unheard);
@@ -226,7 +226,7 @@ async fn a_node_whose_seal_nobody_heard_of_joins_the_line_that_began_without_it(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_seal_is_not_released_once_a_certificate_was_accepted() {
+async fn freeze_cannot_be_released_after_accepting_a_promotion_order() {
     let mut cluster = marked().await;
     primary_dead(&mut cluster).await;
     let found = seal(&cluster, 4).await;
@@ -247,7 +247,7 @@ async fn a_seal_is_not_released_once_a_certificate_was_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_nodes_lost_in_the_middle_of_it_begin_the_new_line_once() {
+async fn new_line_begins_once_if_all_nodes_crash_during_promotion() {
     let mut cluster = marked().await;
     primary_dead(&mut cluster).await;
     let found = seal(&cluster, 4).await;
@@ -266,9 +266,9 @@ async fn all_nodes_lost_in_the_middle_of_it_begin_the_new_line_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_alone_accepted_a_certificate_does_not_join_a_line_of_its_epoch_that_began_otherwise() {
+async fn node_with_a_conflicting_order_stops_instead_of_joining_the_new_line() {
     let mut cluster = six(Mode::Async).await;
-    // Node 4 alone has the last change.
+    // Only node 4 of the west gets the last write.
     cluster.stop(5).await;
     cluster.stop(6).await;
     cluster.main(1).propose(marking(1)).await.unwrap();
@@ -276,7 +276,7 @@ async fn who_alone_accepted_a_certificate_does_not_join_a_line_of_its_epoch_that
     primary_dead(&mut cluster).await;
     cluster.start(5).await;
     cluster.start(6).await;
-    // It accepts what nobody else hears of, and is lost.
+    // Node 4 accepts a promotion order that no other node receives, and then crashes.
     let found = seal(&cluster, 4).await;
     assert_eq!(found.len(), 3);
     let alone = certified(&cluster, 4, &found);
@@ -288,7 +288,7 @@ async fn who_alone_accepted_a_certificate_does_not_join_a_line_of_its_epoch_that
         .await;
     shown.unwrap();
     cluster.stop(4).await;
-    // Those who are left go on without it, and without what it had.
+    // Nodes 5 and 6 are promoted without node 4 and its last write.
     cluster.clear(5);
     cluster.clear(6);
     let found = seal(&cluster, 5).await;
@@ -305,7 +305,8 @@ async fn who_alone_accepted_a_certificate_does_not_join_a_line_of_its_epoch_that
             && cluster.main(4).running().is_err()
     })
     .await;
-    // The other line needed one of those who began this one: it never was one, and this one goes on.
+    // Node 4's line needed node 5 or 6 for a quorum. It can never have begun, so their line
+    // continues.
     assert!(other.terms.excludes(&alone.terms));
     cluster.main(5).propose(marking(51)).await.unwrap();
     assert!((5..=6).all(|id| cluster.node(id).failover().standing().conflicting.is_none()));
@@ -317,7 +318,7 @@ fn east() -> Vec<NodeId> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_living_primary_lost_as_it_is_read_keeps_its_seal_and_says_the_same() {
+async fn frozen_old_primary_keeps_its_freeze_and_report_after_a_crash() {
     let mut cluster = marked().await;
     let found = seal(&cluster, 4).await;
     cluster.hinder(2, "Seal", Hindrance::Unheard);
@@ -332,7 +333,7 @@ async fn a_living_primary_lost_as_it_is_read_keeps_its_seal_and_says_the_same() 
         .standing()
         .sealed
         .expect("it is sealed");
-    // Who decides is lost too; another one goes on.
+    // The coordinator crashes too, and node 5 takes over.
     cluster.stop(4).await;
     let mut again = std::collections::BTreeMap::new();
     until("all of the old primary are heard", async || {
@@ -364,7 +365,7 @@ async fn a_living_primary_lost_as_it_is_read_keeps_its_seal_and_says_the_same() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_living_primary_lost_as_it_is_shown_the_certificate_has_stopped_for_good() {
+async fn old_primary_stays_fenced_after_crashing_while_receiving_the_order() {
     let mut cluster = marked().await;
     let found = seal(&cluster, 4).await;
     let read = seal_of(&cluster, 4, east()).await;
@@ -383,7 +384,7 @@ async fn a_living_primary_lost_as_it_is_shown_the_certificate_has_stopped_for_go
     for id in 1..=3 {
         crash(&mut cluster, id).await;
     }
-    // Node 3 has only promised, and nobody forms a group with it.
+    // Node 3 is only frozen. Nodes 1 and 2 are fenced, so it can never form a quorum.
     for id in 1..=2 {
         let standing = cluster.node(id).failover().standing();
         assert_eq!(standing.accepted.as_ref(), Some(&certificate), "node {id}");

@@ -1,5 +1,5 @@
-//! Nodes are lost at each step of a rollover: as the evidence is copied, as it is sealed, and as what
-//! is left of the branch is dropped.
+//! Nodes crash at each step of a rollover: while the evidence is copied, while it is finalised, and
+//! while the branch is dropped.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use consensus::storage::store::Disk;
 use domain::schedule::session::{Command, Evidence, Phase, Reply};
 use domain::{LineId, NodeId};
 
-/// Session 2 has served and somebody was suspended in it.
+/// Runs a drill until session 2 is serving and one account is suspended on the branch.
 async fn served() -> Drill {
     let drill = Drill::running().await;
     drill.open_session_2().await;
@@ -26,7 +26,7 @@ async fn closed(drill: &Drill) {
     drill.phase("S2", Phase::Closed).await;
 }
 
-/// The evidence, once its rows are in both centres.
+/// Waits until both centres have the branch's audit rows, and returns the evidence.
 async fn gathered(drill: &Drill) -> Evidence {
     let mut evidence = None;
     until("the evidence is in both centres", async || {
@@ -60,8 +60,8 @@ fn roll_over(evidence: &Evidence) -> domain::Command {
     })
 }
 
-/// It was sealed once, with this evidence, which is whole at so many nodes of each centre; nothing
-/// else is left of the branch, and Monday is as every day.
+/// Asserts that the rollover recorded this evidence, and that its trail is complete on a majority
+/// of the east and all of the west. The rest of the branch is gone, and Monday opens normally.
 async fn is_over(drill: &Drill, evidence: &Evidence) {
     drill.phase("S2", Phase::RolledOver).await;
     drill.branch_is_gone().await;
@@ -91,7 +91,7 @@ async fn is_over(drill: &Drill, evidence: &Evidence) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_lost_with_the_rollover_committed_and_unanswered_has_sealed_it() {
+async fn committed_rollover_completes_if_leader_crashes_before_responding() {
     let mut drill = served().await;
     closed(&drill).await;
     let evidence = gathered(&drill).await;
@@ -107,7 +107,7 @@ async fn a_leader_lost_with_the_rollover_committed_and_unanswered_has_sealed_it(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_only_node_of_the_primary_that_has_the_evidence_has_it_still_after_it_was_lost() {
+async fn only_copy_of_evidence_at_the_primary_survives_a_crash() {
     let mut drill = served().await;
     let all = |drill: &Drill, hindered: bool| {
         for node in 4..=6 {
@@ -157,7 +157,7 @@ async fn the_only_node_of_the_primary_that_has_the_evidence_has_it_still_after_i
     is_over(&drill, &evidence).await;
 }
 
-/// Does the first steps of a drop that a crash then cuts short: the log, the snapshots.
+/// Simulates a crash while dropping the branch: removes its log, and its snapshots if `snapshots`.
 async fn drop_begun(drill: &Drill, node: u64, snapshots: bool) {
     let data = drill.cluster.data(node);
     let mut disk = None;
@@ -180,16 +180,16 @@ async fn drop_begun(drill: &Drill, node: u64, snapshots: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn voters_lost_in_the_middle_of_dropping_the_branch_drop_what_is_left() {
+async fn voters_finish_dropping_the_branch_after_a_crash() {
     let mut drill = served().await;
     closed(&drill).await;
     let evidence = gathered(&drill).await;
     for node in 4..=6 {
         drill.cluster.stop(node).await;
     }
-    // The primary seals it alone.
+    // The primary rolls over without the secondary.
     drill.operator("op1", roll_over(&evidence)).await;
-    // Nothing is dropped; the log; the log and the snapshots.
+    // Node 4 has dropped nothing, node 5 the log, and node 6 the log and the snapshots.
     drop_begun(&drill, 5, false).await;
     drop_begun(&drill, 6, true).await;
     for node in 4..=6 {

@@ -1,4 +1,4 @@
-//! The leader is lost at each step of a switchover.
+//! The leader crashes at each step of a switchover.
 
 use super::{crash, ends_at};
 use crate::harness::hindrance::Hindrance;
@@ -22,7 +22,7 @@ async fn mark(cluster: &Cluster, marks: std::ops::RangeInclusive<u64>) {
     }
 }
 
-/// The west's nodes receive nothing that is new.
+/// Blocks replication to the west's nodes.
 fn hold_up(cluster: &Cluster) {
     for id in 4..=6 {
         cluster.hinder(id, "Append", Hindrance::Refuses);
@@ -31,9 +31,9 @@ fn hold_up(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_lost_before_the_voters_are_touched_leaves_it_before_or_after() {
+async fn leader_crash_before_voter_change_completes_or_cancels_the_switchover() {
     let mut cluster = six(Mode::Async).await;
-    // Too far behind to vote: the leader waits for them, and so does the next one.
+    // The west lags too far to become voters, so this leader and the next must wait for it.
     hold_up(&cluster);
     for id in 4..=6 {
         crash_held(&mut cluster, id).await;
@@ -59,7 +59,7 @@ async fn a_leader_lost_before_the_voters_are_touched_leaves_it_before_or_after()
         "east" => ends_at(&cluster, "east", &[1, 2, 3], &marks).await,
         _ => return ends_at(&cluster, "west", &[4, 5, 6], &marks).await,
     }
-    // Given up, it can be repeated.
+    // The switchover was cancelled, and can be repeated.
     until("it begins again", async || {
         let main = cluster.main(known);
         let begun = main.propose(asked(&main, "op1", start_to("west"))).await;
@@ -69,18 +69,18 @@ async fn a_leader_lost_before_the_voters_are_touched_leaves_it_before_or_after()
     ends_at(&cluster, "west", &[4, 5, 6], &marks).await;
 }
 
-/// Cuts what streams already.
+/// Restarts a node to close its open streams, and keeps its RPC faults.
 async fn crash_held(cluster: &mut Cluster, id: u64) {
     cluster.stop(id).await;
     cluster.start(id).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_lost_in_the_joint_phase_is_followed_by_one_that_ends_it() {
+async fn next_leader_completes_switchover_after_a_crash_in_the_joint_phase() {
     let mut cluster = six(Mode::Async).await;
     mark(&cluster, 1..=5).await;
     cluster.agree().await;
-    // Near enough to vote, and silent from here on.
+    // The west is close enough to become voters, but stops responding from here on.
     hold_up(&cluster);
     for id in 4..=6 {
         cluster.stop(id).await;
@@ -102,10 +102,10 @@ async fn a_leader_lost_in_the_joint_phase_is_followed_by_one_that_ends_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_lost_after_the_voters_changed_is_followed_by_one_that_moves_the_role() {
+async fn next_leader_completes_switchover_after_a_crash_following_the_voter_change() {
     let mut cluster = six(Mode::Sync).await;
     mark(&cluster, 1..=5).await;
-    // Nobody of the west comes to lead: who led until now stops leading with the last change.
+    // No west node can become leader, and the old leader steps down at the last membership change.
     for id in 4..=6 {
         cluster.hinder(id, "Vote", Hindrance::Refuses);
         cluster.hinder(id, "TransferLeader", Hindrance::Refuses);

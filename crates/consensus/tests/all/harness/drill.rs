@@ -1,4 +1,4 @@
-//! The Saturday of the circular and its Monday, step by step, on nodes that follow the plan.
+//! Steps through the circular's Saturday drill and the following Monday on a test cluster.
 
 use std::collections::BTreeSet;
 
@@ -56,13 +56,13 @@ pub fn who(number: u32) -> AccountId {
     AccountId::parse(&format!("U{number}")).unwrap()
 }
 
-/// A cluster that plays the Saturday.
+/// A cluster with the Saturday drill's timetable.
 pub struct Drill {
     pub cluster: Cluster,
 }
 
 impl Drill {
-    /// 17:55 on Saturday, with four accounts.
+    /// Creates stopped nodes with clocks at 17:55 on Saturday. `started` adds four accounts.
     pub async fn begin() -> Self {
         let mut cluster = Cluster::six().await;
         cluster.founding.calendar =
@@ -108,7 +108,7 @@ impl Drill {
         }
     }
 
-    /// An operator asks the main line, through any node that runs and has a good clock.
+    /// Submits an operator's command to the main line, through a running node with a good clock.
     pub async fn operator(&self, name: &str, command: domain::Command) -> Outcome {
         let mut running = self.cluster.running.iter().rev();
         let good = running.find(|(_, running)| running.node.clock_verdict().is_good());
@@ -146,12 +146,12 @@ impl Drill {
         self.plan(Command::Open { session: id("S2") }).await
     }
 
-    /// Both operators approve that session 2 opens.
+    /// Has both operators approve opening session 2.
     pub async fn approve(&self) {
         self.approve_session("S2").await;
     }
 
-    /// Both operators approve that a session of the secondary opens.
+    /// Has both operators approve opening a session at the secondary.
     pub async fn approve_session(&self, session: &str) {
         let state = self.cluster.main(1).state();
         let primary = CentreName::parse("east").unwrap();
@@ -166,7 +166,7 @@ impl Drill {
         }
     }
 
-    /// To the hours between the primary's session and the secondary's.
+    /// Advances to the time between the primary's session and the secondary's.
     pub async fn end_session_1(&self) {
         self.set_clocks(at(0));
         self.phase("S1", Phase::Open).await;
@@ -174,7 +174,8 @@ impl Drill {
         self.phase("S1", Phase::Closed).await;
     }
 
-    /// To the branch of session 2, confirmed and running on all nodes of the secondary.
+    /// Opens session 2, and waits until its branch is confirmed and running. Returns the genesis
+    /// digest.
     pub async fn open_session_2(&self) -> Digest {
         self.end_session_1().await;
         let boundary = self.approve_and_open().await.at;
@@ -236,7 +237,7 @@ impl Drill {
         .await;
     }
 
-    /// Somebody is suspended on the branch.
+    /// Suspends an account on the branch.
     pub async fn suspend_on_branch(&self, number: u32) {
         let node = *self.cluster.running.keys().next_back().unwrap();
         let branch = self.cluster.node(node).branch().unwrap();
@@ -249,7 +250,7 @@ impl Drill {
                 reason: "test".into(),
             }),
         };
-        // Who led may have stopped a moment ago. Repeated, it is done, or was so already.
+        // Retry, because the leader may have just stopped. A retry may be rejected as `AlreadySo`.
         until("somebody is suspended on the branch", async || {
             let outcome = branch.propose(suspension()).await;
             outcome.is_ok_and(|outcome| {
@@ -270,14 +271,14 @@ impl Drill {
         self.phase("S2", Phase::RolledOver).await;
     }
 
-    /// Session 2 has closed, and this rolls it over.
+    /// Closes session 2, and returns the command that rolls it over.
     pub async fn to_roll_over(&self) -> Command {
         self.set_clocks(at(5));
         self.phase("S2", Phase::Closed).await;
         self.rollover_of("S2").await
     }
 
-    /// What rolls a session over that has closed; all that must be repeated is waived.
+    /// Returns the rollover command for a closed session, with all must-repeat items waived.
     pub async fn rollover_of(&self, session: &str) -> Command {
         let mut gathered = None;
         until("the evidence is in both centres", async || {
@@ -310,7 +311,7 @@ impl Drill {
         }
     }
 
-    /// Session 2 is past its end, and both operators give it up.
+    /// Advances past the end of session 2, and has both operators abandon it.
     pub async fn give_up(&self) {
         self.set_clocks(at(5).plus(60_000));
         self.phase("S2", Phase::Closed).await;

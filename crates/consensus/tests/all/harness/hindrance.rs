@@ -1,4 +1,4 @@
-//! A node's peer service with single methods that fail, never answer, or are not heard to.
+//! Fault injection for a node's peer service: single RPCs fail, hang, or lose their response.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -13,28 +13,28 @@ use tonic::body::Body;
 use tonic::codegen::{Bytes, Service, StdError, http};
 use tonic::server::NamedService;
 
-/// What a method does instead.
+/// A fault injected into one RPC method.
 #[derive(Debug, Clone, Copy)]
 pub enum Hindrance {
     Refuses,
     Stalls,
-    /// Does what was asked; the answer is lost.
+    /// Executes the request, but loses the response.
     Unheard,
-    /// Is done and answered so often, and stalls after that.
+    /// Succeeds this many times, and then stalls.
     StallsAfter(u32),
-    /// Is done and answered; entries of the log stall from then on.
+    /// Succeeds, and makes all later `Append` calls stall.
     LeavesNoEntries,
 }
 
-/// What is in the way at a node, by the method's name; may change while the node runs.
+/// A node's faults by RPC method name. They can change while the node runs.
 pub type Hindrances = Arc<Mutex<BTreeMap<&'static str, Hindrance>>>;
 
-/// A service with something in its way.
+/// A service wrapper that injects faults.
 #[derive(Debug, Clone)]
 pub struct Hindered<S> {
     pub service: S,
     pub hindrances: Hindrances,
-    /// Whether the node has been stopped: connections that stand would go on to be answered.
+    /// Whether the node has stopped. Without this flag, open connections would still be served.
     pub gone: Arc<AtomicBool>,
 }
 
@@ -43,7 +43,7 @@ impl<S: NamedService> NamedService for Hindered<S> {
 }
 
 impl<S> Hindered<S> {
-    /// What is in the way of this call.
+    /// Returns the fault to apply to this call, if any.
     fn hindrance(&self, method: &str) -> Option<Hindrance> {
         let mut hindrances = self.hindrances.lock().unwrap();
         match hindrances.get_mut(method)? {
@@ -100,7 +100,7 @@ where
                 let done = self.service.call(request);
                 Box::pin(async {
                     let mut answers = Box::pin(done.await?.into_body());
-                    // What answers one by one does so as they are taken.
+                    // Drain the body: a streaming handler does its work only as responses are read.
                     while poll_fn(|context| answers.as_mut().poll_frame(context))
                         .await
                         .is_some()

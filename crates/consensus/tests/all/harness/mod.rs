@@ -1,4 +1,4 @@
-//! Nodes of a cluster in one process: real disks in temporary folders, real sockets on loopback.
+//! An in-process test cluster, with real files in temporary folders and real loopback sockets.
 
 #![allow(
     dead_code,
@@ -39,24 +39,24 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Certificate, ClientTlsConfig, Identity, Server, ServerTlsConfig};
 
-/// No step of these tests takes longer on any machine that can run them.
+/// The timeout for each wait, long enough for the slowest machine that runs these tests.
 static WAIT_MS: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(40_000);
 
 pub struct Cluster {
-    /// What the main line begins with.
+    /// The main line's initial state.
     pub base: domain::State,
     pub founding: Founding,
     folders: BTreeMap<u64, TempDir>,
     addresses: BTreeMap<u64, String>,
     pub clocks: BTreeMap<u64, OffsetClock>,
     pub running: BTreeMap<u64, Running>,
-    /// What is in the way of other nodes, by node.
+    /// The faults injected into each node's peer service.
     pub hindrances: BTreeMap<u64, Hindrances>,
-    /// None in plaintext.
+    /// The TLS certificates. `None` if the nodes use plaintext.
     pub certificates: Option<Certificates>,
-    /// What the nodes' programs understand, where it is not what this one does.
+    /// Per-node overrides of the supported protocol and rules versions.
     pub versions: BTreeMap<u64, Versions>,
-    /// Whether the test says which notices have left; otherwise no branch is kept for them.
+    /// Whether nodes keep a branch until the test reports that its notices were mailed.
     pub mails_notices: bool,
 }
 
@@ -115,8 +115,8 @@ pub struct Running {
     gone: Arc<AtomicBool>,
 }
 
-/// Runs a scenario with a fault planted, and says whether the scenario failed. Waits are short:
-/// what the fault prevents does not come.
+/// Runs a scenario with a planted fault, and returns whether the scenario failed. Shortens the
+/// timeouts, because the fault makes some waits fail.
 pub fn is_seen<F: Future<Output = ()>>(
     fault: domain::apply::planted::Fault,
     scenario: impl FnOnce() -> F + std::panic::UnwindSafe,
@@ -144,8 +144,8 @@ pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     assert!(waited.await.is_ok(), "not in time: {what}");
 }
 
-/// A port on a loopback address of this process's own, so that it is nobody else's while a node is
-/// stopped.
+/// Returns a free port on a loopback address unique to this process, so that no other process takes
+/// the port while a node is stopped.
 async fn free_address() -> String {
     static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     let [_, high, middle, low] = std::process::id().to_be_bytes();
@@ -153,7 +153,7 @@ async fn free_address() -> String {
     loop {
         let listener = TcpListener::bind((ip, 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
-        // A port that another node has not bound yet is still free.
+        // The OS can return a port again that was assigned to a node but is not bound yet.
         if GIVEN.lock().unwrap().insert(address.port()) {
             return address.to_string();
         }
@@ -175,12 +175,12 @@ async fn centre(name: &str, nodes: impl Iterator<Item = u64>) -> Centre {
 }
 
 impl Cluster {
-    /// Three nodes in each of two centres, none of them running.
+    /// Creates three stopped nodes in each of two centres.
     pub async fn six() -> Self {
         Self::of(3, 3).await
     }
 
-    /// So many nodes in each centre, none of them running; with none in the west it is not there.
+    /// Creates stopped nodes in both centres. If `west` is 0, there is no secondary.
     pub async fn of(east: u64, west: u64) -> Self {
         let all = east + west;
         let secondary = match west {
@@ -247,12 +247,12 @@ impl Cluster {
             base_clock: Arc::new(self.clocks[&id].clone()),
             mails_notices: self.mails_notices,
             versions: self.versions.get(&id).cloned().unwrap_or_default(),
-            // These approvals have no signatures.
+            // Test approvals have no signatures, so accept them all.
             judge: Arc::new(|_, _| Ok(())),
         }
     }
 
-    /// A machine that came after the founding; gives its address.
+    /// Adds a machine that was not part of the bootstrap. Returns its address.
     pub async fn machine(&mut self, id: u64) -> String {
         let address = free_address().await;
         self.addresses.insert(id, address.clone());
@@ -262,7 +262,7 @@ impl Cluster {
         address
     }
 
-    /// The disk of a machine whose node is stopped is lost.
+    /// Replaces a stopped node's data folder with an empty folder.
     pub fn lose_disk(&mut self, id: u64) {
         self.folders.insert(id, tempfile::tempdir().unwrap());
     }
@@ -271,7 +271,7 @@ impl Cluster {
         self.folders[&id].path()
     }
 
-    /// Waits until a node has given its disk up, and starts it again.
+    /// Waits until a node learns that it was replaced, and restarts it under its new id.
     pub async fn comes_back(&mut self, id: u64) {
         let life = self.node(id).membership().another_life();
         tokio::time::timeout(Duration::from_secs(30), life)
@@ -292,7 +292,7 @@ impl Cluster {
 
     pub async fn start(&mut self, id: u64) {
         let mut listener = None;
-        // Some connection of another test may have the port for a moment.
+        // Another test's connection may hold the port briefly.
         until("the address is free", async || {
             listener = TcpListener::bind(self.address(id)).await.ok();
             listener.is_some()
@@ -348,11 +348,11 @@ impl Cluster {
         running.gone.store(true, Ordering::SeqCst);
         let _gone = running.shutdown.send(());
         running.served.abort();
-        // With it, the listener and its port are free.
+        // Once the task has ended, the listener's port is free.
         let _ended = running.served.await;
     }
 
-    /// Listens where a node that is stopped did.
+    /// Listens on the address of a stopped node.
     pub async fn listen_instead(&self, id: u64) -> TcpListener {
         TcpListener::bind(self.address(id)).await.unwrap()
     }
@@ -383,18 +383,18 @@ impl Cluster {
         .await;
     }
 
-    /// Lets a method of a node's peer service fail, or never answer.
+    /// Injects a fault into one method of a node's peer service.
     pub fn hinder(&self, id: u64, method: &'static str, hindrance: Hindrance) {
         let mut hindrances = self.hindrances[&id].lock().unwrap();
         hindrances.insert(method, hindrance);
     }
 
-    /// Lets nothing be in the way at a node any more.
+    /// Removes all injected faults from a node.
     pub fn clear(&self, id: u64) {
         self.hindrances[&id].lock().unwrap().clear();
     }
 
-    /// The node that leads the main line, by its own account.
+    /// Returns the first node that considers itself the main line's leader.
     pub fn leader(&self) -> Option<u64> {
         let mut leaders = self
             .running
@@ -408,7 +408,7 @@ impl Cluster {
         self.leader().unwrap()
     }
 
-    /// Waits until all running nodes have applied what was committed so far, and compares.
+    /// Waits until all running nodes have applied every committed entry, and asserts equal digests.
     pub async fn agree(&self) -> LogId {
         let mut latest = None;
         for running in self.running.values() {
@@ -431,8 +431,8 @@ impl Cluster {
     }
 }
 
-/// What an operator asks for; where it takes two of them, with the approval that the edge would
-/// have checked.
+/// Builds an operator's proposal. For a two-person operation, adds the approval that the server
+/// would have verified.
 pub fn asked(main: &Line, name: &str, command: Command) -> Proposal {
     Proposal {
         actor: Actor::Operator(OperatorId::parse(name).unwrap()),
@@ -441,7 +441,7 @@ pub fn asked(main: &Line, name: &str, command: Command) -> Proposal {
     }
 }
 
-/// The command with an operator's approval, if it takes one, of what stands at an index.
+/// Adds the operator's approval, based on log index `applied_index`, if the command needs one.
 pub fn signed(state: &State, shown: u64, name: &str, command: Command) -> Command {
     match Act::of(state, &command) {
         Some(act) => Command::Signed(Box::new(Signed {
@@ -452,12 +452,12 @@ pub fn signed(state: &State, shown: u64, name: &str, command: Command) -> Comman
     }
 }
 
-/// As a status shows it: an entry without a command counts too.
+/// The last applied index, as a status reports it. Entries without a command count too.
 fn shown(main: &Line) -> u64 {
     main.applied().borrow().map_or(0, |at| at.index)
 }
 
-/// An operator's approval of an act, without a signature.
+/// Returns an operator's unsigned approval of an operation.
 pub fn approved_by(main: &Line, name: &str, act: &Act) -> (OperatorId, Approval) {
     let operator = OperatorId::parse(name).unwrap();
     let approval = approval(&main.state(), shown(main), &operator, act);
@@ -480,7 +480,7 @@ fn approval(state: &State, shown: u64, operator: &OperatorId, act: &Act) -> Appr
     }
 }
 
-/// An import of these rows, a part an entry: what two operators approve, and the entries.
+/// Builds an import with one entry per part. Returns the approval command and the entries.
 pub fn import_of(parts: Vec<(Vec<Participant>, Vec<Imported>)>) -> (Command, Vec<Command>) {
     let verifiers = import::verifiers_digest([]);
     let count = |rows: usize| u32::try_from(rows).unwrap();
@@ -513,8 +513,7 @@ pub fn import_of(parts: Vec<(Vec<Participant>, Vec<Imported>)>) -> (Command, Vec
     )
 }
 
-/// A command that is carried out once on a founded main line, and leaves a trace of `mark`, which
-/// grows from one to the next.
+/// A test write (a "mark") that adds the participant `MARK<mark>`. Repeating a mark is rejected.
 pub fn marking(mark: u64) -> Proposal {
     let id = ParticipantId::parse(&format!("MARK{mark:04}")).unwrap();
     let participant = Participant::new(id, format!("mark {mark}"));
@@ -529,7 +528,7 @@ pub fn marking(mark: u64) -> Proposal {
     }
 }
 
-/// Takes a line's entries up to this one off the node's disk: who lacks them needs its snapshot.
+/// Takes a snapshot and purges the log up to `upto`, so that a lagging node needs the snapshot.
 pub async fn purged(line: &Line, upto: u64) {
     line.trigger_snapshot().await.unwrap();
     until("the snapshot is built", async || {
@@ -543,7 +542,7 @@ pub async fn purged(line: &Line, upto: u64) {
     .await;
 }
 
-/// The last mark; nothing without one.
+/// Returns the title of the highest mark, or an empty string if there is none.
 pub fn mark_of(line: &Line) -> String {
     let state = line.state();
     let last = state.participants().last();

@@ -20,7 +20,7 @@ use crate::world::{VALID, until};
 
 const IDA: &str = "ida@firm.example";
 
-/// Each event that the relay answers, with the step that a client is at.
+/// Each event that the relay replies to, with the client's step at that point.
 const STEPS: [(&str, Step); 8] = [
     (GREETING, Step::Greeting),
     ("EHLO", Step::Ehlo),
@@ -120,7 +120,7 @@ async fn silence_at_any_step_times_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failure_is_classified_by_the_command_it_answers() {
+async fn failure_is_classified_by_its_smtp_step_and_reply() {
     let faults = [
         (Fault::Reply("451 4.3.0 <ida@firm.example>\r\n"), true),
         (Fault::Reply("421-ida@firm.example\r\n421 busy\r\n"), true),
@@ -146,7 +146,7 @@ async fn a_failure_is_classified_by_the_command_it_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_code_survives_one_transient_failure_at_any_step() {
+async fn login_code_is_delivered_after_one_transient_failure_at_any_step() {
     join_all(STEPS.map(async |(event, _)| {
         let fixture = Fixture::start(Starttls).await;
         let throttled = Fault::Reply("432 4.3.2 too many connections\r\n");
@@ -191,7 +191,7 @@ async fn a_burst_of_codes_reuses_a_few_connections() {
         outbox.post(IDA, login_code(), about());
     }
     fixture.wait_for_messages(100).await;
-    // Three, unless this machine stalls for long enough to open the extra ones.
+    // Normally three connections. More are opened only if the machine stalls.
     assert!(fixture.relay.connections() < 25);
 }
 
@@ -301,7 +301,7 @@ async fn the_client_sends_its_name_and_logs_in_with_plain_or_login() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tls_failure_is_reported_as_one_and_nothing_is_sent() {
+async fn tls_failure_is_reported_with_its_cause_and_nothing_is_sent() {
     let mut cases = Vec::new();
     for security in [Starttls, Tls] {
         let mut untrusted = Fixture::start(security).await;
@@ -339,7 +339,7 @@ async fn reload_takes_a_new_password_and_keeps_the_old_one_on_error() {
 }
 
 #[tokio::test]
-async fn unusable_settings_are_refused_by_name() {
+async fn invalid_settings_are_rejected_with_a_specific_error() {
     let fixture = Fixture::start(Tls).await;
     let refusal = |change: fn(&mut Smtp)| {
         let mut smtp = fixture.smtp.clone();

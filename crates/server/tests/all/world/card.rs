@@ -13,12 +13,13 @@ use tonic::transport::Channel;
 use super::{World, at, request_at, until};
 
 impl World {
-    /// The cluster's authority of cards.
+    /// The CA that issues the cluster's cards.
     pub fn card_authority(&self) -> &Authority {
         &self.authorities.card
     }
 
-    /// Who opens the session and logs in with this card; and what they are answered.
+    /// Advances to session 1, and logs in with a card of this number. Returns the client and the
+    /// result.
     pub async fn log_in_by_card(
         &self,
         user: &str,
@@ -41,7 +42,7 @@ impl World {
         self.log_in_with(user, password, &self.card(card)).await
     }
 
-    /// Who logs in with this card once the session is open; and what they are answered.
+    /// Waits for an open session, and logs in with this card. Returns the client and the result.
     pub async fn log_in_with(
         &self,
         user: &str,

@@ -1,4 +1,4 @@
-//! Session 2 from its opening on, as operators drive it.
+//! Helpers that drive session 2 as operators do, from opening to rollover.
 
 use super::{S2, World, at, request_at, until};
 use credential::pki::authority::Issued;
@@ -17,7 +17,7 @@ use tonic_types::StatusExt;
 pub const EAST: usize = 0;
 pub const WEST: usize = 1;
 
-/// The stable reason of a refusal.
+/// Returns the machine-readable reason of an error status.
 pub fn reason(status: &Status) -> String {
     status
         .get_details_error_info()
@@ -46,7 +46,7 @@ pub async fn advance(world: &World, to: UnixMs) {
             };
             match client.clone().advance_clock(asked).await {
                 Ok(_) => Some(()),
-                // A session has begun or ended at this very moment: it is to be asked anew.
+                // A session began or ended at this moment, so retry.
                 Err(status) if reason(&status) == "LINE_CHANGED" => None,
                 Err(status) => panic!("{status:?}"),
             }
@@ -60,13 +60,13 @@ pub async fn advance(world: &World, to: UnixMs) {
     }
 }
 
-/// What an operator approves, signed as of now.
+/// Signs an operator's approval of an operation, valid for 20 minutes from the node's time.
 pub fn sign(world: &World, who: &Issued, act: &Act) -> proto::approval::v1::Approval {
     let main = world.nodes[EAST].lines().main();
     let state = main.state();
     let expires_at = world.nodes[EAST].lines().time().plus(20 * 60_000);
     let place = (state.cluster().unwrap(), state.header().epoch);
-    // Any node may be asked: none is behind the founding.
+    // Use log index 1, which every bootstrapped node has, so that any node accepts the approval.
     let statement = act.statement(place, 1, expires_at);
     let signed =
         credential::evidence::approval::sign(&who.key_pem, &who.certificate_pem, statement)
@@ -118,7 +118,7 @@ pub async fn approve(world: &World, act: PlanAct) {
     }
 }
 
-/// Session 2 is opened at 20:01.
+/// Advances the clock to 20:01, then approves and opens session 2.
 pub async fn open(world: &World) {
     advance(world, at(20, 1)).await;
     approve(world, PlanAct::Open).await;

@@ -1,4 +1,4 @@
-//! Bringing firms and people in, as two operators do it.
+//! Helpers that import participants and accounts with two operators' approvals.
 
 use credential::SystemEntropy;
 use credential::password::phc::Params;
@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::{CLUSTER, Issued, World, request_at};
 
-/// The verifier of a card's password, at our own cost.
+/// Hashes a card password at the standard cost.
 pub fn verifier(password: &str) -> String {
     let password = Password::parse(password).unwrap();
     let params = Params::STANDARD;
@@ -24,7 +24,7 @@ pub fn verifier(password: &str) -> String {
 }
 
 impl World {
-    /// An operator's approval of an act, of what the first node shows.
+    /// Signs an operator's approval of an operation, based on the first node's current state.
     pub fn signed(&self, by: &Issued, act: &Act) -> Approval {
         let node = self.nodes[0].lines();
         let state = node.main().state();
@@ -46,7 +46,7 @@ impl World {
         }
     }
 
-    /// Both operators bring in one firm, C1, and these people of it.
+    /// Imports participant C1 and these accounts, with both operators' approvals.
     pub async fn import(
         &self,
         accounts: Vec<AccountRow>,

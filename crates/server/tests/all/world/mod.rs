@@ -1,4 +1,4 @@
-//! Nodes on real sockets and real disks, founded for a test, and the callers that they know.
+//! A test cluster with real sockets and real disks, and its registered callers.
 #![allow(unreachable_pub, reason = "not each test needs all of the world")]
 
 #[allow(dead_code, reason = "no test here damages a trail")]
@@ -40,7 +40,7 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use uuid::Uuid;
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);
-/// Valid now, and on that Saturday.
+/// A validity period that covers both the real time and the simulated Saturday.
 pub const VALID: Validity = Validity {
     not_before: UnixMs(1_600_000_000_000),
     not_after: UnixMs(4_000_000_000_000),
@@ -83,18 +83,18 @@ purpose = "business"
 
 pub struct World {
     pub nodes: Vec<server::Node>,
-    /// The nodes' clocks, in their order.
+    /// One clock per node, in node order.
     pub clocks: Vec<OffsetClock>,
     authorities: Authorities,
     pub front: Issued,
     pub back: Issued,
     pub kay: Issued,
     pub lee: Issued,
-    /// Last, so that its trails are verified after the nodes are dropped.
+    /// Declared last, so that the audit trails are verified after the nodes are dropped.
     pub folder: audit::AuditedFolder,
 }
 
-/// What is founded.
+/// The topology of a test cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
     /// One node in one centre, on the real clock.
@@ -124,8 +124,8 @@ fn centre(name: &str, node: u64, address: SocketAddr) -> Centre {
     }
 }
 
-/// Addresses that are free, no two of them the same, at a loopback address of this process's own: so
-/// they stay free until a node takes them.
+/// Returns distinct free ports on a loopback address unique to this process, so that they stay free
+/// until a node binds them.
 fn free<const COUNT: usize>() -> [SocketAddr; COUNT] {
     let [_, high, middle, low] = std::process::id().to_be_bytes();
     let ip = Ipv4Addr::new(127, 64 + high % 128, middle, low);
@@ -184,7 +184,7 @@ fn founding(
     }
 }
 
-/// Starts what was founded, and returns once it knows its cluster.
+/// Starts a cluster, and waits until it has bootstrapped.
 pub async fn world(shape: Shape) -> World {
     let mut world = prepared(shape);
     let count = match shape {
@@ -199,7 +199,7 @@ pub async fn world(shape: Shape) -> World {
     world
 }
 
-/// The folder of a world, in which nothing was started yet.
+/// Writes a cluster's keys, certificates and configuration, without starting any node.
 pub fn prepared(shape: Shape) -> World {
     let folder = tempfile::tempdir().unwrap();
     let at = folder.path();
@@ -277,7 +277,7 @@ pub fn prepared(shape: Shape) -> World {
     }
 }
 
-/// Asks again until the answer holds, or fails with what was waited for.
+/// Polls until `poll` returns a value. On timeout, panics with the description `what`.
 pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
     let asked = async {
         loop {
@@ -293,12 +293,12 @@ pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T 
 }
 
 impl World {
-    /// The folder with all its files.
+    /// The folder that holds all of the cluster's files.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// Starts a node, counted from 0, on what is in its folder.
+    /// Starts the node with this zero-based index, from its configuration and data folder.
     pub async fn start(&self, node: usize) -> Result<server::Node, server::Error> {
         let file = format!("node-{}.toml", node + 1);
         let config = Config::read(&self.folder().join(file)).unwrap();
@@ -312,7 +312,7 @@ impl World {
                 ..Environment::default()
             };
             match Box::pin(server::Node::start_in(config.clone(), environment)).await {
-                // For a moment, what a stopped node leaves behind holds the folder.
+                // A node that has just stopped can keep its folder locked briefly.
                 Err(server::Error::Node(_)) => None,
                 started => Some(started),
             }
@@ -320,7 +320,7 @@ impl World {
         .await
     }
 
-    /// A certificate of `localhost`, by the authority in `peer.pem`.
+    /// Issues a server certificate for `localhost` from the CA in `peer.pem`.
     pub fn server(&self) -> Issued {
         let names = ["localhost"];
         let node = NodeId(99);
@@ -330,7 +330,7 @@ impl World {
             .unwrap()
     }
 
-    /// A card with this number, by the cluster's authority of cards.
+    /// Issues a card with this number from the cluster's card CA.
     pub fn card(&self, number: &str) -> SoftwareCard {
         let number = CardNumber::parse(number).unwrap();
         SoftwareCard::issue(&self.authorities.card, &number, "KAY01", VALID).unwrap()
@@ -356,13 +356,13 @@ impl World {
             .await
     }
 
-    /// An operator at a node's listener; nodes are counted from 0.
+    /// Connects an operator to the node with this zero-based index.
     pub async fn operator(&self, node: usize, shown: &Issued) -> Channel {
         let address = self.nodes[node].addresses().operator;
         self.channel(address, shown).await.unwrap()
     }
 
-    /// The status at a node, once the cluster is founded.
+    /// Returns a node's status, once the cluster has bootstrapped.
     pub async fn status(&self, node: usize) -> GetStatusResponse {
         let mut client = ClusterServiceClient::new(self.operator(node, &self.kay).await);
         until("the cluster is founded", async || {
@@ -388,13 +388,13 @@ impl World {
     }
 }
 
-/// The time in Hong Kong on that Saturday.
+/// Returns this Hong Kong time on the simulated Saturday.
 pub fn at(hour: u64, minute: u64) -> UnixMs {
     let since = hour * 60 + minute - (17 * 60 + 55);
     BEGINS.plus(since * 60_000)
 }
 
-/// A request id of the simulated time.
+/// Returns a request id with the timestamp `now`.
 pub fn request_at(now: UnixMs) -> String {
     let nanos = u32::try_from(now.0 % 1_000 * 1_000_000).unwrap();
     let time = uuid::Timestamp::from_unix(uuid::NoContext, now.0 / 1_000, nanos);
