@@ -1,4 +1,4 @@
-//! What goes wrong, and when: drawn from the seed.
+//! Fault injection: chooses faults and their timing from the seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,34 +10,34 @@ use domain::{NodeId, SessionId};
 
 use crate::world::{EAST, Theme, WEST, World, all};
 
-/// Time between two misfortunes, at least and at most; and where disasters are what a run is about.
+/// The range of the pause between two faults. The next two constants apply to the other themes.
 const CALM_MS: (u64, u64) = (100, 2_500);
 const CALM_BETWEEN_DISASTERS_MS: (u64, u64) = (2_000, 6_000);
 const CALM_BETWEEN_DRILLS_MS: (u64, u64) = (2_000, 12_000);
-/// How long the primary is away for a drill: mostly long enough for the secondary to miss it.
+/// The length of the primary's outage in a drill: usually long enough for the secondary to notice.
 const AWAY_MS: (u64, u64) = (5_000, 16_000);
-/// How often a link that flaps goes or comes back, and how long it stays so.
+/// The number of times that a flapping link changes state, and the time between changes.
 const FLAPS: (u64, u64) = (4, 12);
 const FLAP_MS: (u64, u64) = (50, 900);
-/// How long a message takes at most over a slow link.
+/// The range of the maximum latency on a slow link.
 const FAR_MS: (u64, u64) = (100, 1_500);
-/// How long another leader is waited for, at least and at most, before anybody is alarmed.
+/// The time allowed for a new election before the operators are alarmed.
 const ELECTED_MS: (u64, u64) = (1_500, 4_000);
-/// How long links hold back what is sent: less than it takes until the secondary is given up.
+/// The time for which links delay messages: too short for replication to degrade.
 const HELD_MS: (u64, u64) = (300, 2_000);
-/// How long a sync takes at most on the slow disks of the primary, and how long they are slow.
+/// The maximum fsync time on a slow disk, and the duration of the slowdown.
 const SLOW_MS: (u64, u64) = (100, 400);
 const SLOW_FOR_MS: u64 = 3_000;
-/// How long after something that makes it worse the power goes.
+/// The delay between an aggravating fault and the power cut that follows it.
 const POWER_CUT_AFTER_MS: (u64, u64) = (150, 400);
-/// How often nodes are looked at for a session that has just opened, and at how many all logs are
-/// purged once and the power goes: what the branch began with is in no file yet.
+/// The polling interval for newly opened sessions, and the odds of `FaultKind::Forgetting` after
+/// one.
 const OPENED_EVERY_MS: u64 = 50;
 const FORGETS_ONCE_IN: u64 = 3;
-/// How far a clock goes wrong.
+/// The maximum error of a faulty clock.
 const OFFSET_MS_MAX: u64 = 30_000;
 
-/// What goes wrong.
+/// A kind of fault. The variant names appear in the run's summary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Crash,
@@ -49,7 +49,7 @@ pub(crate) enum Kind {
     CentresCut,
     CentresOneWayCut,
     Isolation,
-    /// The link between the centres, or those of a node, go and come back again and again.
+    /// A centre or a single node is repeatedly cut off and reconnected.
     Flapping,
     SlowLink,
     Mend,
@@ -58,11 +58,11 @@ pub(crate) enum Kind {
     Clock,
     /// A machine is lost with its disk.
     Loss,
-    /// The primary is lost, or cut off, or looks as if it were.
+    /// The primary is lost or cut off, or only appears to be.
     Disaster,
-    /// All logs are purged right after a session has opened, and all power goes.
+    /// Right after a session opens, all nodes purge their logs and lose power.
     Forgetting,
-    /// The primary is switched off or cut off for a drill.
+    /// The primary is powered off or cut off for a drill.
     PrimaryAway,
 }
 
@@ -89,7 +89,7 @@ const KINDS: &[Kind] = &[
     Kind::Disaster,
     Kind::Disaster,
 ];
-/// The same where disasters are what a run is about.
+/// The faults of `Theme::Disasters`.
 const DISASTERS: &[Kind] = &[
     Kind::Disaster,
     Kind::Mend,
@@ -98,25 +98,25 @@ const DISASTERS: &[Kind] = &[
     Kind::Loss,
 ];
 
-/// What is to happen, and what has.
+/// The fault injector and its scheduled events.
 #[derive(Default)]
 pub(crate) struct Chaos {
     next_ms: u64,
-    /// When what is down starts again.
+    /// The restart time of each crashed node.
     boots: BTreeMap<u64, u64>,
-    /// When operators of the secondary hear of the last disaster.
+    /// The time at which the operators learn of the last disaster.
     alarms_at_ms: Option<u64>,
-    /// When slow disks are quick again.
+    /// The time at which slow disks recover.
     quick_at_ms: Option<u64>,
     /// The last session that has opened.
     opened: Option<SessionId>,
-    /// When the power of nodes goes.
+    /// The time of each node's scheduled power cut.
     power_cuts: BTreeMap<u64, u64>,
-    /// When these nodes are cut off from all others; or, where there are none, all links are whole.
+    /// The nodes to isolate at each time. An empty list repairs all links.
     links: BTreeMap<u64, Vec<u64>>,
 }
 
-/// Takes out whose time has come.
+/// Removes and returns the nodes whose scheduled time has come.
 fn due(times: &mut BTreeMap<u64, u64>, now: u64) -> Vec<u64> {
     let due = times.extract_if(.., |_, at| *at <= now);
     due.map(|(id, _)| id).collect()
@@ -127,7 +127,7 @@ pub(crate) fn one_of<T: Clone>(these: &[T]) -> Option<T> {
     these.get(at).cloned()
 }
 
-/// The places of the centres' nodes, by their roles.
+/// The node slots of each centre, by role.
 struct Places {
     primary: Vec<u64>,
     secondary: Vec<u64>,
@@ -148,8 +148,8 @@ impl Places {
     }
 }
 
-/// A node that may be lost with its disk. One at a time, and the next only once the one before was
-/// replaced and has all that it voted for: the others of its centre have what was answered.
+/// Picks a node whose disk can safely be lost, so that its peers still hold every acknowledged
+/// write. Returns `None` until the cluster has fully recovered from the previous loss.
 fn dispensable(world: &World) -> Option<u64> {
     let is_calm = {
         let desk = world.shared.desk();
@@ -173,7 +173,7 @@ fn dispensable(world: &World) -> Option<u64> {
 }
 
 impl Chaos {
-    /// Lets happen what is due.
+    /// Runs the scheduled events that are due, and injects the next fault when it is time.
     pub(crate) fn step(&mut self, world: &mut World) {
         let now = world.shared.now_ms();
         for id in due(&mut self.boots, now) {
@@ -182,7 +182,7 @@ impl Chaos {
         for id in due(&mut self.power_cuts, now) {
             self.crash(world, id, true);
         }
-        // A process that a bad disk ended is started again by whoever mends the disk.
+        // Restart processes that exited because of a disk fault. The restart repairs the disk.
         for id in world.shared.ended().into_keys() {
             if world.is_faulty(id) {
                 self.crash(world, id, false);
@@ -219,8 +219,8 @@ impl Chaos {
         self.happen(world, kind);
     }
 
-    /// After some openings every node purges its log and loses its power before the state at the
-    /// boundary is in a file.
+    /// After some session openings, makes every node purge its log and lose power before the
+    /// genesis is written to disk.
     fn look_for_openings(&mut self, world: &mut World) {
         let Some(state) = world.shared.latest() else {
             return;
@@ -244,7 +244,7 @@ impl Chaos {
         self.boots.entry(id).or_insert(boot);
     }
 
-    /// The power of these nodes goes at one moment, soon.
+    /// Schedules a simultaneous power cut for these nodes.
     fn cut_power_soon(&mut self, world: &World, nodes: impl IntoIterator<Item = u64>) {
         let (least, most) = POWER_CUT_AFTER_MS;
         let at = world.shared.now_ms() + dice::between(least, most);
@@ -334,7 +334,7 @@ impl Chaos {
         }
     }
 
-    /// The power goes while what is on its way to the disks takes its time.
+    /// Slows the nodes' disks, then cuts their power while writes are still in flight.
     fn cut_power_while_slow(&mut self, world: &mut World, nodes: &[u64]) {
         for id in nodes {
             let (least, most) = SLOW_MS;
@@ -343,14 +343,14 @@ impl Chaos {
         self.cut_power_soon(world, nodes.iter().copied());
     }
 
-    /// What operators of the secondary take for the loss of the primary.
+    /// Injects a fault that makes the operators believe that the primary is lost.
     fn disaster(&mut self, world: &mut World) {
         let Some(Places { primary, secondary }) = Places::of(world) else {
             return;
         };
         let now = world.shared.now_ms();
         let after_ms = match dice::below(8) {
-            // It is well.
+            // A false alarm: the primary is healthy.
             0 | 1 => 0,
             2 => self.slow_down(world, &primary),
             3 => {
@@ -364,7 +364,7 @@ impl Chaos {
                 }
                 0
             }
-            // What was answered meanwhile is on its way to a secondary that listens no more.
+            // Acknowledged entries are still in flight when the secondary is frozen.
             5 => {
                 world.hold(&primary, &secondary);
                 let (least, most) = HELD_MS;
@@ -377,8 +377,8 @@ impl Chaos {
         self.alarms_at_ms = Some(now + after_ms);
     }
 
-    /// The primary is well, and its disks are slow, but for the leader's: the secondary has what it
-    /// is sent long before that is committed. Gives when somebody is alarmed all the same.
+    /// Slows the disks of the primary's followers, so that the secondary receives entries long
+    /// before they are committed. Returns the delay until the (false) alarm.
     fn slow_down(&mut self, world: &mut World, primary: &[u64]) -> u64 {
         let leads = leader(world);
         let (least, most) = SLOW_MS;
@@ -390,7 +390,7 @@ impl Chaos {
         dice::between(least, SLOW_FOR_MS / 3)
     }
 
-    /// Everything is whole again, and everybody runs.
+    /// Repairs all faults and restarts every node that can start.
     pub(crate) fn heal(&mut self, world: &mut World) {
         self.boots.clear();
         self.power_cuts.clear();
@@ -415,7 +415,7 @@ fn isolate(world: &World, nodes: &[u64]) {
     world.part(nodes, &rest, true);
 }
 
-/// Who leads the latest main line, or thinks so: nodes of one that was left behind may still.
+/// Returns a node that believes it leads the main line, preferring the latest epoch and log.
 fn leader(world: &World) -> Option<u64> {
     let nodes = world.shared.nodes().into_iter();
     let lines = nodes.map(|(id, node)| (id, node.main()));
@@ -424,8 +424,8 @@ fn leader(world: &World) -> Option<u64> {
     latest.map(|(id, _)| id)
 }
 
-/// The leader is left with one node of the secondary: a log that grows and is not committed, while
-/// another leader is elected. Gives when that one has answered, more or less.
+/// Isolates the leader with one node of the secondary, so that its log grows uncommitted while the
+/// others elect a new leader. Returns the approximate time until that leader serves.
 fn divide(world: &World, primary: &[u64], secondary: &[u64]) -> u64 {
     let (Some(leader), Some(one)) = (leader(world), one_of(secondary)) else {
         return 0;

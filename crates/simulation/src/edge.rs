@@ -1,5 +1,4 @@
-//! What front ends and back ends reach of a node: its real edge, behind the real gate, at ports of
-//! their own.
+//! Serves front ends and back ends through a node's real handlers and gate, each on its own port.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -22,25 +21,27 @@ use tokio::sync::watch;
 use crate::world::net;
 use crate::world::{EPOCH_MS, Shared};
 
-/// Where every node listens for front ends, and for back ends.
+/// Every node's ports for front ends and for back ends.
 pub(crate) const FRONT: u16 = 7001;
 pub(crate) const BACK: u16 = 7002;
 
-/// A cluster, and its callers' certificates, whose keys nobody kept. Made by `openssl req -x509 -newkey
-/// ec`, with `subjectAltName=URI:tidemark://CLUSTER/front-end/web` and `…/back-end/ccms`.
+/// A cluster id and its callers' certificates. The private keys were not kept.
+///
+/// Created by `openssl req -x509 -newkey ec`, with
+/// `subjectAltName=URI:tidemark://CLUSTER/front-end/web` and `…/back-end/ccms`.
 pub(crate) struct Callers {
     pub(crate) cluster: ClusterId,
     front_end: &'static [u8],
     back_end: &'static [u8],
 }
 
-/// Of the cluster that a run begins with.
+/// The callers of the run's initial cluster.
 pub(crate) const FIRST: Callers = Callers {
     cluster: ClusterId([7; 16]),
     front_end: include_bytes!("callers/front-end.der"),
     back_end: include_bytes!("callers/back-end.der"),
 };
-/// Of the one that begins with its backup.
+/// The callers of the restored cluster.
 pub(crate) const RESTORED: Callers = Callers {
     cluster: ClusterId([8; 16]),
     front_end: include_bytes!("callers/restored-front-end.der"),
@@ -48,7 +49,7 @@ pub(crate) const RESTORED: Callers = Callers {
 };
 
 impl Callers {
-    /// The front end that the cluster is founded with.
+    /// Returns the front end for the bootstrap record.
     pub(crate) fn front_end(&self) -> Option<FrontEnd> {
         Some(FrontEnd {
             id: FrontEndId::parse("web").ok()?,
@@ -57,7 +58,7 @@ impl Callers {
         })
     }
 
-    /// The back end that the cluster is founded with.
+    /// Returns the back end for the bootstrap record.
     pub(crate) fn back_end(&self) -> Option<BackEnd> {
         Some(BackEnd {
             id: BackEndId::parse("ccms").ok()?,
@@ -70,7 +71,7 @@ fn text(error: impl Display) -> String {
     error.to_string()
 }
 
-/// The cluster's keys: every node has the same.
+/// Returns the keyring that all nodes share.
 ///
 /// # Errors
 /// Never: the file is well formed.
@@ -102,7 +103,7 @@ pub(crate) fn open(
 /// Serves front ends and back ends for as long as the node runs.
 ///
 /// # Errors
-/// Why it ends.
+/// If a listener fails.
 pub(crate) async fn serve(edge: &Edge) -> Result<(), String> {
     let callers = if edge.node().cluster() == FIRST.cluster {
         FIRST

@@ -1,5 +1,5 @@
-//! The record that the simulated cluster is founded from, and its timetable: every day one session
-//! at each centre, so that whichever is the secondary has one that can be opened.
+//! The simulated cluster's bootstrap record. Its timetable has one session per centre every day, so
+//! the secondary always has one to open.
 
 use std::collections::BTreeSet;
 
@@ -16,12 +16,12 @@ use crate::operator::Kept;
 use crate::world::net;
 use crate::world::{EAST, EPOCH_MS, WEST, host};
 
-/// Days with sessions: more than a simulation comes to.
+/// The number of days with sessions: more than any run reaches.
 const DAYS: u64 = 90;
 pub(crate) const HOUR_MS: u64 = 3_600_000;
 /// The local hour of the day at which every simulation begins.
 const BEGINS_AT: u64 = 16;
-/// The operators, each with what names the key.
+/// Each operator's name, and the byte that fills its key pin.
 pub(crate) const OPERATORS: [(&str, u8); 2] = [("op1", 1), ("op2", 2)];
 
 fn session(name: &str, day: u64, hour: u64) -> Option<Session> {
@@ -60,7 +60,7 @@ fn calendar() -> Calendar {
     Calendar::new(timetable, BTreeSet::new())
 }
 
-/// The protection that policy asks for at first: `strict` now and then.
+/// Picks the initial replication mode: sometimes `strict`, otherwise `sync`.
 fn protection() -> Mode {
     if dice::once_in(3) {
         Mode::Strict
@@ -69,8 +69,7 @@ fn protection() -> Mode {
     }
 }
 
-/// How long requests are remembered: as long as can be now and then, so that Saturday's are known on
-/// Monday.
+/// Picks the retention of request records: sometimes the maximum, so that they outlive a drill.
 pub(crate) fn request_life_ms() -> u64 {
     if dice::once_in(2) {
         24 * HOUR_MS
@@ -79,7 +78,7 @@ pub(crate) fn request_life_ms() -> u64 {
     }
 }
 
-/// Three nodes in each of two centres, and two operators.
+/// Returns a bootstrap record with two centres of three nodes, and two operators.
 pub(crate) fn founding(callers: &Callers) -> Option<Founding> {
     let centre = |name: &str, nodes: [u64; 3]| {
         let node = |id| cluster::Node {
@@ -119,7 +118,7 @@ pub(crate) fn founding(callers: &Callers) -> Option<Founding> {
     })
 }
 
-/// Another cluster on the same machines, which begins with this backup.
+/// Returns the bootstrap record of a cluster restored from this backup, on the same machines.
 pub(crate) fn restored(kept: &Kept, now: UnixMs) -> Option<Founding> {
     let restored = Restored {
         backup: kept.backup.clone(),

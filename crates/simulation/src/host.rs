@@ -1,4 +1,4 @@
-//! A node's process: from its disk to the end.
+//! A simulated node's process, from start-up to exit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -18,7 +18,7 @@ use crate::world::net;
 use crate::world::{Shared, base_file, data};
 use crate::{edge, operator};
 
-/// A machine's clock with its faults, without the hours that operators let pass.
+/// A machine's clock, including its faulty offset but not the time that the simulation skips.
 struct MachineClock {
     shared: Arc<Shared>,
     offset_ms: Arc<AtomicI64>,
@@ -31,7 +31,7 @@ impl Clock for MachineClock {
     }
 }
 
-/// The clock that a real node has. Hours that pass are added outside it: they are not a step.
+/// A real node's holdover clock. Skipped time is added outside it, so it does not count as a step.
 struct HostClock {
     shared: Arc<Shared>,
     holdover: HoldoverClock<MachineClock>,
@@ -47,7 +47,7 @@ impl Clock for HostClock {
     }
 }
 
-/// Runs until the node ends by itself, or its host crashes.
+/// Runs the node until it exits or its host crashes.
 pub(crate) async fn serve(id: u64, shared: Arc<Shared>) -> turmoil::Result {
     let why = match whole(id, &shared).await {
         Ok(why) | Err(why) => why,
@@ -113,7 +113,7 @@ async fn whole(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
     }
 }
 
-/// Resolves once the main line that runs here has ended by a fault of its own, and with what.
+/// Waits until the node's main line fails, and returns the error. A deliberate stop does not count.
 async fn fails(node: &Node) -> String {
     loop {
         let main = node.main();
@@ -129,7 +129,7 @@ async fn fails(node: &Node) -> String {
     }
 }
 
-/// Compacts a log now and then, and the main line's whenever chaos asks.
+/// Compacts a log at random intervals, and the main line's whenever the fault injector requests it.
 async fn compact(node: Node, shared: Arc<Shared>) {
     loop {
         let pause = Duration::from_millis(dice::between(2_000, 15_000));
@@ -140,11 +140,12 @@ async fn compact(node: Node, shared: Arc<Shared>) {
     }
 }
 
-/// A snapshot of either line is built, and the log before it purged, more or less.
+/// Snapshots one of the node's lines, and sometimes purges most of the log that the snapshot
+/// covers.
 async fn compact_some(node: &Node) {
     let branch = node.branch().filter(|_| dice::once_in(3));
     let line = branch.unwrap_or_else(|| node.main());
-    // Refused where the line has stopped.
+    // This fails if the line has stopped.
     let _stopped = line.trigger_snapshot().await;
     tokio::time::sleep(Duration::from_millis(dice::between(50, 500))).await;
     if let Some(upto) = line.snapshot_index().filter(|_| dice::once_in(2)) {
@@ -153,7 +154,7 @@ async fn compact_some(node: &Node) {
     }
 }
 
-/// The same at once, and of all that the snapshot has.
+/// Snapshots the line, and promptly purges the whole log that the snapshot covers.
 async fn compact_all(line: &Line) {
     let _stopped = line.trigger_snapshot().await;
     tokio::time::sleep(Duration::from_millis(dice::between(50, 100))).await;

@@ -1,9 +1,9 @@
-//! Simulates six nodes in two centres, with the real code of `server`, `consensus` and `domain`, in
-//! one thread: network and time are turmoil's, disks are `consensus::simulated`'s, and all chance
-//! is from one seed. One seed gives one trace. Run it by `scripts/sim`.
+//! Deterministic simulation of six nodes in two centres. Run it with `scripts/sim`.
 //!
-//! Deliberately absent: TLS, and what the edge does beside its callers' questions
-//! (docs/testing.md).
+//! The real `server`, `consensus` and `domain` code runs on one thread. turmoil provides network
+//! and time, and `consensus::simulated` the disks. One seed determines the whole trace.
+//!
+//! Not simulated: TLS, and the edge's work other than serving requests (docs/testing.md).
 
 #![allow(
     clippy::print_stdout,
@@ -23,7 +23,7 @@ mod run;
 mod summary;
 mod world;
 
-/// A run asks for small pieces of memory all the time.
+/// A run makes many small allocations.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

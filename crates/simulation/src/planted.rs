@@ -1,32 +1,32 @@
-//! The faults that can be planted in a run, and how each shows. A run that ends by anything else,
-//! such as a wait that is over, has not found its fault.
+//! Bugs that can be planted to test the checks, each with its expected symptoms. A run that fails
+//! in another way, such as a timeout, has not detected the bug.
 
 use domain::apply::planted::Fault;
 
-/// A fault, and what is said of a run that it ends.
+/// A plantable bug and the failure messages that reveal it.
 pub(crate) struct Planted {
     pub(crate) name: &'static str,
     pub(crate) fault: Fault,
-    /// A part of what is said: one of these.
+    /// The failure message must contain one of these.
     shows: &'static [&'static str],
 }
 
-/// An assertion of the engine's, by the file that it stands in.
+/// An assertion failed in openraft, recognised by its source path.
 const ENGINE: &str = "openraft";
-/// Two nodes have applied two entries at one place.
+/// Two nodes applied different entries at the same index.
 const LOGS: &str = "one log";
-/// What was acknowledged is gone that was not to be.
+/// An acknowledged write was lost when no such loss was allowed.
 const LOST: &str = "I11";
-/// A node applies what does not follow what it has in its audit trail.
+/// A node applied an entry that does not continue its audit trail.
 const TRAILS: &str = "does not belong to this trail";
-/// A read went back, or saw what never was.
+/// A read returned a stale value, or one that was never committed.
 const ORDER: &str = "is not linearizable";
 
 const fn planted(name: &'static str, fault: Fault, shows: &'static [&'static str]) -> Planted {
     Planted { name, fault, shows }
 }
 
-/// All of them.
+/// All plantable bugs.
 pub(crate) static ALL: [Planted; 21] = [
     planted(
         "early-acknowledgement",
@@ -88,12 +88,12 @@ pub(crate) static ALL: [Planted; 21] = [
 ];
 
 impl Planted {
-    /// The fault of this name.
+    /// Finds a plantable bug by name.
     pub(crate) fn named(name: &str) -> Option<&'static Self> {
         ALL.iter().find(|planted| planted.name == name)
     }
 
-    /// Whether the fault is why a run did not hold that ended with these words.
+    /// Whether this failure message is one of the bug's expected symptoms.
     pub(crate) fn explains(&self, why: &str) -> bool {
         self.shows.iter().any(|shown| why.contains(shown))
     }

@@ -1,5 +1,4 @@
-//! One run: everybody starts, things go wrong, everything is whole again, and what must hold is
-//! checked.
+//! One simulation run: start the cluster, inject faults, repair them, and check the invariants.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -20,27 +19,27 @@ use crate::planted::{self, Planted};
 use crate::world::trace::Trace;
 use crate::world::{World, all};
 
-/// How long things go wrong at least and at most.
+/// The range of the fault injection phase's length.
 const CHAOS_MS: (u64, u64) = (15_000, 60_000);
-/// Of how many runs with a backup one goes on with its restore, and how long things go wrong then.
+/// The odds that a run with a backup continues with a restore, and the length of its fault phase.
 const RESTORES_ONCE_IN: u64 = 6;
 const CHAOS_RESTORED_MS: (u64, u64) = (5_000, 25_000);
 /// One seed in this many ends with all clocks ahead, unless it ends with a restore.
 const CLOCK_INCIDENT_ONCE_IN: u64 = 4;
 const EIGHT_HOURS_MS: i64 = 8 * 3_600_000;
-/// How long after its first start a node of a restored cluster loses its power at most.
+/// The latest time after a restore at which some nodes lose power.
 const FIRST_CUT_MS_MAX: u64 = 1_500;
-/// How long a cluster takes to be founded at most.
+/// The deadline for initialising the cluster.
 const FOUNDED_MS_MAX: u64 = 60_000;
-/// How long after the last fault operators take to end what they had begun at most.
+/// The deadline for operators to finish their work after the last fault.
 const RESTS_MS_MAX: u64 = 120_000;
-/// How long after that everybody is served at most.
+/// The deadline for serving every client after the operators have finished.
 const SERVED_MS_MAX: u64 = 60_000;
-/// How long after the last question all nodes take to have the same.
+/// The deadline for all nodes to converge after the last request.
 const SETTLED_MS_MAX: u64 = 60_000;
-/// How often nodes are compared.
+/// The interval between comparisons of the nodes.
 const LOOK_EVERY_MS: u64 = 20;
-/// How often all that clients read and wrote so far is put in order.
+/// The interval between linearizability checks.
 const ORDER_EVERY_MS: u64 = 10_000;
 
 struct Asked {
@@ -68,8 +67,8 @@ fn asked() -> Option<Asked> {
     })
 }
 
-/// Writes what the nodes log to standard error. Called in a thread of its own: the order of a thread's
-/// hash maps is drawn with its first, and the seed draws that of the run, with and without a log.
+/// Sends the nodes' logs to stderr. Call this on a separate thread: a thread seeds its hash maps on
+/// first use, and the run's hash order must not depend on whether logging is on.
 fn log() {
     tracing_subscriber::fmt()
         .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
@@ -78,8 +77,7 @@ fn log() {
         .init();
 }
 
-/// Runs the seed that is asked for; the last line says what came of it. Or names the faults that
-/// can be planted.
+/// Runs the given seed and prints the verdict on the last line, or lists the plantable bugs.
 pub(crate) fn main() -> ExitCode {
     if std::env::args().any(|argument| argument == "--faults") {
         for planted in &planted::ALL {
@@ -95,17 +93,17 @@ pub(crate) fn main() -> ExitCode {
         return ExitCode::from(2);
     }
     let (seed, planted) = (asked.seed, asked.planted);
-    // A panic is a bug, whoever has it: the run ends with it.
+    // Any panic is a bug, and ends the run.
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         usual(panic);
         report(seed, planted, &panic.to_string());
         println!("seed {seed}: violated; by a panic");
-        // The runtime would go on without the task that had it.
+        // Otherwise the runtime would continue without the panicked task.
         std::process::exit(1);
     }));
-    // HTTP/2 forgets a stream that was reset once a second has passed, by the system's clock, and
-    // hash maps are in an order that the system draws.
+    // Replace the system's randomness and clock: they decide hash map order, and when HTTP/2
+    // forgets a reset stream.
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     let _clocks = SimClocksGuard::init();
     domain::apply::planted::plant(planted.map(|planted| planted.fault));
@@ -136,7 +134,7 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-/// Says what does not hold, whether that is what a planted fault does, and how to see it again.
+/// Prints the violation, whether a planted bug explains it, and the command to replay the run.
 fn report(seed: u64, planted: Option<&Planted>, why: &str) {
     println!("seed {seed}: DOES NOT HOLD: {why}");
     let mut plant = String::new();
@@ -179,7 +177,7 @@ impl Run {
         Ok(())
     }
 
-    /// Goes on until it holds, and says what was missing if that does not come in time.
+    /// Advances the simulation until `holds` succeeds. On timeout, reports its last error.
     fn until(
         &mut self,
         what: &str,
@@ -261,7 +259,7 @@ impl Run {
         self.judge()
     }
 
-    /// All is lost but a backup; of the cluster that begins with it all must hold that held of the first.
+    /// Destroys the cluster, restores it from a backup, and repeats the run's faults and checks.
     fn restore(&mut self, kept: &Kept) -> Result<(), String> {
         let claims = self.seen.begun.claims(&self.world)?;
         let stayed = |epoch| !checks::may_be_lost(&claims, epoch, kept.backup.epoch);
@@ -290,7 +288,7 @@ impl Run {
         })
     }
 
-    /// Things go wrong for a while, are made whole, and are judged.
+    /// Injects faults for a while, repairs them, and checks the invariants.
     fn live(&mut self, (least_ms, most_ms): (u64, u64)) -> Result<(), String> {
         self.world.set_mood(Mood::Ending);
         self.until("people are brought in", FOUNDED_MS_MAX, people::are_known)?;
@@ -307,7 +305,7 @@ impl Run {
         self.judge()
     }
 
-    /// Liveness: all is served again in time.
+    /// Liveness: checks that full service returns in time.
     fn recover(&mut self) -> Result<(), String> {
         let shared = Arc::clone(&self.world.shared);
         let took = |what, since_ms| shared.summary().took(what, shared.now_ms() - since_ms);
@@ -337,15 +335,15 @@ impl Run {
         Ok(())
     }
 
-    /// What holds once nobody asks for anything any more.
+    /// Stops all new work and runs the final checks.
     fn judge(&mut self) -> Result<(), String> {
         self.world.set_mood(Mood::Away);
         self.world.set_quiet(true);
         self.until("all nodes have the same", SETTLED_MS_MAX, checks::settled)?;
-        // What clients asked for last is answered by then.
+        // Let the clients' last requests complete.
         self.pass(6_000)?;
         self.until("all nodes have the same", SETTLED_MS_MAX, checks::settled)?;
-        // What a read sees at the end shows what was lost.
+        // A final read of each register reveals lost writes.
         let settled = self.world.shared.record().history.moment();
         self.until("every register is read", SETTLED_MS_MAX, move |world| {
             let is_read = world.shared.record().history.is_read_since(settled);
@@ -369,13 +367,13 @@ impl Run {
         Ok(())
     }
 
-    /// Every node has the whole audit trail, within a time.
+    /// Checks that every node has the complete audit trail within the deadline.
     fn audits(&mut self) -> Result<(), String> {
         let end = self.world.shared.now_ms() + SETTLED_MS_MAX;
         loop {
             let mut missing = Vec::new();
             for (id, node) in self.world.shared.nodes() {
-                // Nothing here waits in a simulation, where files do not block.
+                // Simulated file I/O never blocks, so the future is ready at once.
                 match checks::audit(&node).now_or_never() {
                     Some(Ok(Some(_))) => {}
                     Some(Ok(None)) => missing.push(id),

@@ -1,20 +1,20 @@
-//! What came of a run, in figures that `scripts/sim-long` sums up.
+//! A run's metrics, which `scripts/sim-long` aggregates.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Figures by name: counts, and what begins with `longest`.
+/// Metrics by name: counters, and maximum durations whose names start with `longest`.
 #[derive(Default)]
 pub(crate) struct Summary(BTreeMap<String, u64>);
 
 impl Summary {
-    /// There were so many more of these.
+    /// Adds `more` to a counter.
     pub(crate) fn count(&mut self, name: &str, more: impl TryInto<u64>) {
         let name = name.replace(", ", "-").replace(' ', "-");
         *self.0.entry(name).or_default() += more.try_into().unwrap_or(0);
     }
 
-    /// This took so long once.
+    /// Records a duration, keeping the maximum.
     pub(crate) fn took(&mut self, name: &str, ms: u64) {
         let longest = self.0.entry(format!("longest-ms:{name}")).or_default();
         *longest = ms.max(*longest);

@@ -1,15 +1,15 @@
-//! What holds of backups, and of a cluster that begins with one (decision 15).
+//! Invariants of backups and restored clusters (decision 15).
 
 use domain::auth::totp;
 
 use crate::client::Told;
 use crate::world::World;
 
-/// Each has what its line had acknowledged before it was asked for (I11); and nothing that was not
-/// executed, or was asked of a branch (I2).
+/// Checks that each backup has every mark acknowledged before it was requested (I11), and no mark
+/// that was not executed or was sent to a branch (I2).
 ///
 /// # Errors
-/// What does not hold.
+/// The violated invariant.
 pub(crate) fn backups(world: &World) -> Result<(), String> {
     let record = world.shared.record();
     for kept in &world.shared.desk().backups {
@@ -32,11 +32,11 @@ pub(crate) fn backups(world: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// A cluster that was restored and that nobody has asked for anything has the backup's accounts, and
-/// takes no code that the lost one may have taken (I6).
+/// Checks that a freshly restored cluster has the backup's accounts, and rejects every TOTP code
+/// that the lost cluster may have accepted (I6).
 ///
 /// # Errors
-/// What does not hold.
+/// The violated invariant.
 pub(crate) fn restored(world: &World) -> Result<(), String> {
     let restored = world
         .shared

@@ -1,23 +1,22 @@
-//! That what a session began with is never lost: whoever forgot it can have it from somebody, or
-//! rebuilds it (I9).
+//! Checks that a branch's genesis is never lost: a node can always fetch or rebuild it (I9).
 
 use domain::SessionId;
 use domain::schedule::session::Phase;
 
 use crate::world::{World, all};
 
-/// How long after everybody runs somebody has the state at the boundary at the latest.
+/// The time within which some node must have the genesis, once all nodes are running.
 const FOUND_MS_MAX: u64 = 10_000;
 
-/// The session whose state at the boundary nobody has, and since when.
+/// The session whose genesis no node has, and the time at which that was first observed.
 #[derive(Default)]
 pub(super) struct Boundaries(Option<(SessionId, u64)>);
 
 impl Boundaries {
-    /// Looks whether somebody has it, once all six run.
+    /// Checks that some node has the genesis, if all six are running.
     ///
     /// # Errors
-    /// What is lost.
+    /// If the genesis has been missing for too long.
     pub(super) fn look(&mut self, world: &World) -> Result<(), String> {
         let now = world.shared.now_ms();
         let Some(session) = without_beginning(world) else {

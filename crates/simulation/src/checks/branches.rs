@@ -1,5 +1,5 @@
-//! What holds of branches once everything is at rest: each was discarded whole, and what it leaves
-//! behind is all that was done there.
+//! End-of-run invariants of branches: each was discarded completely, and its evidence covers
+//! everything that happened on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +16,11 @@ use super::{PAGE, own_plans};
 use crate::client::{Mark, Record, Told, name_of};
 use crate::world::{World, data};
 
-/// The evidence of each sealed branch, and how many nodes have its whole trail.
+/// Checks each branch's evidence. Returns, per session, the number of nodes with the complete audit
+/// trail.
 ///
 /// # Errors
-/// What does not hold.
+/// The violated invariant.
 pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String> {
     let record = world.shared.record();
     let mut whole = BTreeMap::new();
@@ -71,8 +72,8 @@ pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String
     }
 }
 
-/// Every branch that acknowledged something is the one of its session on the main line: no other is
-/// ever sealed, or answered for (I5).
+/// Checks that the main line knows every branch that acknowledged a write. An unknown branch would
+/// never get evidence or must-repeat answers (I5).
 fn all_known(node: &Node, state: &State, record: &Record) -> Result<(), String> {
     let known = state.plans().filter_map(|plan| {
         let genesis = plan.boundary?.digest?;
@@ -81,7 +82,7 @@ fn all_known(node: &Node, state: &State, record: &Record) -> Result<(), String> 
         ))
     });
     let known: BTreeSet<String> = known.collect();
-    // What was given up is kept until the next session opens, and may not be heard of by then.
+    // An abandoned branch is kept only until the next session opens, and may be unreported by then.
     let branched = || state.plans().filter(|plan| plan.boundary.is_some());
     let last = branched().map(|plan| plan.opened_at).max();
     let given_up = branched().filter(|plan| plan.gives_way() && Some(plan.opened_at) < last);
@@ -100,8 +101,8 @@ fn all_known(node: &Node, state: &State, record: &Record) -> Result<(), String> 
     }
 }
 
-/// The entries that open and seal a branch change no account: without them, accounts would be the
-/// same (I10). As far as this node has their digests still.
+/// Checks that the entries that open and finalise a branch change no account (I10), if this node
+/// still has their digests.
 fn leaves_accounts(node: &Node, plan: &Plan) -> Result<(), String> {
     let main = node.main();
     let Some(boundary) = plan
@@ -126,8 +127,8 @@ fn leaves_accounts(node: &Node, plan: &Plan) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether this node has the whole trail of a sealed branch. If so, the trail must be what was
-/// sealed, and hold all that was acknowledged there.
+/// Whether this node has a finalised branch's complete trail. If so, the trail must match the
+/// evidence and contain every write that the branch acknowledged.
 fn holds_all(id: u64, node: &Node, evidence: &Evidence, record: &Record) -> Result<bool, String> {
     let branch = node
         .branches()
@@ -181,15 +182,15 @@ fn holds_all(id: u64, node: &Node, evidence: &Evidence, record: &Record) -> Resu
     Ok(true)
 }
 
-/// The trail of a sealed branch at this place, of this node or of one before it, up to what was
-/// sealed; none if it is not whole.
+/// Reads a finalised branch's trail from this node or an earlier incarnation in its slot. Returns
+/// `None` if no complete trail is found.
 fn rows(
     id: u64,
     node: &Node,
     branch: &LineRef,
     evidence: &Evidence,
 ) -> Result<Option<Vec<Row>>, String> {
-    // Nothing here waits in a simulation, where files do not block.
+    // Simulated file I/O never blocks, so the future is ready at once.
     let own = |from| {
         node.audit()
             .audit_rows(branch, from, PAGE)
@@ -215,7 +216,8 @@ fn rows(
     Ok(None)
 }
 
-/// All that was sealed of a branch, read page by page; none if a part of it is missing.
+/// Reads and verifies, page by page, the records that the evidence covers. `None` if any is
+/// missing.
 fn whole(
     branch: &LineRef,
     evidence: &Evidence,
@@ -224,7 +226,7 @@ fn whole(
     let mut rows: Vec<Row> = Vec::new();
     let mut from = evidence.audit_from;
     while from < evidence.audit.sequence {
-        // A node that never took part in it has none.
+        // A node that never ran the branch has no trail for it.
         let Some(page) = page(from) else {
             return Ok(None);
         };

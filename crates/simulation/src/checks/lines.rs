@@ -1,5 +1,5 @@
-//! What holds of each line, whichever node it is seen on: one log, equal states at equal log ids,
-//! nothing that falls, and of a branch that it starts from its boundary.
+//! Invariants of each line across all nodes: one log, equal states at equal log ids, values that
+//! never decrease, and branches that start from their boundary.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use super::promotions::Begun;
 use crate::client::name_of;
 use crate::world::World;
 
-/// What never falls along a line (I7).
+/// The header values that must never decrease along a line (I7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
 struct Risen {
     clock: UnixMs,
@@ -27,7 +27,7 @@ struct Risen {
 }
 
 impl Risen {
-    /// None of a branch that has not begun: it is its parent still.
+    /// Returns `None` for a branch before its first entry, when its state is still the main line's.
     fn of(line: &Line) -> Option<Self> {
         let state = line.state();
         let header = state.header();
@@ -50,19 +50,21 @@ impl Risen {
             || (time_has_fallen && self.repaired_from == before.repaired_from)
     }
 
-    /// Whether everything short-lived ended since, and a code of that time could be used again.
+    /// Whether tokens and codes were ended since `before` without raising the TOTP floor, so that a
+    /// used code could be replayed.
     fn forgets_codes_since(&self, before: &Self) -> bool {
-        // A repaired clock was wrong before. `people` checks that no used code counts again.
+        // After a clock repair, the earlier time was wrong. `people` checks for reused codes
+        // instead.
         self.generation > before.generation
             && self.repaired_from == before.repaired_from
             && self.totp_floor < totp::step(before.clock)
     }
 }
 
-/// What was seen of a line.
+/// The observations of one line, from all nodes.
 #[derive(Default)]
 struct Of {
-    /// The digests of its states, in the order in which they were seen.
+    /// The digests of the line's states, in order of observation.
     seen: Vec<(LogId, Digest)>,
     digests: BTreeMap<LogId, Digest>,
     at_index: BTreeMap<u64, LogId>,
@@ -70,18 +72,18 @@ struct Of {
     latest: Option<(LogId, Risen)>,
 }
 
-/// How far a node was compared with what was seen on others.
+/// The progress of comparing one node with the observed digests.
 #[derive(Default)]
 struct OfNode {
     last: Option<LogId>,
-    /// How many of the digests that were seen are behind it, or ahead.
+    /// The number of observed digests already compared or moved to `ahead`.
     compared: usize,
-    /// Those that it has not come to yet.
+    /// The digests of entries that the node has not applied yet.
     ahead: BTreeMap<LogId, Digest>,
 }
 
 impl OfNode {
-    /// Compares the node with every digest that it was not compared with, up to its last entry.
+    /// Compares the node with each new digest up to its last applied entry.
     fn compare(&mut self, line: &Line, seen: &[(LogId, Digest)]) -> Result<(), LogId> {
         self.ahead.extend(seen.iter().skip(self.compared).copied());
         self.compared = seen.len();
@@ -98,7 +100,7 @@ impl OfNode {
     }
 }
 
-/// What has been seen of lines so far, on any node.
+/// The observations of all lines so far, and the state of the continuous checks.
 #[derive(Default)]
 pub(crate) struct Seen {
     lines: BTreeMap<String, Of>,
@@ -108,10 +110,10 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    /// Compares a line on a node with what was seen of it on others.
+    /// Compares a node's copy of a line with the observations from other nodes.
     ///
     /// # Errors
-    /// What does not hold.
+    /// The violated invariant.
     pub(super) fn look(&mut self, world: &World, id: u64, line: &Line) -> Result<(), String> {
         let name = name_of(&line.reference());
         let of = self.lines.entry(name.clone()).or_default();
@@ -126,7 +128,7 @@ impl Seen {
                 .note(&format!("node {id} has applied {last:?} of {name}{leads}"));
         }
         if last < node.last {
-            // It was started anew, and applies again what it had.
+            // The node has restarted and is replaying its log.
             *node = OfNode::default();
         }
         node.last = last;
@@ -175,17 +177,17 @@ impl Seen {
         Ok(())
     }
 
-    /// Compares what a branch started from with the main line at its boundary, here (I1).
+    /// Compares a branch's genesis with this node's main line at the boundary (I1).
     ///
     /// # Errors
-    /// What does not hold.
+    /// The violated invariant.
     pub(super) fn genesis(&self, id: u64, node: &Node, branch: &Line) -> Result<(), String> {
         let reference = branch.reference();
         let LineId::Branch { session, genesis } = &reference.line else {
             return Err(format!("the branch of node {id} is the main line"));
         };
         let (main, state) = (node.main(), branch.state());
-        // Before its first entry it may show an opening of the primary's that its order took over.
+        // Before its first entry, the state may hold the primary's opening that the order replaced.
         let order = node
             .order_store()
             .order(session)
@@ -208,11 +210,11 @@ impl Seen {
         }
     }
 
-    /// What the main line says of the boundary of a session that was opened without it is what was
-    /// seen in its log.
+    /// Checks that each unplanned session's recorded `BoundaryOutcome` matches the observed main
+    /// log.
     ///
     /// # Errors
-    /// What does not hold.
+    /// The violated invariant.
     pub(crate) fn findings(&self, world: &World) -> Result<(), String> {
         for main in world.shared.nodes().values().map(|node| node.main()) {
             let (state, line) = (main.state(), main.reference());
@@ -236,7 +238,7 @@ impl Seen {
         Ok(())
     }
 
-    /// How many entries were compared.
+    /// Returns the number of entries whose digests were collected.
     pub(crate) fn entries(&self) -> usize {
         self.lines.values().map(|of| of.digests.len()).sum()
     }

@@ -1,4 +1,4 @@
-//! What holds of marks once all nodes have the same main line.
+//! Invariants of the clients' marks, checked once all nodes have the same main line.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,13 +8,14 @@ use crate::client::{Mark, Told};
 use crate::operator::Claim;
 use crate::world::World;
 
-/// What was acknowledged on the main line is there, whatever sessions and promotions came, but for
-/// what a promotion may lose that claims no better, and that is on the list of the old primary's
-/// return (I3, I11, I12); what was not executed, or was asked of a branch, is not (I2, I4). Gives
-/// how many acknowledged marks promotions lost.
+/// Checks every mark, and returns the number of acknowledged marks that promotions lost.
+///
+/// A mark acknowledged on the main line must be present, unless a promotion admitted loss and the
+/// mark is in the old primary's dropped tail (I3, I11, I12). A mark that was not executed, or was
+/// sent to a branch, must be absent (I2, I4).
 ///
 /// # Errors
-/// What does not hold.
+/// The violated invariant.
 pub(crate) fn marks(world: &World, claims: &BTreeMap<u64, Claim>) -> Result<usize, String> {
     let record = world.shared.record();
     let mut lost = BTreeMap::<u64, BTreeSet<Mark>>::new();
@@ -59,7 +60,7 @@ pub(crate) fn marks(world: &World, claims: &BTreeMap<u64, Claim>) -> Result<usiz
     Ok(lost.values().map(BTreeSet::len).sum())
 }
 
-/// Whether a mark that was acknowledged in this epoch may be gone.
+/// Checks that losing a mark acknowledged in this epoch is permitted.
 fn may_be_lost(
     world: &World,
     epoch: u64,

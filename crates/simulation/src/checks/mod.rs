@@ -1,5 +1,5 @@
-//! What must hold, and whether it does: all along (`lines`, `look`), and once everything is whole
-//! and at rest (`marks`, `branches`).
+//! The invariant checks. Some run continuously (`check_nodes`), and others once the cluster has
+//! recovered and is idle (`marks`, `branches`).
 
 use std::collections::BTreeMap;
 
@@ -27,10 +27,10 @@ pub(crate) use lines::Seen;
 pub(crate) use marks::marks;
 pub(crate) use people::{may_be_lost, people, people_since};
 
-/// Rows of an audit trail that are read at once.
+/// The number of audit rows read at once.
 const PAGE: usize = 4096;
 
-/// The plans that a cluster has opened itself: logs and trails of the others are in no backup.
+/// Returns the plans that this cluster opened itself. Plans from a backup have no logs or trails.
 fn own_plans(state: &State) -> impl Iterator<Item = &Plan> {
     let restored = state
         .founding()
@@ -41,10 +41,10 @@ fn own_plans(state: &State) -> impl Iterator<Item = &Plan> {
         .filter(move |plan| Some(plan.opened_at) > since)
 }
 
-/// What holds of the nodes' processes and of what clients heard.
+/// Checks that no client got a wrong response, and that no node exited without a disk fault.
 ///
 /// # Errors
-/// What does not hold.
+/// The violated invariant.
 fn processes(world: &World) -> Result<(), String> {
     if let Some(wrong) = &world.shared.record().wrong {
         return Err(format!("an answer is wrong: {wrong}"));
@@ -59,10 +59,10 @@ fn processes(world: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// Compares the nodes that run with what was seen of others.
+/// Runs the continuous checks on all running nodes.
 ///
 /// # Errors
-/// What does not hold.
+/// The violated invariant.
 pub(crate) fn look(world: &World, seen: &mut Seen) -> Result<(), String> {
     processes(world)?;
     seen.boundaries.look(world)?;
@@ -78,11 +78,11 @@ pub(crate) fn look(world: &World, seen: &mut Seen) -> Result<(), String> {
     Ok(())
 }
 
-/// That a mark which was asked for since this time was acknowledged to a client of each node of the
-/// primary, and of one of the secondary.
+/// Checks that a mark was acknowledged after `since_ms` through every node of the primary, and
+/// through one node of the secondary.
 ///
 /// # Errors
-/// Where none was.
+/// The nodes that have not served a client.
 pub(crate) fn serves_since(world: &World, since_ms: u64) -> Result<(), String> {
     let record = world.shared.record();
     let is_served = |id: NodeId| {
@@ -105,10 +105,10 @@ pub(crate) fn serves_since(world: &World, since_ms: u64) -> Result<(), String> {
     Err("none at the secondary".to_owned())
 }
 
-/// That all six run and have applied the same entry of the same line.
+/// Checks that all six nodes are running and have applied the same entry of the same line.
 ///
 /// # Errors
-/// What each has applied.
+/// Each node's epoch and last applied entry.
 pub(crate) fn settled(world: &World) -> Result<(), String> {
     let applied: BTreeMap<u64, _> = world
         .shared
@@ -127,10 +127,10 @@ pub(crate) fn settled(world: &World) -> Result<(), String> {
     Err(format!("epoch and entry by node: {applied:?}"))
 }
 
-/// That all six run, and nothing that operators began is left to be ended.
+/// Checks that all six nodes are running and that no operator procedure is unfinished.
 ///
 /// # Errors
-/// What is left.
+/// The first unfinished item.
 pub(crate) fn rests(world: &World) -> Result<(), String> {
     {
         let desk = world.shared.desk();
@@ -165,7 +165,7 @@ fn node_rests(node: &Node) -> Result<(), String> {
     if let Some(switch) = &centres.switch {
         return Err(format!("waits for the switchover to {}", switch.to));
     }
-    // A promotion leaves no secondary, until the old primary is back.
+    // After a promotion, the secondary has no nodes until the old primary is reinstated.
     if state.secondary_nodes().next().is_none() {
         return Err("has no secondary".to_owned());
     }
@@ -191,7 +191,7 @@ fn node_rests(node: &Node) -> Result<(), String> {
     }
 }
 
-/// Whether a branch is kept on purpose: what it did may still be attached.
+/// Whether an abandoned branch is kept on purpose, because its evidence can still be attached.
 fn is_kept(state: &State, branch: &LineRef) -> bool {
     let LineId::Branch { session, .. } = &branch.line else {
         return false;
@@ -203,15 +203,15 @@ fn is_kept(state: &State, branch: &LineRef) -> bool {
     state.plan(session).is_some_and(open)
 }
 
-/// Reads a node's audit trail of the main line and compares it with the state's head; nothing as
-/// long as rows are still on their way.
+/// Verifies a node's main-line audit trail against the state's head. Returns the number of records,
+/// or `None` while some are still missing.
 ///
 /// # Errors
-/// What does not hold.
+/// The violated invariant.
 pub(crate) async fn audit(node: &Node) -> Result<Option<u64>, String> {
     let main = node.main();
     let head = main.state().header().audit;
-    // Of a line that goes on from another one, its own.
+    // After a promotion, check only the current epoch's records.
     let mut at = main.began_with();
     while at.sequence < head.sequence {
         let rows: Vec<Row> = node

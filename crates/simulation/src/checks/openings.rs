@@ -7,7 +7,7 @@ use crate::world::World;
 
 const OPENS_WITHIN_MS: u64 = 60_000;
 
-/// The session that is due to open, and since when.
+/// The session that is due to open, and the time at which that was first observed.
 #[derive(Default)]
 pub(super) struct OpeningWatch(Option<(SessionId, u64)>);
 

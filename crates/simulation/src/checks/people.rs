@@ -1,5 +1,5 @@
-//! What holds of people, by what they were told themselves: what counts once, whose secrets log in
-//! where, and that everybody who set up a second factor has it still.
+//! Invariants over the responses that people received: single-use values work once, only current
+//! secrets log in, and nobody loses an acknowledged second factor.
 
 use std::collections::BTreeMap;
 
@@ -11,25 +11,25 @@ use crate::world::World;
 
 type Claims = BTreeMap<u64, Claim>;
 
-/// Whether a promotion came between these epochs of which this does not hold.
+/// Whether any promotion between the two epochs has a claim that fails `holds`, or has no claim.
 fn came(claims: &Claims, (from, to): (u64, u64), holds: impl Fn(&Claim) -> bool) -> bool {
     let mut epochs = from + 1..=to;
     epochs.any(|epoch| !claims.get(&epoch).is_some_and(&holds))
 }
 
-/// Whether what the main line of one epoch acknowledged may be gone from a later one's.
+/// Whether writes acknowledged in epoch `from` may be missing in epoch `to`.
 pub(crate) fn may_be_lost(claims: &Claims, from: u64, to: u64) -> bool {
     came(claims, (from, to), Claim::is_zero)
 }
 
-/// Whether the main line of one epoch may have gone on beside a later one's.
+/// Whether the older of two main lines may have kept serving alongside the newer one.
 fn went_on(claims: &Claims, one: &On, other: &On) -> bool {
     let epochs = (one.epoch.min(other.epoch), one.epoch.max(other.epoch));
     let is_silent = |claim: &Claim| claim.acknowledged || claim.is_zero();
     one.is_main() && other.is_main() && came(claims, epochs, is_silent)
 }
 
-/// What of these was accepted twice, by requests that differ.
+/// Describes a single-use value that two different requests used successfully, if there is one.
 fn twice(accepted: &[Accepted], claims: &Claims) -> Option<String> {
     let mut first = BTreeMap::<&str, &Accepted>::new();
     for one in accepted {
@@ -42,8 +42,9 @@ fn twice(accepted: &[Accepted], claims: &Claims) -> Option<String> {
     None
 }
 
-/// Whether somebody who was told this before may log in there with these. What was set on a branch
-/// counts there alone; and nothing counts that was replaced, unless a promotion may have lost that.
+/// Whether a login with these secrets is valid after the events in `before`. Secrets set on a
+/// branch work only there. Replaced secrets never work, unless a promotion may have lost the
+/// replacement.
 fn may_log_in(before: &[Event], on: &On, with: &Secrets, claims: &Claims) -> bool {
     for event in before.iter().rev() {
         let Event::Set {
@@ -70,11 +71,11 @@ fn may_log_in(before: &[Event], on: &On, with: &Secrets, claims: &Claims) -> boo
     false
 }
 
-/// Nothing that counts once was accepted twice, over all nodes and lines (I6); and nobody logged in
-/// with a wrong password, with one that was replaced, or with what only a branch knew (I2, I5).
+/// Checks that no single-use value was accepted twice on any node or line (I6), and that nobody
+/// logged in with a wrong, replaced or branch-only password (I2, I5).
 ///
 /// # Errors
-/// What does not hold.
+/// The violated invariant.
 pub(crate) fn people(world: &World, claims: &Claims) -> Result<(), String> {
     let people = world.shared.people();
     if let Some(what) = twice(&people.accepted, claims) {
@@ -96,12 +97,12 @@ pub(crate) fn people(world: &World, claims: &Claims) -> Result<(), String> {
     Ok(())
 }
 
-/// That since this time somebody has logged in at each node of the primary; and so has everybody to
-/// whom the main line had acknowledged a second factor by then, whatever came since, but for what a
-/// promotion may have lost (I3, I11).
+/// Checks that every node of the primary has served a login since `since_ms`. Everyone whose second
+/// factor the main line had acknowledged by then must also have logged in since, unless a promotion
+/// may have lost it (I3, I11).
 ///
 /// # Errors
-/// Who has not.
+/// The node or person without a login.
 pub(crate) fn people_since(world: &World, since_ms: u64, claims: &Claims) -> Result<(), String> {
     let state = world.shared.latest().ok_or("nobody runs")?;
     let people = world.shared.people();

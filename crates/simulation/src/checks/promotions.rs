@@ -1,5 +1,5 @@
-//! What holds of promotions all along: one main line begins in an epoch, and who said to have stopped
-//! for good has.
+//! Continuous invariants of promotions: each epoch has one main line, and fenced nodes stay
+//! stopped.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,15 @@ use domain::topology::promotion::Terms;
 use crate::operator::Claim;
 use crate::world::World;
 
-/// What the main lines began with that were seen to have begun after the first: by their epoch.
+/// The terms of each observed promotion, by its new epoch.
 #[derive(Default)]
 pub(crate) struct Begun(BTreeMap<u64, Terms>);
 
 impl Begun {
-    /// Looks at a node.
+    /// Checks one node against the observed promotions.
     ///
     /// # Errors
-    /// What does not hold.
+    /// The violated invariant.
     pub(super) fn look(&mut self, world: &World, id: u64, node: &Node) -> Result<(), String> {
         let main = node.main();
         if let Some(certificate) = main.state().certificate() {
@@ -39,10 +39,10 @@ impl Begun {
         }
     }
 
-    /// What was claimed of the promotion that each of these lines began with.
+    /// Returns the claimed loss of each observed promotion, by its new epoch.
     ///
     /// # Errors
-    /// When a line began with terms that nobody decided on.
+    /// If a line started with terms that the operators never decided on.
     pub(crate) fn claims(&self, world: &World) -> Result<BTreeMap<u64, Claim>, String> {
         let desk = world.shared.desk();
         let claims = self.0.iter().map(|(epoch, terms)| {

@@ -1,6 +1,7 @@
-//! Clients: at each node some that set marks through it, one after the other, and a record of what
-//! they asked and what they were told. A mark is a firm that is entered, or one that is suspended:
-//! the former is refused by a main line whose session is at the secondary, the latter is not.
+//! Simulated clients, which write marks through each node and record the responses.
+//!
+//! A mark is a traceable write: it creates or suspends a participant. A paused main line rejects a
+//! creation but accepts a suspension.
 
 pub(crate) mod overload;
 pub(crate) mod registers;
@@ -27,25 +28,24 @@ use crate::client::registers::History;
 use crate::client::requests::Sent;
 use crate::world::Shared;
 
-/// Clients of the main line at each node.
+/// The number of main-line clients per node.
 pub(crate) const EACH: u64 = 2;
-/// Longest pause of a client between two marks.
+/// A client's maximum pause between two marks.
 const PAUSE_MS_MAX: u64 = 800;
-/// Marks that are asked for at once where many are.
+/// The number of concurrent marks in a burst.
 const BURST: u64 = 300;
-/// Of how many marks one is asked for under a request id, and how often one of those is asked for
-/// again.
+/// The odds that a mark has a request id, and that a client resends an earlier request.
 const NAMED_ONCE_IN: u64 = 3;
 const AGAIN_ONCE_IN: u64 = 8;
 
-/// What a client knows of a mark.
+/// The outcome of a mark, as known to its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Told {
-    /// Nothing yet, or that the outcome is unknown.
+    /// No response yet, or the outcome is unknown.
     Nothing,
-    /// That it is set.
+    /// The mark was acknowledged.
     Done,
-    /// That nothing was executed, or that it was refused.
+    /// The request was rejected or never executed.
     NotExecuted,
 }
 
@@ -59,29 +59,29 @@ impl Told {
     }
 }
 
-/// A mark. Each is asked for once at most on a line.
+/// A traceable write. Each is requested at most once per line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Mark {
-    /// The firm of this number is entered.
+    /// Creates the participant with this number.
     Entered(u64),
-    /// The firm of this number is suspended.
+    /// Suspends the participant with this number.
     Suspended(u64),
 }
 
 impl Mark {
-    /// The firm that it is about.
+    /// Returns the mark's participant.
     pub(crate) fn firm(self) -> Option<ParticipantId> {
         let (Self::Entered(number) | Self::Suspended(number)) = self;
         ParticipantId::parse(&format!("MARK{number:06}")).ok()
     }
 
-    /// Whether its firm is there.
+    /// Whether the mark's participant exists in `state`.
     fn is_known_to(self, state: &State) -> bool {
         let firm = self.firm();
         firm.is_some_and(|firm| state.participant(&firm).is_some())
     }
 
-    /// Whether it is set.
+    /// Whether the mark has been applied to `state`.
     pub(crate) fn is_in(self, state: &State) -> bool {
         let firm = self.firm().and_then(|firm| state.participant(&firm));
         match self {
@@ -90,7 +90,7 @@ impl Mark {
         }
     }
 
-    /// The mark that an audit record is of, if it is of one.
+    /// Returns the mark that an audit record describes, if any.
     pub(crate) fn of(row: &Row) -> Option<Self> {
         let firm = row.participant.as_ref()?.as_str();
         let number = firm.strip_prefix("MARK")?.parse().ok()?;
@@ -116,12 +116,13 @@ impl Mark {
     }
 }
 
-/// Who may suspend a firm: so that a suspension says where it was done.
+/// Whether this participant is suspended only on branches. The others are suspended only on the
+/// main line, so a suspension shows where it was applied.
 fn is_for_branches(number: u64) -> bool {
     !number.is_multiple_of(3)
 }
 
-/// What was asked of one line.
+/// The marks that were requested on one line.
 #[derive(Default)]
 pub(crate) struct Asked {
     /// The line's epoch.
@@ -129,31 +130,31 @@ pub(crate) struct Asked {
     pub(crate) marks: BTreeMap<Mark, Told>,
 }
 
-/// What was asked and told.
+/// The clients' record of requests and responses.
 #[derive(Default)]
 pub(crate) struct Record {
     next: u64,
-    /// By line: the main line of each epoch, and each branch.
+    /// The marks by line: each epoch's main line, and each branch.
     pub(crate) lines: BTreeMap<String, Asked>,
-    /// When the last mark of the main line was acknowledged to a client of this node.
+    /// The time of the last acknowledged main-line mark, by node.
     pub(crate) done_at: BTreeMap<u64, u64>,
-    /// At which node many marks are to be asked for at once.
+    /// The node whose client should send a burst next.
     pub(crate) burst_at: Option<u64>,
     pub(crate) history: History,
-    /// What was asked for under request ids, the latest last.
+    /// The suspensions sent with request ids, oldest first.
     pub(crate) sent: Vec<Sent>,
     pub(crate) requests: RequestLog,
-    /// What no client should ever hear.
+    /// The first invalid response that a client received. It fails the run.
     pub(crate) wrong: Option<String>,
 }
 
-/// The name of a line in the record.
+/// Returns the line's key in the record.
 pub(crate) fn name_of(line: &LineRef) -> String {
     format!("{} in epoch {}", line.line, line.epoch)
 }
 
 impl Record {
-    /// What was asked of the main line of each epoch.
+    /// Returns the marks of each epoch's main line.
     pub(crate) fn main_lines(&self) -> impl DoubleEndedIterator<Item = (&String, &Asked)> {
         let main = LineId::Main.to_string();
         self.lines
@@ -161,7 +162,7 @@ impl Record {
             .filter(move |(name, _)| name.starts_with(&main))
     }
 
-    /// All that was asked of main lines.
+    /// Returns every mark requested on a main line.
     pub(crate) fn on_main(&self) -> impl DoubleEndedIterator<Item = (&String, Mark, Told)> {
         self.main_lines().flat_map(|(name, asked)| {
             asked
@@ -171,7 +172,7 @@ impl Record {
         })
     }
 
-    /// All that was asked of branches.
+    /// Returns every mark requested on a branch.
     pub(crate) fn on_branches(&self) -> impl Iterator<Item = (&String, Mark, Told)> {
         let main = LineId::Main.to_string();
         let lines = self
@@ -186,7 +187,7 @@ impl Record {
         })
     }
 
-    /// The marks of a line of which clients were told this.
+    /// Returns the line's marks that have the given status.
     pub(crate) fn told(&self, line: &LineRef, what: Told) -> Vec<Mark> {
         let marks = self
             .lines
@@ -199,7 +200,8 @@ impl Record {
             .collect()
     }
 
-    /// What clients know of a line that begins with a backup: what that has stays, and no more comes.
+    /// Returns the record for a restored line: marks in the backup must stay, and no others may
+    /// appear.
     pub(crate) fn restored(&self, line: &LineRef, backup: &State) -> Self {
         let mut record = Self {
             next: self.next,
@@ -227,8 +229,8 @@ impl Record {
         Mark::Entered(self.next)
     }
 
-    /// The suspension of the last firm that was entered and can be suspended on a main line, if
-    /// nobody asked for it yet.
+    /// Returns the suspension of the newest participant that may be suspended on the main line,
+    /// unless it was already requested.
     fn last_to_suspend(&self, state: &State) -> Option<Mark> {
         let entered = self.on_main().rev();
         let mut known = entered.filter_map(|(_, mark, told)| match mark {
@@ -237,7 +239,7 @@ impl Record {
             }
             Mark::Entered(_) | Mark::Suspended(_) => None,
         });
-        // A promotion may have lost it.
+        // Skip participants that a promotion has lost.
         let last = known.find(|mark| mark.is_known_to(state))?;
         let mut lines = self.main_lines();
         let is_asked_for = lines.any(|(_, asked)| asked.marks.contains_key(&last));
@@ -245,7 +247,7 @@ impl Record {
     }
 }
 
-/// Sets marks on the main line through a node for as long as it runs.
+/// Writes marks to the main line through a node, for as long as the node runs.
 pub(crate) async fn on_main(id: u64, node: Node, shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(Duration::from_millis(dice::between(5, PAUSE_MS_MAX))).await;
@@ -273,7 +275,7 @@ pub(crate) async fn on_main(id: u64, node: Node, shared: Arc<Shared>) {
     }
 }
 
-/// Asks for many marks at once.
+/// Sends many marks concurrently.
 async fn burst(id: u64, line: &Line, shared: &Shared) {
     let marks: Vec<Mark> = {
         let mut record = shared.record();
@@ -282,7 +284,7 @@ async fn burst(id: u64, line: &Line, shared: &Shared) {
     join_all(marks.into_iter().map(|mark| ask(id, line, mark, shared))).await;
 }
 
-/// Sets marks on the branch that runs at a node, if one does.
+/// Writes marks to the node's branch whenever it has one.
 pub(crate) async fn on_branch(id: u64, node: Node, shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(Duration::from_millis(dice::between(5, PAUSE_MS_MAX))).await;
@@ -309,7 +311,7 @@ pub(crate) async fn on_branch(id: u64, node: Node, shared: Arc<Shared>) {
             let mut known = known.filter(|mark| is_new(mark) && mark.is_known_to(&state));
             let first = known.next();
             drop(known);
-            // Firms are entered on the main line alone: it must be refused.
+            // Sometimes try a creation, which a branch must reject.
             let first = first.filter(|_| !dice::once_in(8));
             first.unwrap_or_else(|| record.new_mark())
         };
@@ -364,8 +366,8 @@ async fn ask(id: u64, line: &Line, mark: Mark, shared: &Shared) -> Option<Told> 
     Some(told)
 }
 
-/// What an outcome tells a client. A request with a name is sent again where no answer comes, and
-/// this is what came of the last try alone.
+/// Classifies an outcome. A request with an id is retried if no response comes, so its outcome
+/// describes only the last attempt.
 #[allow(
     clippy::wildcard_enum_match_arm,
     reason = "a refusal that is not listed is one too many"
@@ -378,8 +380,8 @@ fn told(outcome: &Outcome, line: &LineRef, is_named: bool) -> Result<Told, Strin
     };
     let on_branch = line.line != LineId::Main;
     Ok(match refused {
-        // Nothing that was answered before is looked up for these: an earlier try may be done.
-        // A leader whose clock is behind takes a request for one of the future.
+        // These rejections precede deduplication, so an earlier attempt may have succeeded. A
+        // leader whose clock is behind sees a request as coming from the future.
         Rejection::ClockJump
         | Rejection::RequestTooOld
         | Rejection::RequestFromTheFuture
@@ -388,9 +390,9 @@ fn told(outcome: &Outcome, line: &LineRef, is_named: bool) -> Result<Told, Strin
         {
             Told::Nothing
         }
-        // A line that was idle, whose clock is to be moved first.
+        // The line was idle, and its clock must be advanced first.
         Rejection::ClockJump => Told::NotExecuted,
-        // The line gave way before it had heard of the request.
+        // The serving line changed before it received the request.
         Rejection::LineChanged if is_named => Told::NotExecuted,
         Rejection::BranchOpen { .. } if !on_branch => Told::NotExecuted,
         Rejection::MainLineOnly | Rejection::LineEnded if on_branch => Told::NotExecuted,

@@ -15,7 +15,7 @@ use crate::chaos::one_of;
 use crate::client::{Mark, name_of};
 use crate::world::Shared;
 
-/// Four callers send request ids, so one with fewer than a quarter of the total is never the largest.
+/// Four callers send request ids, so a caller with under a quarter of the total never has the most.
 const LOW_LIMITS: RecordLimits = RecordLimits {
     per_caller: 24,
     total: 40,
@@ -60,7 +60,7 @@ pub(super) fn pick_caller(shared: &Shared, has_id: bool) -> &'static str {
     BUSY
 }
 
-/// Checks the outcome of a request's first sending, and remembers the request if it was executed.
+/// Checks the outcome of a request's first attempt, and remembers the request if it was executed.
 pub(super) fn note(
     shared: &Shared,
     line: &Line,
@@ -94,7 +94,7 @@ pub(super) async fn repeat(line: &Line, shared: &Shared) -> Option<()> {
     check_window(shared, line, &request, &outcome);
     match &outcome.result {
         outcome::Result::Done(_) => shared.count("requests-repeated:first-result"),
-        // These are decided before the command is looked at.
+        // These rejections happen before the command is examined.
         outcome::Result::Rejected(
             Rejection::RequestTooOld
             | Rejection::RequestFromTheFuture
@@ -102,7 +102,7 @@ pub(super) async fn repeat(line: &Line, shared: &Shared) -> Option<()> {
             | Rejection::LineChanged
             | Rejection::LineEnded,
         ) => {}
-        // The mark is set, so running its command again is rejected.
+        // The mark is already set, so a second execution of its command is rejected.
         other @ (outcome::Result::Rejected(_) | outcome::Result::FailedAttempt(_)) => {
             shared.wrong(format!("{request:?} ran twice: {other:?}"));
         }

@@ -1,5 +1,6 @@
-//! Registers: firms whose titles clients write and read, and the history of it. Every value is
-//! written once, so that a read says which write it saw.
+//! Register clients for the linearizability check. A register is a participant's title.
+//!
+//! Each value is written only once, so a read identifies the write that it saw.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,35 +18,35 @@ use futures::future::join;
 use crate::client::{Told, told_of};
 use crate::world::Shared;
 
-/// How many there are.
+/// The number of registers.
 pub(crate) const KEYS: u64 = 2;
-/// Longest pause of a client between two writes, and between two reads.
+/// A client's maximum pause between two writes, and between two reads.
 const WRITES_MS_MAX: u64 = 1_500;
 const READS_MS_MAX: u64 = 700;
 
-/// What a client did.
+/// A register read or write, with its value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Did {
-    /// It wrote this value.
+    /// A write of this value.
     Wrote(u64),
-    /// It read this value; 0 where nothing was written yet.
+    /// A read that returned this value. 0 means never written.
     Read(u64),
 }
 
-/// An operation on a register. Numbers of moments are in the order in which things happened.
+/// An operation on a register. `began` and `ended` are logical timestamps.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Operation {
     pub(crate) key: u64,
-    /// The epoch of the main line that was asked.
+    /// The epoch of the main line that received the request.
     pub(crate) epoch: u64,
     pub(crate) node: u64,
     pub(crate) did: Did,
     pub(crate) began: u64,
-    /// None where nobody was told what came of it.
+    /// `None` if the outcome is unknown.
     pub(crate) ended: Option<u64>,
 }
 
-/// What was done to all registers.
+/// The history of operations on all registers.
 #[derive(Default)]
 pub(crate) struct History {
     moment: u64,
@@ -54,7 +55,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// A moment after all that happened so far.
+    /// Returns the next logical timestamp.
     pub(crate) fn moment(&mut self) -> u64 {
         self.moment += 1;
         self.moment
@@ -64,7 +65,7 @@ impl History {
         self.operations.values()
     }
 
-    /// Whether every register was read by somebody who began after this moment.
+    /// Whether every register has a completed operation that began at or after `moment`.
     pub(crate) fn is_read_since(&self, moment: u64) -> bool {
         let later = self.operations.range(moment..);
         let read = later.filter(|(_, one)| one.ended.is_some());
@@ -72,7 +73,7 @@ impl History {
         (0..KEYS).all(|key| keys.contains(&key))
     }
 
-    /// The history of a cluster that begins with what a backup has.
+    /// Returns the initial history of a restored cluster: one write per register, from the backup.
     pub(crate) fn restored(&self, backup: &State) -> Self {
         let mut history = Self {
             values: self.values,
@@ -112,7 +113,7 @@ impl History {
         }
     }
 
-    /// It never happened.
+    /// Removes an operation that is known not to have executed.
     fn strike(&mut self, began: u64) {
         self.operations.remove(&began);
     }
@@ -127,9 +128,9 @@ fn value(state: &State, key: u64) -> u64 {
     firm.and_then(|firm| firm.title.parse().ok()).unwrap_or(0)
 }
 
-/// Writes and reads through a node for as long as it runs; once clients are quiet, it reads alone.
+/// Writes and reads through a node for as long as it runs. Only reads continue in quiet periods.
 pub(crate) async fn run(id: u64, node: Node, shared: Arc<Shared>) {
-    // Who reads does not wait with who writes: what the secondary lacks is there to be seen.
+    // Reads run independently of writes, so they can observe entries that the secondary lacks.
     join(writes(id, &node, &shared), reads(id, &node, &shared)).await;
 }
 

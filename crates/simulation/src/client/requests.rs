@@ -1,6 +1,8 @@
-//! Requests that are sent again: some marks are asked for under a request id, and once their line
-//! has given way to another one, somebody asks for them there under the same id, as a front end does
-//! that never heard an answer. Nothing may come of it (replication.md, "Request ids").
+//! Resends requests to a different line, which must never execute them (replication.md, "Request
+//! ids").
+//!
+//! After the serving line changes, a client resends a mark under its original request id, as a
+//! front end does if it got no response.
 
 use consensus::simulated::dice;
 use consensus::{Line, Proposal};
@@ -12,20 +14,19 @@ use domain::{Actor, Digest, LineId, OperatorId, RequestId, State, UnixMs};
 use crate::client::{Mark, name_of};
 use crate::world::Shared;
 
-/// How much earlier than a line gives way a request was made, to be known as one of that line by
-/// clocks that are a little apart.
+/// A request must precede the change of line by this much, to allow for clock skew.
 const MARGIN_MS: u64 = 3_000;
 
-/// A suspension that was asked for under a request id. Every line takes one, unlike a new firm.
+/// A suspension that was sent with a request id. Unlike a creation, it is valid on every line.
 #[derive(Debug, Clone)]
 pub(crate) struct Sent {
-    /// The line that it was first sent to.
+    /// The line that first received the request.
     line: LineId,
     mark: Mark,
     key: Key,
 }
 
-/// A new request's id, made at this time.
+/// Returns a new request id with the timestamp `at`.
 pub(crate) fn id(at: UnixMs) -> RequestId {
     let [_, _, a, b, c, d, e, f] = at.0.to_be_bytes();
     let [g, h, i, j, k, l, m, n] = dice::draw().to_be_bytes();
@@ -34,7 +35,7 @@ pub(crate) fn id(at: UnixMs) -> RequestId {
     RequestId([a, b, c, d, e, f, version, h, variant, j, k, l, m, n, 0, 0])
 }
 
-/// What names the request for a mark, made at this time.
+/// Returns the deduplication key for a mark requested at `at`.
 pub(crate) fn key(mark: Mark, at: UnixMs) -> Key {
     Key {
         id: id(at),
@@ -43,7 +44,7 @@ pub(crate) fn key(mark: Mark, at: UnixMs) -> Key {
 }
 
 impl Sent {
-    /// None for a mark that only one kind of line takes.
+    /// Returns `None` for a creation, which only the main line accepts.
     pub(crate) fn new(line: LineId, mark: Mark, key: Key) -> Option<Self> {
         match mark {
             Mark::Entered(_) => None,
@@ -51,13 +52,14 @@ impl Sent {
         }
     }
 
-    /// Whether the line that it was sent to had given way to this one, by this one's own plans.
+    /// Whether the request was sent to another line before this one took over, according to
+    /// `state`.
     fn is_of_before(&self, state: &State) -> bool {
         let own = &state.header().line;
         let gave_way = match (own, &self.line) {
             (own, first) if own == first => None,
             (LineId::Branch { session, .. }, _) => state.plan(session).map(|plan| plan.opened_at),
-            // One that was given up may have served for a moment after that.
+            // Count only a rollover: an abandoned branch may have served briefly afterwards.
             (LineId::Main, LineId::Branch { session, .. }) => {
                 let plan = state.plan(session);
                 let rolled_over = plan.filter(|plan| plan.phase == Phase::RolledOver);
@@ -71,7 +73,7 @@ impl Sent {
     }
 }
 
-/// Sends the last request again that another line was sent before it gave way to this one.
+/// Resends the latest request that was sent to another line before this one took over.
 pub(crate) async fn again(id: u64, line: &Line, shared: &Shared) -> Option<()> {
     let state = line.state();
     let sent = {

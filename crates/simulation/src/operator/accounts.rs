@@ -1,4 +1,4 @@
-//! The people's accounts: two operators bring them in, and one of them takes one away.
+//! Operators import the simulated people's accounts, and sometimes suspend one.
 
 use consensus::simulated::dice;
 use consensus::{Line, Node, Proposal};
@@ -18,10 +18,10 @@ use crate::edge;
 use crate::people::{self, On};
 use crate::world::Shared;
 
-/// At how many looks the account is suspended once that is there for it.
+/// The odds per turn of suspending the designated account.
 const SUSPENDS_ONCE_IN: u64 = 60;
 
-/// Does what there is to do about accounts; none where that is nothing.
+/// Imports or suspends accounts. Returns `None` if there is nothing to do.
 pub(super) async fn turn(node: &Node, shared: &Shared, state: &State, mood: Mood) -> Option<Acted> {
     if state.accounts_count() == 0 && state.header().fence.is_none() {
         return Some(bring_in(node).await);
@@ -32,7 +32,7 @@ pub(super) async fn turn(node: &Node, shared: &Shared, state: &State, mood: Mood
     None
 }
 
-/// The rows of everybody, the same at every try, and what names their cards' verifiers.
+/// Returns everyone's import rows and card password verifiers. They are the same on every call.
 fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), Refused> {
     let entropy = SeededEntropy::new(0);
     let params = server::simulated::params();
@@ -61,7 +61,7 @@ fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), Refused> {
     Ok((rows, verifiers))
 }
 
-/// Brings everybody in.
+/// Approves and runs the import.
 async fn bring_in(node: &Node) -> Acted {
     let (accounts, verifiers) = rows()?;
     let firm = ParticipantId::parse(people::FIRM).map_err(text)?;
@@ -92,7 +92,7 @@ async fn bring_in(node: &Node) -> Acted {
     Ok(Some("brought people in"))
 }
 
-/// The branch that runs at this node, else its main line.
+/// Returns the node's running branch, or else its main line.
 fn line_of(node: &Node) -> Line {
     let branch = node.branch().filter(|branch| {
         let (state, reference) = (branch.state(), branch.reference());
@@ -101,7 +101,7 @@ fn line_of(node: &Node) -> Line {
     branch.unwrap_or_else(|| node.main())
 }
 
-/// Suspends an account: on that line none of its tokens counts from then on.
+/// Suspends the designated account. Its tokens must then be invalid on that line.
 async fn suspend(node: &Node, shared: &Shared) -> Acted {
     let line = line_of(node);
     let on = On::from(&server::convert::line_reference(&line.reference()));

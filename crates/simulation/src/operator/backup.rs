@@ -1,6 +1,6 @@
-//! Backups, taken in the steps of the operators' service: a note in the log, then a read.
+//! Takes backups in the same steps as the operator service: a log entry, then a read.
 //!
-//! Deliberately absent: the seal around the file, which no fault of a cluster touches.
+//! The file's encryption is not simulated, because no cluster fault affects it.
 
 use std::path::Path;
 
@@ -16,19 +16,19 @@ use crate::client::{Mark, Told};
 use crate::edge;
 use crate::world::Shared;
 
-/// A backup in the operators' safe, and what clients knew when it was taken.
+/// A backup, with the clients' knowledge at the time it was taken.
 #[derive(Clone)]
 pub(crate) struct Kept {
     pub(crate) backup: Backup,
-    /// As it is read from the backup's bytes.
+    /// The state as decoded from the backup's bytes.
     pub(crate) state: State,
-    /// What its line had acknowledged before it was asked for.
+    /// The marks that the line had acknowledged before the backup was requested.
     pub(crate) acknowledged: Vec<Mark>,
     pub(crate) asked_ms: u64,
     pub(crate) taken_ms: u64,
 }
 
-/// Takes one at this node.
+/// Takes a backup at this node.
 pub(super) async fn take(node: &Node, shared: &Shared) -> Acted {
     let (main, asked_ms) = (node.main(), shared.now_ms());
     let acknowledged = shared.record().told(&main.reference(), Told::Done);

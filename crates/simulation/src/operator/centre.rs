@@ -1,5 +1,4 @@
-//! The centres: the primary's role moves to the other one, nodes are replaced, and the policy
-//! changes, above all in what answers wait for.
+//! Operators switch over, replace nodes and change the replication policy.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,7 +22,7 @@ use crate::founding::request_life_ms;
 /// Operators stop waiting for a switchover early, so that other operations can overlap with it.
 const SWITCHOVER_WAIT: Duration = Duration::from_secs(1);
 
-/// The secondary becomes the primary.
+/// Requests a switchover to the secondary.
 pub(super) async fn switch(edge: &Edge, state: &State) -> Acted {
     let secondary = state
         .centres()
@@ -43,8 +42,7 @@ pub(super) async fn switch(edge: &Edge, state: &State) -> Acted {
     }
 }
 
-/// Another policy: what answers wait for, how soon the secondary is given up, and how long requests
-/// are remembered.
+/// Sets a random replication mode, degrade timeout and request record retention.
 pub(super) async fn set_policy(node: &Node, state: &State) -> Acted {
     let protection = match dice::below(4) {
         0 => Mode::Async,
@@ -69,7 +67,7 @@ pub(super) async fn set_policy(node: &Node, state: &State) -> Acted {
     }))
 }
 
-/// Replaces a node of either centre that is well: it gives up what it has, and comes back.
+/// Replaces a random node of either centre. A healthy node wipes its data and rejoins.
 pub(super) async fn replace_any(node: &Node, state: &State) -> Acted {
     let centres = state.centres().into_iter().flat_map(Centres::all);
     let nodes = centres.flat_map(|centre| &centre.nodes);
@@ -81,7 +79,7 @@ pub(super) async fn replace_any(node: &Node, state: &State) -> Acted {
     }
 }
 
-/// Gives a node's place its next id, online.
+/// Replaces a node online with the next incarnation in its slot.
 pub(super) async fn replace(node: &Node, gone: NodeId) -> Acted {
     let main = node.main();
     let state = main.read_state().await.map_err(|error| error.to_string())?;

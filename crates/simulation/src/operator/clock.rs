@@ -15,7 +15,7 @@ pub(crate) enum ClockIncident {
     Unnoticed,
     /// An entry was committed while the clocks were wrong.
     Written,
-    /// The clocks are right again.
+    /// The clocks are correct again.
     Corrected,
 }
 

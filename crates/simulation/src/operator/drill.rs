@@ -1,4 +1,4 @@
-//! Sessions at the secondary: opened, served, closed, rolled over, or given up.
+//! Operators open, close, roll over and abandon sessions at the secondary.
 
 use consensus::Node;
 use consensus::cluster::session::reconcile::rollover_due;
@@ -13,20 +13,20 @@ use server::edge::Edge;
 use super::{Acted, Mood, ask, both, failed, request, request_id};
 use crate::world::Shared;
 
-/// At how many looks the primary's session, where people log in, is left once before its end.
+/// The odds per turn of skipping the rest of the primary's session, in which people are logging in.
 const LEAVES_PEOPLE: u64 = 8;
-/// Of how many drills one is to be without the primary.
+/// The odds that a drill runs without the primary.
 const UNPLANNED_ONCE_IN: u64 = 2;
-/// Of how many of those one is opened as planned all the same, while the primary goes.
+/// The odds that such a drill is also opened normally, racing with the primary's outage.
 const RACES_ONCE_IN: u64 = 4;
-/// How long after a session's end everybody knows that it is over.
+/// The time after a session's end by which every node treats it as over.
 const OVER_MS: u64 = 40_000;
 
 fn of(command: Command) -> domain::Command {
     domain::Command::Session(command)
 }
 
-/// The next session of the secondary that was not opened yet, and when what is before it is over.
+/// Returns the secondary's next unopened session, and the time at which the previous one is over.
 pub(super) fn next(shared: &Shared, state: &State) -> Option<(Session, domain::UnixMs)> {
     let primary = &state.primary()?.name;
     let mut after = shared.time();
@@ -68,7 +68,7 @@ pub(super) async fn begin(node: &Node, shared: &Shared, state: &State) -> Acted 
     Ok(Some("opened"))
 }
 
-/// Time passes to the next session of the primary, or a while into it.
+/// Skips ahead to shortly after the next session's opening time.
 pub(super) fn pass(shared: &Shared, state: &State) -> Option<&'static str> {
     let primary = &state.primary()?.name;
     let session = state.calendar().next_session(shared.time(), primary)?;
@@ -76,7 +76,7 @@ pub(super) fn pass(shared: &Shared, state: &State) -> Option<&'static str> {
     Some("waited for a session")
 }
 
-/// Goes on with a session that was opened.
+/// Takes the next step for a session that has been opened.
 pub(super) async fn go_on(
     edge: &Edge,
     shared: &Shared,
@@ -102,8 +102,8 @@ pub(super) async fn go_on(
         }
         Phase::Closed => {
             let rolled = roll_over(edge, shared, session).await;
-            // What was refused never begins, nor does what nobody confirmed before its end: there is
-            // nothing to wait for.
+            // A branch never starts if it was refused, or was not confirmed before the session's
+            // end.
             let confirmed = plan.boundary.and_then(|boundary| boundary.digest);
             let never_begins = confirmed.is_none() || shared.desk().refused.contains(session);
             if rolled.is_err() && (never_begins || is_lost(node, shared, plan)) {
@@ -134,7 +134,7 @@ pub(super) async fn go_on(
                     session: session.clone(),
                 });
                 ask(node, "op2", close).await?;
-                // Somebody who cannot wait: the branch has yet to hear of it.
+                // An impatient operator rolls over before the branch has learnt of the close.
                 if dice::once_in(2) && roll_over(edge, shared, session).await.is_ok() {
                     return Ok(Some("closed early and rolled over at once"));
                 }
@@ -150,8 +150,8 @@ pub(super) async fn go_on(
     }
 }
 
-/// Whether a session is being opened and nothing but a fault can hold it up: it has not ended, no
-/// node was asked to refuse it, no earlier session occupies the centre, and a majority there runs.
+/// Whether a session is opening and only a fault can delay it: it has not ended, no node was
+/// requested to refuse it, no earlier session occupies the centre, and a majority there is running.
 pub(crate) fn must_open(shared: &Shared, state: &State, plan: &Plan) -> bool {
     let (session, nodes) = (&plan.session, shared.nodes());
     let voters: Vec<NodeId> = state.nodes_of(&session.centre).collect();
@@ -167,7 +167,7 @@ pub(crate) fn must_open(shared: &Shared, state: &State, plan: &Plan) -> bool {
         && running.count() > voters.len() / 2
 }
 
-/// Whether most of the voters of the branch that runs here have lost their disks: it never closes.
+/// Whether most voters of this node's branch have lost their disks, so that it can never close.
 fn is_lost(node: &Node, shared: &Shared, plan: &Plan) -> bool {
     node.branch().is_some_and(|branch| {
         let (state, desk) = (branch.state(), shared.desk());
@@ -239,7 +239,7 @@ async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId) -> Acted {
     Ok(Some("rolled over"))
 }
 
-/// Attaches what the last session did that was given up, if it is found.
+/// Attaches the evidence of the last secondary session, if it was abandoned without any.
 pub(super) async fn attach(edge: &Edge, shared: &Shared, state: &State) -> Acted {
     let plans = state.plans().filter(|plan| plan.boundary.is_some());
     let last = plans.max_by_key(|plan| plan.opened_at);

@@ -1,5 +1,5 @@
-//! Operators: at each node somebody who looks at the main line now and then, and does what the
-//! state allows and chance wants. One acts at a time, as people do who telephone.
+//! Simulated operators. At each node, a task polls the main line and takes a random action that the
+//! state allows. Only one operator acts at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,48 +35,49 @@ pub(crate) use drill::must_open;
 pub(crate) use promotion::Claim;
 use promotion::Promotions;
 
-/// Longest time between two looks at one node; and once there is only left what was begun.
+/// The maximum pause between two turns at a node: normally, and in `OperatorMode::Ending`.
 const PAUSE_MS_MAX: u64 = 3_000;
 const ENDING_MS_MAX: u64 = 600;
-/// How soon somebody looks who is alarmed.
+/// The time within which an operator reacts to an alarm.
 const ALARMED_MS: u64 = 100;
-/// At how many looks something is begun once, where a run is about disasters.
+/// The odds per turn of starting a routine operation under `Theme::Disasters`.
 const BEGINS_ONCE_IN: u64 = 16;
-/// At how many looks a backup is taken once.
+/// The odds per turn of taking a backup.
 const BACKS_UP_ONCE_IN: u64 = 25;
 
 /// The deadline of an operator's call. A rollover spends half of it waiting for the branch's records.
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// What operators are up to.
+/// The operators' level of activity.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Mood {
-    /// They do nothing.
+    /// Operators do nothing.
     #[default]
     Away,
-    /// They begin things and end them.
+    /// Operators start and finish operations.
     Busy,
-    /// They end what was begun.
+    /// Operators only finish operations that are in progress.
     Ending,
 }
 
-/// What operators know, wherever they are.
+/// The knowledge that all operators share.
 #[derive(Default)]
 pub(crate) struct Desk {
     pub(crate) mood: Mood,
-    /// At which node somebody acts.
+    /// The node at which an operator is currently acting.
     at: Option<u64>,
     /// Sessions whose branch some node may have promised never to start.
     pub(crate) refused: BTreeSet<SessionId>,
     pub(crate) promotions: Promotions,
-    /// Whose disk is lost, by place, and not replaced yet.
+    /// The nodes whose disks are lost and that are not replaced yet, by slot.
     pub(crate) lost: BTreeMap<u64, NodeId>,
-    /// Whose disk was ever lost or given up, and in which epoch: a promotion may drop its replacement.
+    /// Every node whose disk was lost or wiped, with the epoch: a promotion may undo its
+    /// replacement.
     pub(crate) emptied: BTreeMap<NodeId, u64>,
-    /// Whether a drill is approved for which the primary is to go away.
+    /// Whether the fault injector should take the primary down for an approved drill.
     pub(crate) sends_primary_away: bool,
     pub(crate) backups: Vec<Kept>,
-    /// While it is set, operators do nothing else.
+    /// The current clock incident. During one, operators do nothing else.
     pub(crate) clock_incident: Option<ClockIncident>,
 }
 
@@ -89,20 +90,20 @@ impl Desk {
         is_free
     }
 
-    /// Whether somebody acts somewhere.
+    /// Whether an operator is acting at any node.
     pub(crate) const fn is_at_work(&self) -> bool {
         self.at.is_some()
     }
 
-    /// Nobody acts at this node any more.
+    /// Ends the turn of the operator at this node, if there is one.
     pub(crate) fn leave(&mut self, id: u64) {
         self.at = self.at.filter(|at| *at != id);
     }
 }
 
-/// Why an operator's act came to nothing; another try may do.
+/// The reason why an operator's action failed. A retry may succeed.
 type Refused = String;
-/// What an operator did, if anything.
+/// A description of the action that an operator took, if any.
 type Acted = Result<Option<&'static str>, Refused>;
 
 fn text(error: impl std::fmt::Display) -> Refused {
@@ -132,7 +133,7 @@ fn request_id(edge: &Edge) -> String {
     requests::id(edge.now(&edge.node().main().state())).to_string()
 }
 
-/// Acts at a node for as long as it runs.
+/// Runs the operator at a node for as long as the node runs.
 pub(crate) async fn run(id: u64, edge: Edge, shared: Arc<Shared>) {
     loop {
         pause(&shared).await;
@@ -140,7 +141,7 @@ pub(crate) async fn run(id: u64, edge: Edge, shared: Arc<Shared>) {
             continue;
         }
         let mood = shared.desk().mood;
-        // On the heap: it holds states across awaits.
+        // Boxed, because the future holds large states across awaits.
         let acted = Box::pin(turn(&edge, &shared, mood)).await;
         shared.desk().leave(id);
         match acted {
@@ -156,7 +157,7 @@ pub(crate) async fn run(id: u64, edge: Edge, shared: Arc<Shared>) {
     }
 }
 
-/// Until the next look at a node: soon, once something has happened to the primary.
+/// Sleeps until the next turn, waking early if there is an alarm.
 async fn pause(shared: &Shared) {
     let most_ms = match shared.desk().mood {
         Mood::Away | Mood::Busy => PAUSE_MS_MAX,
@@ -214,7 +215,8 @@ async fn turn(edge: &Edge, shared: &Shared, mood: Mood) -> Acted {
     if mood == Mood::Ending {
         return drill::attach(edge, shared, &state).await;
     }
-    // A main line whose session is at the secondary, say, answers little that could be lost.
+    // Keep the main line serving: while paused for a drill, it has few writes for a promotion to
+    // lose.
     if shared.theme() == Theme::Disasters && !dice::once_in(BEGINS_ONCE_IN) {
         return Ok(None);
     }
@@ -228,8 +230,8 @@ async fn turn(edge: &Edge, shared: &Shared, mood: Mood) -> Acted {
     }
 }
 
-/// A node of the latest line that takes no part in it until it is replaced, as status or its log says: an
-/// old primary replaced it before a promotion dropped that, or it waits in vain.
+/// Finds a member of the latest line that cannot take part until it is replaced. Either a promotion
+/// undid its replacement by the old primary, or it stopped for an abandoned promotion.
 fn left_behind(shared: &Shared, state: &State) -> Option<NodeId> {
     let (centres, epoch) = (state.centres()?, state.header().epoch);
     let nodes = shared.nodes();
@@ -256,13 +258,13 @@ fn left_behind(shared: &Shared, state: &State) -> Option<NodeId> {
     })
 }
 
-/// Whether a node of the latest line has stopped for a promotion that was given up.
+/// Whether a node of the latest line has stopped for a promotion that was abandoned.
 pub(crate) fn waits_in_vain(node: &Node, latest: u64) -> bool {
     let accepted = node.failover().standing().accepted;
     node.main().reference().epoch == latest && accepted.is_some_and(|one| one.terms.epoch > latest)
 }
 
-/// An operator asks the main line for something; where it takes two of them, with an approval.
+/// Proposes a command to the main line as this operator, with an approval if it needs one.
 async fn ask(node: &Node, name: &str, command: Command) -> Result<(), Refused> {
     let main = node.main();
     let what = format!("{command:?}");
@@ -283,7 +285,7 @@ async fn ask(node: &Node, name: &str, command: Command) -> Result<(), Refused> {
     }
 }
 
-/// Both operators ask for the same.
+/// Proposes the same command as each of the two operators.
 async fn both(node: &Node, command: &Command) -> Result<(), Refused> {
     for (name, _) in OPERATORS {
         ask(node, name, command.clone()).await?;
@@ -306,7 +308,7 @@ fn signed(
     Ok(Command::Signed(Box::new(Signed { approval, command })))
 }
 
-/// An operator's approval of an act, without a signature.
+/// Builds an operator's approval of an operation, without a signature.
 fn approval(
     state: &State,
     now: UnixMs,

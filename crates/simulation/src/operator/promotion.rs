@@ -19,17 +19,17 @@ use super::{Acted, Mood, OPERATORS, approval, refused, waits_in_vain};
 use crate::client::Mark;
 use crate::world::{Shared, all};
 
-/// How long operators study an assessment: in a hurry, and otherwise.
+/// The maximum time that operators spend reviewing an assessment: in a hurry, and normally.
 const REVIEW_MS_MAX: [u64; 2] = [500, 4_000];
-/// How often operators repeat after `NOT_FENCED` on a healthy network before they start over.
+/// The number of retries after `NOT_FENCED` on a healthy network before operators start over.
 const NOT_FENCED_MAX: u32 = 8;
 /// The largest bound on lost entries that operators sign.
 const SIGNED_ENTRIES_MAX: u64 = 100;
 
-/// What operators know about promotions.
+/// The operators' knowledge of promotions.
 #[derive(Default)]
 pub(crate) struct Promotions {
-    /// Something happened to the primary.
+    /// Whether operators believe that the primary has failed.
     pub(crate) alarmed: bool,
     /// The slots of the nodes that may be frozen.
     frozen: BTreeSet<u64>,
@@ -55,7 +55,7 @@ impl Promotions {
     }
 }
 
-/// Terms that operators repeat until the new main line starts.
+/// A promotion that operators retry with the same terms until the new main line starts.
 struct Attempt {
     terms: Terms,
     /// Set by the first decision. Nodes may have accepted the order from then on.
@@ -104,7 +104,7 @@ pub(super) async fn turn(edge: &Edge, shared: &Shared, mood: Mood) -> Option<Act
     })
 }
 
-/// Reads the status of the running nodes. A node that is down stays suspect, unless its disk is lost.
+/// Updates the set of frozen nodes. A node that is down stays in it, unless its disk is lost.
 fn track_frozen(shared: &Shared) {
     let nodes = shared.nodes();
     let mut desk = shared.desk();
@@ -115,7 +115,7 @@ fn track_frozen(shared: &Shared) {
     desk.promotions.frozen = frozen.collect();
 }
 
-/// Whether most of the primary has stopped for an abandoned promotion. Only another one helps.
+/// Whether most of the primary has stopped for an abandoned promotion. Only a new promotion helps.
 fn stopped_in_vain(node: &Node, shared: &Shared) -> bool {
     let (epoch, centres) = (node.main().reference().epoch, node.centres());
     let primary: Vec<NodeId> = centres.primary.nodes.iter().map(|one| one.id).collect();
@@ -146,7 +146,7 @@ async fn assess(edge: &Edge, shared: &Shared) -> Acted {
         ..assessment.terms
     };
     if !assessment.reports.has_majority() {
-        // Operators sign all the same. The coordinator must refuse.
+        // Operators sign anyway. The coordinator must refuse.
         approve(edge, &terms).await.map_err(refused)?;
         shared.wrong("I12: a minority of a centre was promoted".to_owned());
         return Ok(None);
@@ -162,7 +162,7 @@ async fn assess(edge: &Edge, shared: &Shared) -> Acted {
     promote(edge, shared, &terms).await
 }
 
-/// The assessed loss, its best case, a bound that may be too small, or any loss.
+/// Picks the loss to accept: the assessed one, its best case, a random bound, or any loss.
 fn loss_to_sign(shared: &Shared, assessment: &Assessment) -> Loss {
     let mut desk = shared.desk();
     if std::mem::take(&mut desk.promotions.accept_any_loss) || desk.mood == Mood::Ending {
@@ -176,7 +176,7 @@ fn loss_to_sign(shared: &Shared, assessment: &Assessment) -> Loss {
     }
 }
 
-/// Does what the `Promote` handler does, and records the claim before any node can act on it.
+/// Takes the `Promote` handler's steps, and records the claim before any node can act on it.
 async fn promote(edge: &Edge, shared: &Shared, terms: &Terms) -> Acted {
     if !terms.voters.contains_key(&edge.node().id()) {
         return Ok(None);
@@ -224,7 +224,7 @@ async fn approve(edge: &Edge, terms: &Terms) -> Result<Decision, Refusal> {
     Err(Refusal::Internal("too few approvals".to_owned()))
 }
 
-/// Records a decision. The checks hold the promotion to the first one.
+/// Records a decision. The checks use the claim of an attempt's first decision.
 fn record(shared: &Shared, terms: &Terms, decision: &Decision) {
     let signed = terms.accepted_loss;
     shared.note(&format!(
@@ -251,7 +251,7 @@ fn record(shared: &Shared, terms: &Terms, decision: &Decision) {
     }
 }
 
-/// Abandons the attempt if repeating it cannot help.
+/// Abandons the attempt if a retry cannot help.
 fn reconsider(shared: &Shared, refusal: &Refusal) {
     let nodes = shared.nodes();
     let mut desk = shared.desk();

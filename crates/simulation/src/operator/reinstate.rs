@@ -13,10 +13,10 @@ use super::{Acted, both, refused};
 use crate::client::Mark;
 use crate::world::Shared;
 
-/// Most records of a tail: more than clients of one run ask for.
+/// Maximum records read from a dropped tail: more than the clients write in one run.
 const RECORDS_MAX: usize = 100_000;
 
-/// Brings the nodes of the centre back that has none, if there is one.
+/// Reinstates the old primary's nodes, if the secondary has none.
 pub(super) async fn reinstate(node: &Node, shared: &Shared, state: &State) -> Acted {
     let Some(centres) = state.centres() else {
         return Ok(None);

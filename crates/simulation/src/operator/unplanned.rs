@@ -1,5 +1,5 @@
-//! Sessions that are opened while the primary is away (replication.md, "Opening, unplanned"; R41). Whoever
-//! acts at a primary that is only cut off knows nothing of them.
+//! Operators open sessions while the primary is unreachable (replication.md, "Opening, unplanned";
+//! R41). An operator at a cut-off primary does not know about them.
 
 use consensus::Node;
 use consensus::cluster::session::unplanned::OpenRequest;
@@ -9,10 +9,11 @@ use domain::{Actor, OperatorId, State};
 use super::{Acted, Mood, drill, text};
 use crate::world::Shared;
 
-/// At how many looks such a session comes to its end once before the main line knows of it.
+/// The odds per turn of skipping to such a session's end before the main line learns of it.
 const ENDS_ONCE_IN: u64 = 8;
 
-/// Opens what is approved, or goes on with it; none unless this is the secondary, and hears no primary.
+/// Opens an approved session, or advances an open one. Returns `None` unless this node is at the
+/// secondary and cannot reach the primary.
 pub(super) async fn turn(node: &Node, shared: &Shared, state: &State, mood: Mood) -> Option<Acted> {
     let (_, primary_answers) = node.monitor().primary_heard();
     if mood != Mood::Busy || primary_answers || node.is_at(&state.primary()?.name) {
@@ -38,7 +39,7 @@ pub(super) async fn turn(node: &Node, shared: &Shared, state: &State, mood: Mood
         reason: "chance".to_owned(),
         at: node.time().max(state.header().clock),
     };
-    // As the operators' service does.
+    // The operator service makes the same check.
     let may = domain::schedule::session::may_open_unplanned(
         &state,
         wanted.at,

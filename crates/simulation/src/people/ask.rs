@@ -1,5 +1,5 @@
-//! What a front end or a back end asks of nodes, by gRPC: under the same request id again, at the
-//! next node, as long as nobody says what came of it.
+//! The gRPC client of the simulated front end and back end. While the outcome is unknown, it
+//! retries at the next node with the same request id.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use tonic_types::StatusExt as _;
 use crate::world::net;
 use crate::world::{Shared, host};
 
-/// How long an answer is waited for.
+/// The timeout of one attempt.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
-/// How often a question is asked, and the pauses in between.
+/// The maximum number of attempts, and the range of the pause between them.
 const TRIES_MAX: u32 = 4;
 const PAUSE_MS: (u64, u64) = (100, 600);
-/// Refusals after which the question may have been carried out, or will be by another node.
+/// The error reasons after which the request may have executed, or may succeed at another node.
 const UNSETTLED: [&str; 8] = [
     "CENTRE_CHANGING",
     "CLOCK_OFF",
@@ -28,17 +28,17 @@ const UNSETTLED: [&str; 8] = [
     "SECONDARY_UNREACHABLE",
 ];
 
-/// What came of a question.
+/// The result of a call, after retries.
 pub(super) enum Answer<T> {
-    /// The answer, and the node that gave it.
+    /// The responding node and its response.
     Told(u64, T),
-    /// That nothing was done, and the reason.
+    /// The request was rejected without effect, for this reason.
     Refused(String),
-    /// Nobody knows.
+    /// The outcome is unknown.
     Unknown,
 }
 
-/// The next node of the same centre.
+/// Returns the next node of the same centre.
 pub(super) fn next(node: u64) -> u64 {
     if node.is_multiple_of(3) {
         node - 2
@@ -57,7 +57,7 @@ fn request<M>(message: M, token: Option<&str>) -> Request<M> {
     request
 }
 
-/// Asks a node at a port, on behalf of whoever has the token.
+/// Calls a node, with the bearer token if there is one, and retries at the centre's other nodes.
 pub(super) async fn ask<M, T, F, Fut>(
     shared: &Shared,
     (mut node, port): (u64, u16),
@@ -76,7 +76,7 @@ where
         if shared.quiet() {
             break;
         }
-        // A connection of its own: one to a node that has crashed since would be of no use.
+        // Connect afresh: an old connection is useless if the node has crashed since.
         let channel = net::connect(&endpoint);
         let asked = call(channel, request(message.clone(), token));
         match tokio::time::timeout(ANSWER_MAX, asked).await {

@@ -1,9 +1,9 @@
-//! People: each sets up a second factor, logs in, changes the password and logs out again, through
-//! a front end that asks any node of the centre that serves; and a back end looks at their tokens.
-//! Now and then somebody types what must not work: a wrong password, a code twice, or what only a
-//! branch knew.
+//! Simulated people, who set up 2FA, log in, change passwords and log out through a front end. A
+//! back end introspects their tokens.
 //!
-//! They have a host of their own, which never fails, so that what they know stays known.
+//! Sometimes a person tries something that must fail: a wrong password, a reused code, or secrets
+//! set on a discarded branch. People run on their own host, which never fails, so they forget
+//! nothing.
 
 use std::sync::Arc;
 
@@ -24,25 +24,25 @@ mod record;
 use person::Person;
 pub(crate) use record::{Accepted, Event, On, Record, Secrets};
 
-/// The host that they ask from.
+/// The host that sends the people's requests.
 pub(crate) const HOST: &str = "people";
-/// The firm that they are of.
+/// The people's participant.
 pub(crate) const FIRM: &str = "PEOPLE";
-/// The password of everybody's smartcard.
+/// The password of every person's smartcard.
 pub(crate) const CARD_PASSWORD: &str = "neap tide at noon";
-/// Pause of a person between two things, at least and at most.
+/// The range of a person's pause between two actions.
 const PAUSE_MS: (u64, u64) = (300, 2_500);
-/// How much of a session must be left for people to come to it.
+/// The time that must be left in a session for people to use it.
 const SESSION_LEFT_MS: u64 = 20 * 60_000;
 
-/// Where somebody's codes come from.
+/// A person's OTP channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Codes {
     App,
     Mail,
 }
 
-/// Somebody with an account.
+/// The fixed attributes of a simulated person.
 #[derive(Debug)]
 pub(crate) struct Who {
     pub(crate) id: &'static str,
@@ -58,7 +58,7 @@ const fn who(id: &'static str, codes: Codes) -> Who {
     }
 }
 
-/// Everybody. The last one is there to be suspended.
+/// All simulated people. The last one exists to be suspended.
 pub(crate) static ALL: [Who; 6] = [
     Who {
         class: Class::DelegatedAdmin,
@@ -71,7 +71,7 @@ pub(crate) static ALL: [Who; 6] = [
     who("EMIL", Codes::Mail),
 ];
 
-/// Whose account is suspended in the course of a run.
+/// The account that is suspended during a run.
 pub(crate) const SUSPENDED: &str = "EMIL";
 
 impl Who {
@@ -82,7 +82,7 @@ impl Who {
         }
     }
 
-    /// What they choose on the landing page, and what their tokens are good for then.
+    /// Returns the person's landing page option, and the scope of the resulting tokens.
     fn choice(&self) -> (LandingOption, &'static str) {
         match self.class {
             Class::User => (LandingOption::OtpOnline, "online-functions"),
@@ -95,7 +95,7 @@ impl Who {
     }
 }
 
-/// Everybody does one thing after the other.
+/// Runs all people concurrently.
 pub(crate) async fn run(shared: Arc<Shared>) -> turmoil::Result {
     let people = ALL.iter().zip(1..);
     let people = people.map(|(who, number)| Person::new(who, number, Arc::clone(&shared)).run());
@@ -103,7 +103,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> turmoil::Result {
     Ok(())
 }
 
-/// The places of a centre's nodes.
+/// Returns the slots of a centre's nodes.
 fn places(centre: &str) -> [u64; 3] {
     match centre {
         "east" => EAST,
@@ -111,17 +111,17 @@ fn places(centre: &str) -> [u64; 3] {
     }
 }
 
-/// Whether every node knows of the people.
+/// Checks that every node has the people's accounts.
 ///
 /// # Errors
-/// Which one does not.
+/// The first node that does not.
 pub(crate) fn are_known(world: &World) -> Result<(), String> {
     let mut nodes = world.shared.nodes().into_iter();
     let unaware = nodes.find(|(_, node)| node.main().state().accounts_count() == 0);
     unaware.map_or(Ok(()), |(id, _)| Err(format!("node {id} knows nobody")))
 }
 
-/// Time passes until people can log in at the primary for a while, with codes that nobody has used.
+/// Skips time to an unused TOTP step, and to a session at the primary that has enough time left.
 pub(crate) fn come(world: &World) {
     let shared = &world.shared;
     shared.pass_until(shared.time().plus(domain::auth::totp::STEP_MS));
@@ -147,7 +147,8 @@ pub(crate) fn come(world: &World) {
 fn next_at(state: &State, primary: &CentreName, mut after: UnixMs) -> Option<Session> {
     loop {
         let session = state.calendar().next_session(after, primary)?;
-        // One that was given up as a drill is not held, though the primary's role came to its centre.
+        // Skip a session that was abandoned as a drill, even if its centre has since become the
+        // primary.
         let plan = state.plan(&session.id);
         let is_held = plan.is_none_or(Plan::goes_on_without_its_branch);
         if session.centre == *primary && is_held {

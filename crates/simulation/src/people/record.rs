@@ -1,4 +1,4 @@
-//! What people were told, and their mail. They go by it, and so do the checks, which ask nobody else.
+//! The responses and mail that people received. Both the people and the checks rely only on this.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +9,10 @@ use proto::line::v1::LineReference;
 use super::ALL;
 use crate::operator::Kept;
 
-/// How much of what they once set people remember.
+/// The number of past secrets that a person remembers.
 const REMEMBERED_MAX: usize = 6;
 
-/// The line that something was said of, as nodes name it.
+/// The line that served a request, as named in the response.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct On {
     line: String,
@@ -33,31 +33,31 @@ impl On {
         self.line == LineId::Main.to_string()
     }
 
-    /// Whether it is the branch of this session.
+    /// Whether this is the branch of `session`.
     fn is_of(&self, session: &str) -> bool {
         self.line.split('/').nth(1) == Some(session)
     }
 }
 
-/// What somebody logs in with.
+/// A person's login credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Secrets {
     pub(crate) password: String,
-    /// The key of the app; none where codes are mailed.
+    /// The authenticator app's key, or `None` if codes are mailed.
     pub(crate) app: Option<String>,
 }
 
-/// What somebody was told.
+/// An outcome that a person observed.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// That these are set; or nothing of a change to them, which may have come about.
+    /// The secrets were set or, if `is_known` is false, may have been.
     Set {
         on: On,
         secrets: Secrets,
         is_known: bool,
         at_ms: u64,
     },
-    /// A token, for these.
+    /// A login with these secrets returned a token.
     LoggedIn {
         on: On,
         secrets: Secrets,
@@ -65,7 +65,7 @@ pub(crate) enum Event {
     },
 }
 
-/// Something that counts once, and the request by which it did.
+/// A single-use value, and the request that used it successfully.
 #[derive(Debug)]
 pub(crate) struct Accepted {
     pub(crate) what: String,
@@ -73,27 +73,28 @@ pub(crate) struct Accepted {
     pub(crate) on: On,
 }
 
-/// All that people know.
+/// The knowledge of all simulated people.
 #[derive(Default)]
 pub(crate) struct Record {
-    /// What each was told, in order.
+    /// Each person's events, in order.
     pub(crate) told: BTreeMap<&'static str, Vec<Event>>,
     pub(crate) accepted: Vec<Accepted>,
-    /// When somebody last logged in at a node.
+    /// The time of the last login, by node.
     pub(crate) served_at: BTreeMap<u64, u64>,
-    /// Whose accounts were suspended, and on which line.
+    /// The suspended accounts, each with the line of the suspension.
     pub(crate) suspended: BTreeSet<(&'static str, On)>,
-    /// Who has yet to hear that the cluster is another one.
+    /// The people who have not yet learnt of a restore.
     pub(super) untold_of_restore: BTreeSet<&'static str>,
-    /// The code of the last mail to an address, by its kind.
+    /// The code in the last mail, by address and kind.
     mail: BTreeMap<(String, String), String>,
     passwords: u64,
 }
 
 impl Record {
-    /// What people know once a backup was restored: what was acknowledged before it was asked for is
-    /// there, if it `stayed` from its epoch to the backup's; what they set after it was taken is as
-    /// forgotten as a branch; of what came in between nobody knows.
+    /// Updates the record after a restore.
+    ///
+    /// Secrets acknowledged before the backup was requested are still set, if `stayed` is true for
+    /// their epoch. Secrets set after it was taken are lost. Those in between are uncertain.
     pub(crate) fn restored(&mut self, kept: &Kept, stayed: impl Fn(u64) -> bool) {
         for told in self.told.values_mut() {
             let mut is_later = false;
@@ -122,7 +123,7 @@ impl Record {
         self.untold_of_restore = ALL.iter().map(|who| who.id).collect();
     }
 
-    /// Takes a mail that a node sends.
+    /// Receives a mail from a node, and stores its code.
     pub(crate) fn take(&mut self, mail: &str) {
         let after = |name: &str| {
             let mut lines = mail.lines();
@@ -136,17 +137,17 @@ impl Record {
         }
     }
 
-    /// Reads the last mail of this kind, once.
+    /// Removes and returns the code of the last mail of this kind.
     pub(super) fn read(&mut self, to: &str, kind: &str) -> Option<String> {
         self.mail.remove(&(to.to_owned(), kind.to_owned()))
     }
 
-    /// Throws away what came to an address.
+    /// Discards all mail to an address.
     pub(super) fn forget(&mut self, to: &str) {
         self.mail.retain(|(of, _), _| of != to);
     }
 
-    /// A password that nobody had before.
+    /// Returns a unique new password.
     pub(super) fn new_password(&mut self) -> String {
         self.passwords += 1;
         format!("spring tide {:05}", self.passwords)
@@ -169,9 +170,9 @@ impl Record {
         })
     }
 
-    /// What somebody can log in with, the latest first: on main lines, and on a session's branch if one
-    /// is asked for. It ends with what is known to be set, unless a promotion to this epoch has come
-    /// since: that may have lost it.
+    /// Returns the secrets that may work on the main line or on `branch`, latest first. The list
+    /// ends at the first that is known to be set, unless a promotion up to `epoch` may have lost
+    /// it.
     pub(super) fn latest(&self, who: &str, branch: Option<&str>, epoch: u64) -> Vec<Secrets> {
         let mut latest = Vec::new();
         for (on, secrets, is_known) in self.set(who).rev() {
@@ -185,7 +186,7 @@ impl Record {
         latest
     }
 
-    /// What somebody last set on a branch.
+    /// Returns the secrets that the person last set on a branch.
     pub(super) fn last_on_branch(&self, who: &str) -> Option<Secrets> {
         let mut set = self.set(who).rev();
         let last = set.find(|(on, _, _)| !on.is_main());

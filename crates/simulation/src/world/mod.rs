@@ -1,4 +1,5 @@
-//! The world: six hosts in two centres, their disks and clocks, and what happens to them.
+//! The simulated environment: six hosts in two centres, with their network, disks, clocks and
+//! faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -25,17 +26,17 @@ pub(crate) mod trace;
 pub(crate) use shared::Shared;
 use shared::lock;
 
-/// When every simulation begins.
+/// The Unix time at which every simulation starts.
 pub(crate) const EPOCH_MS: u64 = 1_800_000_000_000;
-/// The nodes of the primary, and of the secondary.
+/// The nodes of the initial primary, and of the initial secondary.
 pub(crate) const EAST: [u64; 3] = [1, 2, 3];
 pub(crate) const WEST: [u64; 3] = [4, 5, 6];
-/// How long messages travel at most, inside a centre and between the two.
+/// The maximum message latency within a centre, and between the centres.
 const INSIDE_MS_MAX: u64 = 4;
 const BETWEEN_MS_MAX: u64 = 15;
-/// How often the network delivers: mostly not every millisecond, which hosts spend on waiting.
+/// The possible tick lengths. Most runs use 5 ms, because hosts are idle in most 1 ms ticks.
 const TICKS_MS: [u64; 8] = [1, 5, 5, 5, 5, 5, 5, 5];
-/// Bytes in flight on a connection, in segments.
+/// The number of TCP segments in flight per connection.
 const TCP_CAPACITY: usize = 65_536;
 
 pub(crate) fn all() -> impl Iterator<Item = u64> {
@@ -46,34 +47,34 @@ pub(crate) fn host(id: u64) -> String {
     format!("node{id}")
 }
 
-/// The folder of a node.
+/// Returns a node's data folder.
 pub(crate) fn data(id: u64) -> PathBuf {
     PathBuf::from(format!("/{}", host(id)))
 }
 
-/// What the nodes of a restored cluster begin with: a machine that is replaced is given it too.
+/// Returns the path of a restored cluster's first state. It survives the loss of a node's disk.
 pub(crate) fn base_file() -> PathBuf {
     PathBuf::from("/safe").join(base::FILE)
 }
 
-/// What a run is about.
+/// The mix of faults in a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Theme {
-    /// Everything goes wrong, so that few promotions come to their end.
+    /// Frequent faults of every kind, so few promotions complete.
     Everything,
-    /// The primary is lost, or cut off, or looks as if it were, and little else happens.
+    /// Mostly real or apparent losses of the primary.
     Disasters,
-    /// Everything goes wrong, but seldom, so that one drill follows another.
+    /// Rare faults of every kind, so that drills follow one another.
     Drills,
 }
 
-/// The world, which moves by `step`.
+/// The simulated environment, advanced by `step`.
 pub(crate) struct World {
     sim: turmoil::Sim<'static>,
     pub(crate) shared: Arc<Shared>,
     tick_ms: u64,
     down: BTreeSet<u64>,
-    /// Of the latest main line that any node was ever in.
+    /// The highest main-line epoch that any node has reached.
     epoch: u64,
     faulty: BTreeMap<u64, files::Fault>,
     /// Nodes whose disk has returned errors since they started. A later stall may replace the fault.
@@ -81,7 +82,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Six hosts, all of them starting.
+    /// Creates and starts the hosts.
     pub(crate) fn new(seed: u64, trace: Trace) -> Option<Self> {
         dice::seed(seed);
         let tick_ms = one_of(&TICKS_MS)?;
@@ -94,7 +95,7 @@ impl World {
             .min_message_latency(Duration::from_millis(0))
             .max_message_latency(Duration::from_millis(INSIDE_MS_MAX))
             .tcp_capacity(TCP_CAPACITY)
-            // A port that a connection was refused from is never free again.
+            // A port whose connection was refused is never released, so use a wide range.
             .ephemeral_ports(10_000..=65_535)
             .enable_random_order();
         let theme = match dice::below(3) {
@@ -127,7 +128,7 @@ impl World {
         Some(world)
     }
 
-    /// One tick passes.
+    /// Advances the simulation by one tick.
     pub(crate) fn step(&mut self) -> Result<(), String> {
         self.sim.step().map_err(|error| error.to_string())?;
         self.shared
@@ -135,7 +136,7 @@ impl World {
             .fetch_add(self.tick_ms, Ordering::Relaxed);
         let anew = std::mem::take(&mut *lock(&self.shared.anew));
         for id in anew {
-            // One that crashed since starts in its own time.
+            // A node that has crashed meanwhile restarts on its own schedule.
             if self.down.contains(&id) {
                 continue;
             }
@@ -145,13 +146,13 @@ impl World {
         Ok(())
     }
 
-    /// Starts the machines whose disk was lost and whose place has another id on the main line now:
-    /// before that, they would speak under one whose promises they have forgotten.
+    /// Starts machines whose disk was lost, once their slot has a new node id on the main line. Any
+    /// earlier, they would run under an id whose Raft promises they have forgotten.
     pub(crate) fn bring_back(&mut self) {
         let lost = self.shared.desk().lost.clone();
         let nodes = self.shared.nodes();
-        // An old primary that goes on alone may replace it too: that brings it back to nobody else,
-        // also while no node of the latest line runs.
+        // Only a replacement in the latest epoch counts, even while none of that line's nodes is
+        // running. An isolated old primary may also replace the node.
         let epochs = nodes.values().map(|node| node.main().reference().epoch);
         self.epoch = epochs.fold(self.epoch, u64::max);
         for (place, id) in lost {
@@ -160,7 +161,7 @@ impl World {
                 self.boot(place);
             }
         }
-        // It believes nobody of this line, so operators empty its disk once it is replaced.
+        // A node stopped for an abandoned promotion rejects this line. Wipe it once it is replaced.
         if !self.shared.desk().promotions.is_under_way() {
             for (place, node) in nodes {
                 if operator::waits_in_vain(&node, self.epoch) && self.is_replaced(node.id()) {
@@ -170,7 +171,7 @@ impl World {
         }
     }
 
-    /// Whether the latest main line has a later id at the place of this one.
+    /// Whether the latest main line has a later incarnation in this node's slot.
     fn is_replaced(&self, id: NodeId) -> bool {
         self.shared.nodes().values().any(|node| {
             let main = node.main();
@@ -179,7 +180,7 @@ impl World {
             }
             let state = main.state();
             let now = state.centres().and_then(|centres| centres.at_place(id));
-            // Who has just come back may have an old state, with an earlier id.
+            // A node that has just restarted may have an old state, with an earlier id.
             main.running().is_ok() && now.is_some_and(|now| now.id > id)
         })
     }
@@ -192,8 +193,8 @@ impl World {
         self.down.iter().copied().collect()
     }
 
-    /// The process of a node is gone from one moment to the next; with `power`, what was not synced
-    /// is lost too, and its peers hear nothing of it.
+    /// Kills a node's process. With `power`, data that was not fsynced is lost too, and peers get
+    /// no connection reset.
     pub(crate) fn crash(&mut self, id: u64, power: bool) {
         if !self.down.insert(id) {
             return;
@@ -215,8 +216,8 @@ impl World {
         }
     }
 
-    /// The machine of a node is gone, and its disk with it. Another one is in its place, has nothing on
-    /// its disk, and does not start before the node was replaced.
+    /// Destroys a node's machine and disk. The empty replacement machine starts only after the node
+    /// has been replaced on the main line.
     pub(crate) fn lose(&mut self, id: u64) {
         let node = self.shared.nodes().get(&id).map(|node| node.id());
         let Some(node) = node else { return };
@@ -228,10 +229,10 @@ impl World {
         self.shared.desk().emptied.insert(node, self.epoch);
     }
 
-    /// Both centres are lost with their disks, and another cluster is founded from a backup.
+    /// Destroys both centres with their disks, and bootstraps a new cluster from a backup.
     ///
     /// # Errors
-    /// Why it cannot be.
+    /// If the bootstrap record or the first state cannot be created.
     pub(crate) fn restore(&mut self, kept: &Kept) -> Result<(), String> {
         for id in all() {
             self.crash(id, true);
@@ -259,7 +260,7 @@ impl World {
         Ok(())
     }
 
-    /// A node that is down starts again, its disk whole.
+    /// Restarts a crashed node, and clears its disk fault.
     pub(crate) fn boot(&mut self, id: u64) {
         if self.shared.desk().lost.contains_key(&id) || !self.down.remove(&id) {
             return;
@@ -274,7 +275,7 @@ impl World {
         self.sim.bounce(host(id));
     }
 
-    /// Something is wrong with the disk of a node, or nothing any more.
+    /// Sets or clears a node's disk fault.
     pub(crate) fn set_fault(&mut self, id: u64, fault: Option<files::Fault>) {
         if fault.is_some() || self.faulty.contains_key(&id) {
             self.shared.note(&format!("disk of node {id}: {fault:?}"));
@@ -289,7 +290,7 @@ impl World {
         files::set_fault(&data(id), fault);
     }
 
-    /// The disk of a node is as quick as before, if it was slow alone.
+    /// Clears a node's disk fault, if it is only a stall.
     pub(crate) fn quicken(&mut self, id: u64) {
         if let Some(files::Fault::Stalling(_)) = self.faulty.get(&id) {
             self.set_fault(id, None);
@@ -306,7 +307,7 @@ impl World {
         self.is_faulty(id) || self.failed_disks.contains(&id)
     }
 
-    /// The clock of a node goes wrong, or right again.
+    /// Sets the error of a node's clock.
     pub(crate) fn set_offset(&self, id: u64, offset_ms: i64) {
         self.shared
             .note(&format!("clock of node {id}: {offset_ms} ms"));
@@ -315,7 +316,7 @@ impl World {
         }
     }
 
-    /// Nothing gets from the one nodes to the others, nor back if `both`.
+    /// Drops all messages from `from` to `to`, and in the other direction too if `both`.
     pub(crate) fn part(&self, from: &[u64], to: &[u64], both: bool) {
         self.shared
             .note(&format!("cut {from:?} to {to:?}, both ways: {both}"));
@@ -328,8 +329,8 @@ impl World {
         }
     }
 
-    /// What the one nodes and the others send each other is kept back until the links are whole
-    /// again, and arrives then, as over a short cut: a cut connection loses what was sent for good.
+    /// Delays messages between the two groups until the links are repaired. Unlike a partition,
+    /// this loses nothing.
     pub(crate) fn hold(&self, some: &[u64], others: &[u64]) {
         self.shared
             .note(&format!("held back between {some:?} and {others:?}"));
@@ -338,7 +339,7 @@ impl World {
         }
     }
 
-    /// What the centres send each other travels for so long at most.
+    /// Sets the maximum latency between the centres.
     pub(crate) fn set_distance(&self, most_ms: u64) {
         self.shared
             .note(&format!("up to {most_ms} ms between the centres"));
@@ -349,7 +350,7 @@ impl World {
         }
     }
 
-    /// All links are whole, but those of nodes without power.
+    /// Repairs all links between running nodes.
     pub(crate) fn mend(&self) {
         self.shared.note("all links are whole");
         self.set_distance(BETWEEN_MS_MAX);
@@ -361,13 +362,13 @@ impl World {
         }
     }
 
-    /// Operators are up to something else.
+    /// Sets the operators' level of activity.
     pub(crate) fn set_mood(&self, mood: Mood) {
         self.shared.note(&format!("operators: {mood:?}"));
         self.shared.desk().mood = mood;
     }
 
-    /// Clients begin to ask, or ask for nothing more.
+    /// Stops or resumes the clients' requests.
     pub(crate) fn set_quiet(&self, quiet: bool) {
         self.shared.note(&format!("clients are quiet: {quiet}"));
         self.shared.quiet.store(quiet, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Connections between simulated hosts, as tonic wants them.
+//! Adapts the simulated network's connections to tonic.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -13,7 +13,7 @@ use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Uri};
 use turmoil::net::{TcpListener, TcpStream};
 
-/// Where every node listens for its peers.
+/// Every node's peer port.
 pub(crate) const PORT: u16 = 7000;
 
 /// Connects to peers over the simulated network.
@@ -30,13 +30,13 @@ pub(crate) fn connect(endpoint: &Endpoint) -> Channel {
     }))
 }
 
-/// A connection that was accepted, and what is known of its caller.
+/// An accepted connection and its caller's identity.
 pub(crate) struct Accepted<I>(TcpStream, I);
 
-/// Listens, and gives what connects; everybody who does is known for the same.
+/// Returns a stream of incoming connections, each with the same caller identity.
 ///
 /// # Errors
-/// When the port is in use.
+/// If the port is in use.
 pub(crate) async fn listen<I: Clone>(
     port: u16,
     known: I,

@@ -1,4 +1,4 @@
-//! What outlives the hosts' processes: the time, who runs, and what everybody was told.
+//! State that survives crashes of the simulated hosts: time, running nodes and recorded responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -15,18 +15,18 @@ use crate::people;
 use crate::summary::Summary;
 use crate::world::trace::Trace;
 
-/// What the hosts and the one who watches them share.
+/// The state shared between the hosts and the checks.
 pub(crate) struct Shared {
     pub(super) founding: Mutex<Founding>,
     theme: Theme,
     pub(super) now_ms: AtomicU64,
-    /// How far everybody's time was moved on.
+    /// The total time skipped for all hosts.
     passed_ms: AtomicU64,
     pub(super) offsets_ms: BTreeMap<u64, Arc<AtomicI64>>,
     pub(super) running: Mutex<BTreeMap<u64, Node>>,
-    /// Nodes whose process ended by itself, and why.
+    /// The nodes whose process exited by itself, with the reason.
     pub(super) ended: Mutex<BTreeMap<u64, String>>,
-    /// Nodes whose process ended to begin anew under another id.
+    /// The nodes whose process exited in order to restart under a new id.
     pub(super) anew: Mutex<BTreeSet<u64>>,
     record: Mutex<Record>,
     desk: Mutex<Desk>,
@@ -34,7 +34,7 @@ pub(crate) struct Shared {
     trace: Mutex<Trace>,
     summary: Mutex<Summary>,
     pub(super) quiet: AtomicBool,
-    /// Every node is to build a snapshot of the main line now, and purge the log before it.
+    /// Tells every node to snapshot the main line and purge its log.
     pub(crate) compacts: tokio::sync::Notify,
 }
 
@@ -75,7 +75,7 @@ impl Shared {
         lock(&self.summary)
     }
 
-    /// This happened once more.
+    /// Increments a counter in the run's summary.
     pub(crate) fn count(&self, what: &str) {
         self.summary().count(what, 1);
     }
@@ -84,12 +84,12 @@ impl Shared {
         self.trace().note(self.now_ms(), what);
     }
 
-    /// The operators' desk.
+    /// Locks the operators' shared state.
     pub(crate) fn desk(&self) -> MutexGuard<'_, Desk> {
         lock(&self.desk)
     }
 
-    /// What people know.
+    /// Locks the people's record.
     pub(crate) fn people(&self) -> MutexGuard<'_, people::Record> {
         lock(&self.people)
     }
@@ -98,27 +98,27 @@ impl Shared {
         lock(&self.founding).clone()
     }
 
-    /// Notes what nobody should ever be told: the run ends with the first.
+    /// Records an invalid response. The first one fails the run.
     pub(crate) fn wrong(&self, what: String) {
         self.record().wrong.get_or_insert(what);
     }
 
-    /// What this run is about.
+    /// Returns the run's mix of faults.
     pub(crate) fn theme(&self) -> Theme {
         self.theme
     }
 
-    /// The true time.
+    /// Returns the true simulated time, without any node's clock error.
     pub(crate) fn time(&self) -> UnixMs {
         UnixMs(EPOCH_MS + self.now_ms() + self.passed_ms())
     }
 
-    /// The time that was skipped for everybody.
+    /// Returns the total time skipped for all hosts.
     pub(crate) fn passed_ms(&self) -> u64 {
         self.passed_ms.load(Ordering::Relaxed)
     }
 
-    /// The time until then passes for everybody at once, if it is yet to come.
+    /// Skips all clocks forward to `then`, if it is in the future.
     pub(crate) fn pass_until(&self, then: UnixMs) {
         let ms = then.since(self.time());
         if ms > 0 {
@@ -127,24 +127,24 @@ impl Shared {
         }
     }
 
-    /// How far a node's clock is wrong.
+    /// Returns the error of a node's clock, in milliseconds.
     pub(crate) fn offset_of(&self, id: u64) -> Arc<AtomicI64> {
         self.offsets_ms.get(&id).cloned().unwrap_or_default()
     }
 
-    /// A node runs.
+    /// Registers a running node.
     pub(crate) fn begin(&self, id: u64, node: Node) {
         lock(&self.running).insert(id, node);
     }
 
-    /// A node's process ended by itself.
+    /// Records that a node's process exited by itself.
     pub(crate) fn end(&self, id: u64, why: String) {
         lock(&self.running).remove(&id);
         lock(&self.ended).insert(id, why);
         self.desk().leave(id);
     }
 
-    /// A node's process ends to begin anew under another id.
+    /// Schedules a node's restart under a new id.
     pub(crate) fn starts_anew(&self, id: u64) {
         lock(&self.anew).insert(id);
     }
@@ -154,17 +154,17 @@ impl Shared {
         self.now_ms.load(Ordering::Relaxed)
     }
 
-    /// Whether clients ask for nothing more.
+    /// Whether clients have stopped sending requests.
     pub(crate) fn quiet(&self) -> bool {
         self.quiet.load(Ordering::Relaxed)
     }
 
-    /// The nodes that run.
+    /// Returns the running nodes, by slot.
     pub(crate) fn nodes(&self) -> BTreeMap<u64, Node> {
         lock(&self.running).clone()
     }
 
-    /// The main line's state, as whoever has heard most of it knows it.
+    /// Returns the main line's state at the most advanced running node.
     pub(crate) fn latest(&self) -> Option<Arc<State>> {
         let nodes = self.nodes();
         let known = nodes.values().map(|node| node.main());

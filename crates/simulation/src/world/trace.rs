@@ -1,4 +1,4 @@
-//! What happened, in order, and the hash of it: two runs of one seed have the same.
+//! The ordered log of a run's events, and its hash. Runs with the same seed have the same hash.
 
 use std::hash::{DefaultHasher, Hasher as _};
 
@@ -12,14 +12,14 @@ pub(crate) struct Trace {
 impl Trace {
     pub(crate) fn new(shown: bool) -> Self {
         Self {
-            // Without a key of the process: the same in every one.
+            // `DefaultHasher::new` uses fixed keys, so the hash is the same in every process.
             hash: DefaultHasher::new(),
             shown,
             lines: 0,
         }
     }
 
-    /// Notes what happened at this time.
+    /// Adds an event to the trace.
     pub(crate) fn note(&mut self, at_ms: u64, what: &str) {
         let line = format!("{at_ms:>7} {what}\n");
         if self.shown {
@@ -29,7 +29,7 @@ impl Trace {
         self.lines += 1;
     }
 
-    /// The hash of all lines so far, and their number.
+    /// Returns the hash and the number of the lines so far.
     pub(crate) fn end(&self) -> (String, u64) {
         (format!("{:016x}", self.hash.finish()), self.lines)
     }

@@ -1,6 +1,7 @@
-//! Whether what clients read and wrote is linearizable: whether there is an order of all operations
-//! on a register, each at some moment between its beginning and its end, in which every read sees
-//! the write before it. The search is Wing and Gong's, with what was tried kept (Lowe's).
+//! Checks that the clients' register reads and writes are linearizable.
+//!
+//! There must be an order of the operations, each placed between its start and its end, in which
+//! every read returns the preceding write. The search is Wing and Gong's, with Lowe's memoisation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,21 +10,22 @@ use consensus::cluster::node::FIRST_EPOCH;
 use crate::client::registers::{Did, History, KEYS, Operation};
 use crate::operator::Claim;
 
-/// Most orders that are tried of one register.
+/// Maximum search states per register.
 const TRIED_MAX: usize = 2_000_000;
-/// Operations that are shown of a history that is not linearizable.
+/// Maximum operations printed from a history that is not linearizable.
 const SHOWN: usize = 12;
-/// Most searches that are spent on leaving out what such a history does not need, twice.
+/// Maximum searches in each of the two passes that shrink a failing history.
 const SEARCHES_MAX: usize = 2_000;
 
-/// Checks all registers, and says how many operations there were. `claims` is what is claimed of the
-/// loss of each promotion, by the epoch that it began: what goes on from a line without loss is one
-/// history with it. May be asked while the history goes on.
+/// Checks all registers, and returns the number of operations checked. May be called mid-run.
+///
+/// `claims` holds each promotion's claimed loss, by its new epoch. Epochs joined by a lossless
+/// promotion are checked as one history.
 ///
 /// # Errors
-/// A shortest history that is not linearizable.
+/// A minimised history that is not linearizable.
 pub(crate) fn linear(history: &History, claims: &BTreeMap<u64, Claim>) -> Result<usize, String> {
-    // Of a line that has not begun, nobody knows yet what it goes on from.
+    // Skip epochs whose promotion has not been observed: their starting state is unknown.
     let latest = claims.keys().next_back().copied().unwrap_or(FIRST_EPOCH);
     let mut checked = 0;
     for key in 0..KEYS {
@@ -41,7 +43,7 @@ pub(crate) fn linear(history: &History, claims: &BTreeMap<u64, Claim>) -> Result
             spans.entry(span).or_default().push(operation);
         }
         for (span, operations) in spans {
-            // What a line that lost something goes on with is not known.
+            // After a lossy promotion, the register's initial value is unknown.
             let first = (span == 0).then_some(0);
             checked += operations.len();
             if is_linearizable(&operations, first)? {
@@ -60,8 +62,8 @@ pub(crate) fn linear(history: &History, claims: &BTreeMap<u64, Claim>) -> Result
     Ok(checked)
 }
 
-/// Whether an operation is one that must fit in: not one that an old main line answered after the
-/// new one was decided on, where operators accepted that it might.
+/// Whether the operation must be linearized. Excludes unanswered reads, and reads that an unfenced
+/// old primary answered after the promotion was decided.
 fn counts(operation: &Operation, claims: &BTreeMap<u64, Claim>) -> bool {
     let next = claims.get(&(operation.epoch + 1));
     let is_late = |claim: &Claim| operation.ended.is_some_and(|ended| ended > claim.moment);
@@ -85,7 +87,7 @@ fn told(operation: &Operation) -> String {
     format!("{did:?} at node {node} in epoch {epoch} from {began} to {ended}")
 }
 
-/// The history up to the first moment at which it is not linearizable any more.
+/// Returns the shortest prefix of the history that is not linearizable.
 fn shortest(operations: &[Operation], first: Option<u64>) -> Result<Vec<Operation>, String> {
     let ends: BTreeSet<u64> = operations.iter().filter_map(|one| one.ended).collect();
     for end in ends {
@@ -103,9 +105,9 @@ fn shortest(operations: &[Operation], first: Option<u64>) -> Result<Vec<Operatio
     Ok(operations.to_vec())
 }
 
-/// As few of these operations as are not linearizable by themselves.
+/// Shrinks a failing history to a small subset that is still not linearizable.
 fn fewest(operations: Vec<Operation>, first: Option<u64>) -> Vec<Operation> {
-    // A value goes whole: a read whose write is missing would show nothing.
+    // Remove a write together with its reads: a read without its write would fail trivially.
     let of_value = |one: &Operation| match one.did {
         Did::Wrote(value) | Did::Read(value) => Some(value),
     };
@@ -117,7 +119,7 @@ fn fewest(operations: Vec<Operation>, first: Option<u64>) -> Vec<Operation> {
     without(fewer, first, of_read)
 }
 
-/// Leaves out what does not make the difference, part by part, the greatest parts first.
+/// Removes groups of operations that the failure does not depend on, in ever smaller chunks.
 fn without(
     operations: Vec<Operation>,
     first: Option<u64>,
@@ -148,7 +150,7 @@ fn without(
     left
 }
 
-/// What has been put in order, and the value after it; none where any value may be there.
+/// A search state: a bitset of the linearized operations, and the register's value, if known.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Reached {
     done: Vec<u64>,
@@ -170,7 +172,7 @@ impl Reached {
         next
     }
 
-    /// Which operations may come next: those that began before any other, still to come, ended.
+    /// Returns the operations that may come next: those that began before any pending one ended.
     fn next(&self, operations: &[Operation]) -> Vec<usize> {
         let mut first_end = u64::MAX;
         let mut next = Vec::new();
@@ -189,7 +191,7 @@ impl Reached {
     }
 }
 
-/// Whether operations, in the order of their beginnings, are linearizable.
+/// Whether the operations, sorted by start time, are linearizable.
 fn is_linearizable(operations: &[Operation], first: Option<u64>) -> Result<bool, String> {
     let read: BTreeSet<u64> = operations
         .iter()
@@ -198,7 +200,7 @@ fn is_linearizable(operations: &[Operation], first: Option<u64>) -> Result<bool,
             Did::Wrote(_) => None,
         })
         .collect();
-    // A write that nobody was told of and nobody saw may as well not have been.
+    // A write that was neither acknowledged nor read can be treated as never executed.
     let seen = |one: &&Operation| match one.did {
         Did::Wrote(value) => one.ended.is_some() || read.contains(&value),
         Did::Read(_) => true,

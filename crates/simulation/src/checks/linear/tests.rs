@@ -28,7 +28,7 @@ fn a_read_sees_the_last_write_that_ended_before_it() {
     let wrote = did(Did::Wrote(1), 1, Some(2));
     assert!(holds(&[wrote, did(Did::Read(1), 3, Some(4))]));
     assert!(!holds(&[wrote, did(Did::Read(0), 3, Some(4))]));
-    // Together, either may come first.
+    // Concurrent operations may take effect in either order.
     for value in [0, 1] {
         assert!(holds(&[
             did(Did::Read(value), 1, Some(3)),
@@ -38,7 +38,7 @@ fn a_read_sees_the_last_write_that_ended_before_it() {
 }
 
 #[test]
-fn a_write_that_nobody_was_told_of_may_come_late_or_never_and_once_alone() {
+fn unacknowledged_write_may_apply_late_or_never_but_cannot_be_undone() {
     let wrote = did(Did::Wrote(1), 1, None);
     let read = |value, began| did(Did::Read(value), began, Some(began + 1));
     assert!(holds(&[wrote, read(0, 2), read(0, 4)]));
@@ -47,7 +47,7 @@ fn a_write_that_nobody_was_told_of_may_come_late_or_never_and_once_alone() {
 }
 
 #[test]
-fn two_readers_cannot_see_two_writes_in_two_orders() {
+fn reads_cannot_observe_concurrent_writes_in_conflicting_orders() {
     let mut operations = vec![
         did(Did::Wrote(1), 1, Some(20)),
         did(Did::Wrote(2), 2, Some(21)),
@@ -61,7 +61,7 @@ fn two_readers_cannot_see_two_writes_in_two_orders() {
 }
 
 #[test]
-fn of_a_long_history_the_few_operations_are_shown_that_cannot_be() {
+fn long_failing_history_shrinks_to_the_conflicting_operations() {
     let mut operations: Vec<Operation> = (1..=200)
         .flat_map(|value| {
             let at = 4 * value;
@@ -70,7 +70,7 @@ fn of_a_long_history_the_few_operations_are_shown_that_cannot_be() {
         })
         .collect();
     assert!(holds(&operations));
-    // What was overwritten long ago.
+    // A stale read of a value that was overwritten long ago.
     operations.push(did(Did::Read(90), 900, Some(901)));
     let shown = fewest(operations, Some(0));
     assert!(!holds(&shown));
@@ -78,14 +78,14 @@ fn of_a_long_history_the_few_operations_are_shown_that_cannot_be() {
 }
 
 #[test]
-fn what_a_line_begins_with_is_what_is_read_first_where_it_is_not_known() {
+fn first_read_fixes_an_unknown_initial_value() {
     let operations = [did(Did::Read(7), 1, Some(2)), did(Did::Read(7), 3, Some(4))];
     assert!(is_linearizable(&operations, None).unwrap());
     let operations = [did(Did::Read(7), 1, Some(2)), did(Did::Read(8), 3, Some(4))];
     assert!(!is_linearizable(&operations, None).unwrap());
 }
 
-/// Whether some order of all operations is one that a register would give: every one is tried.
+/// A brute-force linearizability check, which tries every permutation.
 fn has_an_order(operations: &mut [Operation], from: usize, first: Option<u64>) -> bool {
     if from == operations.len() {
         return is_an_order(operations, first);
@@ -114,7 +114,7 @@ fn is_an_order(operations: &[Operation], first: Option<u64>) -> bool {
     sees && operations.iter().enumerate().all(in_time)
 }
 
-/// Some operations, more or less at once, in the order of their beginnings.
+/// Returns a few random, partly concurrent operations, sorted by start time.
 fn drawn() -> Vec<Operation> {
     let length = dice::between(1, 7);
     let mut moments: Vec<u64> = (1..=2 * length).collect();
@@ -143,7 +143,7 @@ fn drawn() -> Vec<Operation> {
 }
 
 #[test]
-fn the_search_finds_what_trying_every_order_finds() {
+fn search_agrees_with_brute_force_on_random_histories() {
     dice::seed(1);
     let mut found = [0, 0];
     for _ in 0..5_000 {

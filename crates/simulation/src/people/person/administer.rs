@@ -1,4 +1,4 @@
-//! What the firm's delegated administrator does with a token (R47).
+//! The delegated administrator's actions (R47).
 
 use domain::directory::account::Class;
 use domain::{AccountId, ParticipantId};
@@ -9,7 +9,7 @@ use super::{Answer, Person};
 use crate::people::{FIRM, SUSPENDED};
 
 impl Person {
-    /// Suspends the user who is there for it: on this line none of their tokens counts from then on.
+    /// Suspends the designated user, whose tokens must then be invalid on this line.
     pub(super) async fn suspend(&self) -> Option<()> {
         let token = self.tokens.last()?;
         let (firm, user) = (

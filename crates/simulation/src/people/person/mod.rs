@@ -1,4 +1,4 @@
-//! One person, and what they do at a front end.
+//! One simulated person's behaviour at a front end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,19 +32,18 @@ mod administer;
 mod set_up;
 mod tokens;
 
-/// How long a mail is waited for, and how often somebody looks.
+/// The timeout for a mail to arrive, and the polling interval.
 const MAIL_MAX: Duration = Duration::from_secs(2);
 const MAIL_LOOK: Duration = Duration::from_millis(50);
-/// Of how many codes one is shown to two nodes at once, and of how many logins one is with what must
-/// not work.
+/// The odds that a code is sent to two nodes at once, and that a login uses invalid secrets.
 const TWICE_ONCE_IN: u64 = 4;
 const WRONG_ONCE_IN: u64 = 8;
-/// Codes that somebody has mailed in an hour before the end is near: the last of those that they may
-/// have are kept for it, and asked for at some turns alone.
+/// The mailed codes that a person uses per hour during faults. The rest of the rate limit is saved
+/// for the final checks, when codes are requested only on some turns.
 const MAILS_AN_HOUR: usize = MAILS_AN_HOUR_MAX as usize / 2;
 const CALM_MAILS_ONCE_IN: u64 = 3;
 const HOUR_MS: u64 = 3_600_000;
-/// Tokens that somebody keeps, ended ones too.
+/// The number of tokens that a person remembers, including ended ones.
 const TOKENS_MAX: usize = 6;
 
 struct Token {
@@ -53,29 +52,29 @@ struct Token {
     has_ended: bool,
 }
 
-/// What is tried at a login.
+/// The secrets chosen for a login attempt.
 struct Chosen {
     secrets: Secrets,
-    /// Whether it must not work.
+    /// Whether the attempt must fail.
     is_wrong: bool,
 }
 
-/// Somebody, and what they carry.
+/// A simulated person's state.
 pub(super) struct Person {
     who: &'static Who,
-    /// As the front end states it.
+    /// The client IP address that the front end reports.
     address: String,
     shared: Arc<Shared>,
-    /// The node that the front end asks first.
+    /// The node that the front end calls first.
     node: u64,
-    /// The latest epoch that was heard of.
+    /// The latest epoch seen in a response.
     epoch: u64,
-    /// The last TOTP step whose code may have counted.
+    /// The last TOTP step whose code may have been accepted.
     used: u64,
-    /// How often in a row what should work was refused.
+    /// The number of consecutive rejections of logins that should have worked.
     refused: usize,
     was_calm: bool,
-    /// When codes were mailed, in the last hour.
+    /// The times at which codes were mailed in the last hour.
     mails: Vec<UnixMs>,
     tokens: Vec<Token>,
 }
@@ -114,7 +113,7 @@ impl Person {
         self.shared.note(&format!("{} {what}", self.who.id));
     }
 
-    /// Notes what nobody should ever be told.
+    /// Records an invalid response, which fails the run.
     fn wrong(&self, what: &str) {
         let wrong = format!("{}: {what}", self.who.id);
         self.shared.wrong(wrong);
@@ -139,8 +138,8 @@ impl Person {
         ask(&self.shared, (self.node, FRONT), asked, call).await
     }
 
-    /// Asks for something that counts once: now and then at two nodes at once, as two requests. What
-    /// counted is noted. Gives the better of the two answers.
+    /// Sends a request that consumes single-use values, and records each success. Sometimes sends
+    /// it to two nodes at once, under different request ids, and returns the better result.
     async fn ask_once<M, T, F, Fut>(
         &self,
         (what, on): (&[String], &On),
@@ -193,7 +192,7 @@ impl Person {
         }
     }
 
-    /// The code of the next mail of this kind.
+    /// Waits for a mail of this kind, and returns its code.
     async fn mailed(&self, kind: &str) -> Option<String> {
         let to = self.who.email();
         let look = async {
@@ -207,13 +206,13 @@ impl Person {
         tokio::time::timeout(MAIL_MAX, look).await.ok()
     }
 
-    /// Does one thing after the other.
+    /// Performs random actions until the run ends.
     pub(super) async fn run(mut self) {
         loop {
             let (least, most) = PAUSE_MS;
             tokio::time::sleep(Duration::from_millis(dice::between(least, most))).await;
             if !self.shared.quiet() {
-                // On the heap: it holds messages across awaits.
+                // Boxed, because the future holds large messages across awaits.
                 Box::pin(self.act()).await;
             }
         }
@@ -233,7 +232,7 @@ impl Person {
             return;
         };
         let places = places(&window.centre);
-        // In the end every node is to show that it serves: chance would take long to try each.
+        // Every node must serve a login at the end. Random choice would take too long to cover all.
         let served_at = |place: &u64| self.shared.people().served_at.get(place).copied();
         let node = match self.is_calm() {
             true => places.into_iter().min_by_key(served_at),
@@ -248,7 +247,7 @@ impl Person {
         }
     }
 
-    /// The session that any node knows of.
+    /// Fetches the current session from a node. On failure, picks another node for next time.
     async fn window(&mut self) -> Option<SessionWindow> {
         let message = ListLandingOptionsRequest {
             portal: self.who.portal().into(),
@@ -271,8 +270,8 @@ impl Person {
         self.shared.desk().mood == Mood::Ending
     }
 
-    /// What to log in with: what was set last, or was before it if that is refused, which a promotion
-    /// may have lost. Nothing where a second factor is yet to be set up.
+    /// Chooses the secrets for a login: the latest, or older ones after rejections, since a
+    /// promotion may have lost a change. Returns `None` if the person must set up 2FA.
     fn choose(&mut self, branch: Option<&str>) -> Option<Chosen> {
         let is_calm = self.is_calm();
         if is_calm && !self.was_calm {
@@ -310,7 +309,7 @@ impl Person {
     async fn log_in(&mut self, chosen: &Chosen, on_main: bool) {
         let Chosen { secrets, is_wrong } = chosen;
         let step = self.step();
-        // A code that counted is shown again now and then: it must not.
+        // Sometimes replay an accepted code, which must fail.
         let is_used = secrets.app.is_some() && step <= self.used;
         if is_used && (self.is_calm() || !dice::once_in(WRONG_ONCE_IN)) {
             return;
@@ -359,7 +358,7 @@ impl Person {
             }
             None => self.mailed("login-code").await,
         };
-        // Without a mail, the password was wrong.
+        // No mail means that the password was wrong.
         let code = code.unwrap_or_else(|| "00000000".to_owned());
         let message = |request_id| VerifyFactorRequest {
             request_id,
@@ -417,7 +416,7 @@ impl Person {
         people.note(self.who.id, event);
     }
 
-    /// Somebody who has just logged in does something with it.
+    /// Performs a random action with the token from a new login.
     async fn go_on(&mut self, secrets: &Secrets) {
         match dice::below(6) {
             0 | 1 => self.change_password(secrets).await,
@@ -429,14 +428,14 @@ impl Person {
         self.look_at_a_token().await;
     }
 
-    /// Notes if the person is not told rightly whether a change stays.
+    /// Fails the run if a response is wrong about whether a change survives rollover.
     fn is_told(&self, on: &On, carry: CarryForward) {
         if (carry == CarryForward::CarriedForward) != on.is_main() {
             self.wrong(&format!("a change on {on:?} is said to be {carry:?}"));
         }
     }
 
-    /// Notes that these are set, or may be.
+    /// Records that the secrets were set or, if `carry` is `None`, may have been.
     fn set(&self, on: &On, secrets: Secrets, carry: Option<CarryForward>) {
         if let Some(carry) = carry {
             self.is_told(on, carry);

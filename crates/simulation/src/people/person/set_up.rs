@@ -1,5 +1,4 @@
-//! How somebody sets up a second factor: by a mailed code and the card's password (accounts.md,
-//! "Initiation").
+//! A person's 2FA set-up, using a mailed code and the card's password (accounts.md, "Initiation").
 
 use proto::account::v1::Channel as Kind;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
@@ -10,7 +9,7 @@ use super::{Answer, On, Person, Secrets, app_code};
 use crate::people::{CARD_PASSWORD, Codes};
 
 impl Person {
-    /// Sets up password and channel, by the mailed code and the card's password.
+    /// Sets up the password and the OTP channel.
     pub(super) async fn set_up(&mut self) {
         self.shared.people().forget(&self.who.email());
         let message = RequestActivationRequest {

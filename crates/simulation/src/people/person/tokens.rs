@@ -1,4 +1,4 @@
-//! What somebody does with a token: changes the password, ends it, and shows it to a back end.
+//! A person's actions with a token: changing the password, logging out, and calling a back end.
 
 use consensus::simulated::dice;
 use domain::UnixMs;
@@ -14,7 +14,8 @@ use super::{Answer, On, Person, Secrets, Token, ask, next};
 use crate::edge::BACK;
 use crate::people::SUSPENDED;
 
-/// How long a token is new: less than a front end waits before it asks again, which would end it.
+/// The time for which a token counts as new: shorter than the front end's retry timeout, since a
+/// retry would end the token.
 const NEW_MS_MAX: u64 = 3_000;
 
 impl Person {
@@ -43,13 +44,13 @@ impl Person {
                 self.say(&format!("has another password on {:?}", token.on));
                 self.shared.count("people:passwords");
                 self.set(&token.on, new, Some(answer.carry_forward()));
-                // Sent again, it is answered again: the password that was current is not asked for.
+                // A retry must return the first result, without checking the old password again.
                 if let Answer::Refused(reason) = self.ask_as(&token.text, &message, change).await
                     && reason == "CREDENTIALS_REJECTED"
                 {
                     self.wrong("a change of the password that was sent again was tried again");
                 }
-                // Those of other logins end with the password that they were had by.
+                // A password change ends the tokens of the person's other logins.
                 let on = token.on.clone();
                 let others = self.tokens.iter_mut().rev().skip(1);
                 let others = others.filter(|token| token.on == on);
@@ -99,7 +100,7 @@ impl Person {
         }
     }
 
-    /// How often all that is short-lived has ended on a main line, by a node that serves that line alone.
+    /// Returns the main line's token generation at this node, if the node serves only that line.
     pub(super) fn generation_at(&self, node: u64, on: &On) -> Option<u64> {
         let node = self.shared.nodes().remove(&node)?;
         let main = node.main();
@@ -108,8 +109,8 @@ impl Person {
         is_served.then(|| main.state().header().generation)
     }
 
-    /// A token that was just given counts at the next node, unless all have ended, or hours passed,
-    /// since the generation and the time before it was asked for.
+    /// Checks that a new token is valid at the next node, unless the generation changed or time was
+    /// skipped. `before` holds the generation and the time before the login.
     pub(super) async fn show_new_token(&self, before: Option<(u64, UnixMs)>) -> Option<()> {
         let (token, (generation, asked_at)) = (self.tokens.last()?, before?);
         let (node, is_active) = self.introspect(token, next(self.node)).await?;
@@ -124,7 +125,7 @@ impl Person {
         Some(())
     }
 
-    /// The person shows a token, whatever became of it.
+    /// Introspects a random token of this person, which may have ended.
     pub(super) async fn look_at_a_token(&self) {
         let drawn = usize::try_from(dice::below(self.tokens.len() as u64));
         if let Some(token) = drawn.ok().and_then(|drawn| self.tokens.get(drawn)) {
@@ -132,7 +133,8 @@ impl Person {
         }
     }
 
-    /// A back end asks for a token. Gives who answered, and whether it counts there.
+    /// Introspects a token as the back end. Returns the responding node, and whether the token is
+    /// active.
     async fn introspect(&self, token: &Token, node: u64) -> Option<(u64, bool)> {
         let message = IntrospectTokenRequest {
             access_token: token.text.clone(),
@@ -140,7 +142,7 @@ impl Person {
             scope: self.who.choice().1.to_owned(),
             ..IntrospectTokenRequest::default()
         };
-        // Known before it is asked.
+        // Read this before the call: a concurrent suspension need not affect the response.
         let is_suspended = {
             let suspended = (self.who.id, token.on.clone());
             self.shared.people().suspended.contains(&suspended)
