@@ -13,7 +13,7 @@ use tests::token::ADDRESS;
 use tests::{By, Cluster};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_stops_in_each_phase_and_s1_initiations_work_in_s2_and_on_monday_i3_i9() {
+async fn s1_initiations_work_in_s2_and_on_monday_despite_leader_stops_i3_i9() {
     let mut cluster = Box::pin(Cluster::start()).await;
 
     // Session 1.

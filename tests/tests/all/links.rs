@@ -1,4 +1,4 @@
-//! Help texts and links are data with a release date: landing pages get each from its day on.
+//! Tests the timetable's help links. Landing pages show each link from its release date.
 
 use client::{request, rpc};
 use proto::account::v1::Portal;
@@ -11,7 +11,7 @@ use tests::calls::{call, send};
 use tests::cluster::{TIMETABLE, refused};
 use tonic::Status;
 
-/// Beside the timetable's own links, which were released before the clock begins.
+/// A link to add to the test timetable, whose own links are already released.
 const MONDAY: &str = r#"
 [[link]]
 id = "monday"
@@ -65,7 +65,7 @@ async fn set(cluster: &Cluster, timetable: String) -> Result<(), Status> {
 const GUIDES: [&str; 2] = ["information-pack", "guide-users"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn landing_pages_show_a_link_from_its_day_on_and_not_before_r7() {
+async fn landing_pages_show_a_link_only_from_its_release_date_r7() {
     let cluster = Box::pin(Cluster::with_timetable(&format!("{TIMETABLE}{MONDAY}"))).await;
     assert_eq!(ids(&cluster, Portal::Ccms).await, GUIDES);
     let administrators = ["information-pack", "guide-delegated-administrators"];
@@ -83,7 +83,7 @@ async fn landing_pages_show_a_link_from_its_day_on_and_not_before_r7() {
     assert_eq!(pack.text.as_ref().unwrap().zh_hant, "雙重認證資料套");
     assert_eq!(monday.link, "monday");
     assert_eq!(monday.url, "https://clearing.example/monday?lang=en");
-    // What has no Chinese is told in English (R12).
+    // A text without a Chinese version falls back to English (R12).
     let text = monday.text.as_ref().unwrap();
     assert_eq!([&text.en, &text.zh_hant], ["From Monday on"; 2]);
     assert_eq!(ids(&cluster, Portal::Dms).await, administrators);
@@ -106,7 +106,7 @@ async fn an_operator_sets_links_with_the_timetable_and_gets_them_back_r7() {
         ids(&cluster, Portal::Ccms).await,
         [GUIDES[0], GUIDES[1], "monday"]
     );
-    // What was shown sets the same again.
+    // The returned timetable can be set again unchanged.
     let now = timetable(&cluster).await;
     set(&cluster, now.clone()).await.unwrap();
     assert_eq!(timetable(&cluster).await, now);

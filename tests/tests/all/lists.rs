@@ -1,5 +1,5 @@
-//! What is listed, over the API: nothing of another firm's to a delegated administrator (R9, R47),
-//! all of it page by page, and by each filter what fits it and nothing else.
+//! Tests the list RPCs: paging, filters, and that a delegated administrator sees no other
+//! participant's data (R9, R47).
 
 use proto::account::v1::{Account, AccountClass, AccountStatus, Stage};
 use proto::admin::v1::account_service_client::AccountServiceClient;
@@ -22,10 +22,10 @@ use tests::cluster::refused;
 use tests::{Cluster, Person};
 use tonic::Status;
 
-/// Most pages that any list here has.
+/// The upper bound on pages for any list in these tests.
 const PAGES_MAX: usize = 40;
 
-/// One call as somebody.
+/// Calls one RPC as the given caller.
 macro_rules! ask {
     ($cluster:expr, $by:expr, $client:ident, $rpc:ident, $message:expr) => {{
         let (by, message) = ($by, $message);
@@ -37,7 +37,7 @@ macro_rules! ask {
     }};
 }
 
-/// All pages of a list, which none may leave too full, and their number.
+/// Fetches all pages of a list, checking each page's size. Returns the rows and the page count.
 macro_rules! pages {
     ($cluster:expr, $by:expr, $client:ident, $rpc:ident, $message:expr, $rows:ident) => {{
         let mut message = $message;
@@ -62,7 +62,7 @@ fn parent(firm: &str) -> String {
     format!("participants/{firm}")
 }
 
-/// What every read of another firm's answers an administrator, or a user of the firm itself.
+/// Calls every read RPC for this participant and person, and returns the rejection reasons.
 async fn reads_of(cluster: &Cluster, by: Admin<'_>, firm: &str, of: &Person) -> Vec<String> {
     let name = of.resource();
     let get = GetAccountRequest { name: name.clone() };
@@ -128,7 +128,7 @@ async fn reads_of(cluster: &Cluster, by: Admin<'_>, firm: &str, of: &Person) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_administrator_reads_nothing_of_another_firm_nor_a_user_of_anybody_r9_r47() {
+async fn administrators_read_only_their_own_firm_and_users_read_nothing_r9_r47() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let mak = cluster.with_card(&MAK).await;
@@ -138,7 +138,7 @@ async fn an_administrator_reads_nothing_of_another_firm_nor_a_user_of_anybody_r9
     let act = Act::SetEmail("ho@harbour.example".to_owned());
     let request = cluster.make(own, &HO.resource(), act).await.unwrap();
 
-    // Another firm's, everybody's, and an administrator of the same firm.
+    // Try another participant's user, all participants, and another participant's administrator.
     for (firm, whom) in [("C00001", &CHAN), ("-", &HO), ("C00001", &CHEUNG)] {
         let told = reads_of(&cluster, stranger, firm, whom).await;
         assert!(
@@ -157,11 +157,11 @@ async fn an_administrator_reads_nothing_of_another_firm_nor_a_user_of_anybody_r9
         of_own_firm
     );
     assert_eq!(refused(told), "OTHER_PARTICIPANT", "R9: operators look");
-    // A user looks after nobody, not even of its own firm.
+    // A user may not read any account, even in their own participant.
     let told = reads_of(&cluster, user, "C00001", &CHAN).await;
     assert!(told.iter().all(|one| one == "NOT_ALLOWED"), "{told:?}");
 
-    // What is not the stranger's looks like what is not there.
+    // Another participant's resources are reported as not found.
     let token_id = cluster.tokens_of(own, &CHAN.resource()).await.unwrap()[0]
         .token_id
         .clone();
@@ -192,7 +192,7 @@ async fn an_administrator_reads_nothing_of_another_firm_nor_a_user_of_anybody_r9
     );
     assert_eq!(refused(told), "NO_SUCH_CHANGE_REQUEST");
 
-    // And its own users it sees: those, and no administrator.
+    // An administrator sees their own participant's users, but no administrators.
     let list = ListAccountsRequest {
         parent: parent("C00002"),
         ..ListAccountsRequest::default()
@@ -340,7 +340,7 @@ async fn accounts_are_listed_page_by_page_and_by_each_filter() {
             },
             vec![LEE.id],
         ),
-        // All that is said must fit.
+        // Filter fields are combined with AND.
         (
             AccountFilter {
                 account_class: user.into(),
@@ -386,7 +386,7 @@ async fn change_requests_are_listed_page_by_page_and_by_state_s34() {
         let act = Act::SetEmail(format!("ho{number}@harbour.example"));
         made.push(cluster.make(by, &HO.resource(), act).await.unwrap());
     }
-    // They are listed by name, which says nothing of when they were made.
+    // Requests are listed by name, not by creation time.
     made.sort_unstable();
     let act = Act::SetEmail("yip2@lionrock.example".to_owned());
     cluster.make(stranger, &YIP.resource(), act).await.unwrap();

@@ -1,4 +1,5 @@
-//! Whole clusters, and the tree itself: one binary, a module a topic.
+//! Tests of whole clusters and of the source tree. They form one test binary, with a module per
+//! topic.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

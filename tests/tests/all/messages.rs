@@ -1,4 +1,4 @@
-//! Messages that are not what an rpc asks for: each gets a clear refusal, and nothing is changed.
+//! Checks that every RPC rejects malformed and oversized messages clearly, and changes nothing.
 
 use client::Endpoint;
 use credential::pki::revocation::LIST_BYTES_MAX;
@@ -9,13 +9,13 @@ use tests::raw::send;
 use tidemark::render::refusal;
 use tonic::{Code, Request};
 
-/// Field numbers without an end: no message of any type.
+/// An unterminated varint, which is invalid for every message type.
 const GARBAGE: [u8; 48] = [0xff; 48];
-/// Server reflection, as any client asks for it.
+/// The path of the gRPC server reflection RPC.
 const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-/// Its request for the names of all services: field 7, an empty text.
+/// A reflection request that lists all services: field 7, with an empty string.
 const LIST_SERVICES: [u8; 2] = [0x3a, 0];
-/// More than a listener takes.
+/// Larger than a listener's message size limit.
 const TOO_LARGE: usize = 2 * server::config::MESSAGE_BYTES_MAX;
 
 fn door(cluster: &Cluster, rpc: &Rpc) -> Endpoint {
@@ -28,7 +28,7 @@ fn door(cluster: &Cluster, rpc: &Rpc) -> Endpoint {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_cannot_be_read_is_refused_and_changes_nothing() {
+async fn malformed_or_oversized_message_is_rejected_and_changes_nothing() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let before = cluster.agreed_digests().await;
@@ -55,7 +55,7 @@ async fn a_message_that_cannot_be_read_is_refused_and_changes_nothing() {
             let reason = refusal::reason(&refused);
             assert_eq!(reason.as_deref(), Some(expected), "{}", rpc.path);
         }
-        // Some rpcs can answer a message without a single field; none may fail on it.
+        // Some RPCs accept an empty message. None may fail with an internal error.
         if let Err(refused) = send(&door, &rpc.path, Vec::new()).await {
             let reason = refusal::reason(&refused);
             assert!(reason.is_some(), "{}: {refused:?}", rpc.path);
@@ -77,7 +77,7 @@ async fn an_rpc_of_another_listener_is_unknown() {
         .unwrap_err();
     assert_eq!(refusal::reason(&refused).as_deref(), Some("UNKNOWN_RPC"));
 
-    // What there is to call is told to operators alone (accounts.md, "Who calls").
+    // Only operators may use reflection (accounts.md, "Who calls").
     let reflected = async |door: &Endpoint| send(door, REFLECTION, LIST_SERVICES.to_vec()).await;
     reflected(&cluster.operators(1)[0]).await.unwrap();
     for door in [&cluster.front()[0], &cluster.back()[0]] {

@@ -1,5 +1,4 @@
-//! The figures that a node gives to a monitoring system (replication.md, "Protection": degradations are
-//! counted).
+//! Tests a node's metrics, including the count of degradations (replication.md, "Protection").
 
 use std::collections::BTreeMap;
 
@@ -9,7 +8,7 @@ use tests::cluster::until;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// All that a node says, by name and labels.
+/// Scrapes a node's metrics. The keys are sample names with their labels.
 pub(crate) async fn figures(cluster: &Cluster, node: u64) -> BTreeMap<String, f64> {
     let address = cluster.node(node).addresses().metrics.unwrap();
     let mut stream = TcpStream::connect(address).await.unwrap();
@@ -39,7 +38,7 @@ async fn becomes(cluster: &Cluster, node: u64, name: &str, wanted: f64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_degradation_and_the_answers_of_a_node_are_counted() {
+async fn metrics_count_degradations_and_responses() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     for node in 1..=3 {
@@ -63,7 +62,7 @@ async fn a_degradation_and_the_answers_of_a_node_are_counted() {
     }
     assert_eq!((begun, called), (1.0, 1.0));
 
-    // Nothing is named but nodes, centres and calls.
+    // No metric name or label contains a user id.
     let said = figures(&cluster, 1).await.into_keys().collect::<String>();
     for person in [CHAN.id, WONG.id] {
         assert!(!said.contains(person), "{said}");

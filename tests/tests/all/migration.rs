@@ -1,6 +1,6 @@
-//! The migration from smartcards to 2FA through the gRPC API: go-live as data (R1, R2, R3), the
-//! methods of a firm and of a person, enrolment with its deadline (R5, R6), readiness (R8, R10),
-//! and the revocation list of smartcards (S36).
+//! Tests the migration from smartcards to 2FA through the gRPC API: go-live (R1, R2, R3), login
+//! methods per participant and account, enrolment and its deadline (R5, R6), readiness (R8, R10),
+//! and the smartcard revocation list (S36).
 
 use credential::pki::authority::{Authority, Validity};
 use credential::pki::card::{Anchors, Challenge, verify};
@@ -20,15 +20,15 @@ use tidemark::render::refusal::fact;
 
 const GO_LIVE: &str = "2023-06-12";
 
-/// Logs in with the card, and gives why not.
+/// Attempts a card login that must fail, and returns the reason.
 async fn card_refused(cluster: &Cluster, person: &'static Person, password: &str) -> String {
     let option = person.card_option();
     let login = cluster.log_in(person, option, password, By::Card).await;
     refused(login)
 }
 
-/// Monday morning. Session 1's close may come as late as that, with the clock, and takes the step
-/// of its codes with it; a minute later they are accepted again.
+/// Advances to Monday 08:01. Session 1 may close as late as 08:00, which invalidates the codes of
+/// that TOTP step. A minute later, codes are accepted again.
 async fn monday(cluster: &Cluster) {
     cluster.shut_at("2023-06-10 20:01").await;
     cluster.serves_at("2023-06-12 08:00").await;
@@ -41,7 +41,7 @@ async fn after_an_approved_go_live_smartcards_are_refused_with_a_clear_text_r1_r
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
 
-    // One operator alone plans nothing, and a front end cannot even ask.
+    // One operator cannot schedule go-live alone, and a front end may not call this RPC.
     assert_eq!(cluster.schedule_go_live(1, GO_LIVE).await.unwrap(), (1, 2));
     assert_eq!(cluster.schedule_go_live(1, GO_LIVE).await.unwrap(), (1, 2));
     let waiting = cluster.migration().await;
@@ -62,7 +62,7 @@ async fn after_an_approved_go_live_smartcards_are_refused_with_a_clear_text_r1_r
         ("SFC 2023/77", false)
     );
 
-    // Until then both methods work (R3).
+    // Before go-live, both methods work (R3).
     cluster.with_card(&CHAN).await;
     cluster.with_app(&WONG).await;
     monday(&cluster).await;
@@ -73,10 +73,10 @@ async fn after_an_approved_go_live_smartcards_are_refused_with_a_clear_text_r1_r
     let from = fact(&status, "from").unwrap();
     assert!(from.starts_with("2023-06-12 00:00:00"), "{from}");
     assert!(fact(&status, "support").is_some(), "R11");
-    // The same for everybody, before anything is asked of them.
+    // Everybody gets the same rejection, before any credential is checked.
     assert_eq!(card_refused(&cluster, &CHAN, "a guess").await, "METHOD_OFF");
     assert_eq!(card_refused(&cluster, &CHEUNG, CARD).await, "METHOD_OFF");
-    // Nothing was hashed and nothing opened, and each try stands in the audit all the same.
+    // No password was hashed and no login started, but each attempt is audited.
     let events = cluster.audit(cluster.operators(1), "main").await;
     for (person, tries) in [(&CHAN, 2), (&CHEUNG, 1)] {
         let refused = events.iter().filter(|event| {
@@ -89,11 +89,11 @@ async fn after_an_approved_go_live_smartcards_are_refused_with_a_clear_text_r1_r
         [CCMS_OTP, CCMS_REPORTS, DMS_OTP]
     );
     cluster.with_app(&WONG).await;
-    // Who has a card still proves it to set up 2FA.
+    // A card still serves as proof for setting up 2FA.
     cluster.sets_up_app(&CHAN).await;
     cluster.with_app(&CHAN).await;
 
-    // Postponed: the card works as it did, with the password that it had (R3).
+    // After a postponement, the card works again with the same password (R3).
     cluster.postpone_go_live(1, "2023-06-19").await.unwrap();
     cluster.postpone_go_live(2, "2023-06-19").await.unwrap();
     let planned = cluster.migration().await.go_live.unwrap();
@@ -111,7 +111,7 @@ async fn after_an_approved_go_live_smartcards_are_refused_with_a_clear_text_r1_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn go_live_without_the_regulators_approval_switches_nothing_r1() {
+async fn go_live_without_the_regulators_approval_has_no_effect_r1() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let past = cluster.schedule_go_live(1, "2023-06-10").await;
@@ -129,7 +129,7 @@ async fn go_live_without_the_regulators_approval_switches_nothing_r1() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_time_passwords_that_are_off_for_everybody_are_refused_before_anything_is_asked_r55() {
+async fn otp_disabled_service_wide_is_rejected_before_credentials_are_checked_r55() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -138,7 +138,7 @@ async fn one_time_passwords_that_are_off_for_everybody_are_refused_before_anythi
     assert_eq!(said, (1, 2));
     cluster.with_app(&WONG).await;
     cluster.set_method(2, "service", otp, off).await.unwrap();
-    // Told to whoever asks, whatever the password is: it is no secret of an account.
+    // The rejection does not depend on the password, because it reveals nothing about the account.
     for password in [OTP, "a guess"] {
         let login = cluster.log_in(&WONG, CCMS_OTP, password, By::App(APP));
         assert_eq!(refused(login.await), "METHOD_OFF", "{password}");
@@ -154,7 +154,7 @@ async fn one_time_passwords_that_are_off_for_everybody_are_refused_before_anythi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_firms_or_a_persons_method_that_is_off_is_told_only_to_who_proved_a_factor() {
+async fn method_disabled_per_firm_or_account_is_revealed_only_after_authentication() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -182,7 +182,7 @@ async fn a_firms_or_a_persons_method_that_is_off_is_told_only_to_who_proved_a_fa
     let otp = Method::Otp;
     let admin = cluster.with_card(&CHEUNG).await;
     let by = Admin::Token(&admin);
-    // What would come of it is judged by the same rules, and changes nothing.
+    // A dry run is validated by the same rules, and changes nothing.
     let other = cluster.disable_method(by, &LAU.resource(), otp, true).await;
     assert_eq!(refused(other), "OTHER_PARTICIPANT");
     cluster
@@ -201,7 +201,7 @@ async fn a_firms_or_a_persons_method_that_is_off_is_told_only_to_who_proved_a_fa
     let switches = cluster.account(&WONG).await.unwrap().method_switches;
     assert_eq!(switches.len(), 1);
     assert_eq!(switches[0].state(), off);
-    // On again takes a second administrator.
+    // Enabling the method again needs a second administrator.
     let checker = cluster.with_card(&SIT).await;
     let allow = Act::AllowMethod(otp.into());
     cluster.given([&admin, &checker], &person, allow).await;
@@ -220,7 +220,7 @@ async fn a_firms_or_a_persons_method_that_is_off_is_told_only_to_who_proved_a_fa
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_can_be_limited_to_the_enrolled_until_its_last_day_r5_r6() {
+async fn session_admits_only_participants_that_enrolled_by_the_deadline_r5_r6() {
     let last = |day: &str| {
         let only = format!(
             "closes = \"20:00\"\nenrolled_only = true\nenrol_by = \"{day}\"\n\
@@ -255,7 +255,7 @@ async fn a_session_can_be_limited_to_the_enrolled_until_its_last_day_r5_r6() {
     assert_eq!(refused::<()>(Err(status)), "NOT_ENROLLED");
     cluster.end().await;
 
-    // The last day was the Friday week before.
+    // Enrolment closed on Friday 2 June.
     let cluster = Box::pin(Cluster::with_timetable(&last("2023-06-02"))).await;
     let late = cluster.enrol("C00001", S1).await.err().unwrap();
     assert!(late.message().contains("Fri 2 Jun 2023"), "{late:?}");
@@ -265,7 +265,7 @@ async fn a_session_can_be_limited_to_the_enrolled_until_its_last_day_r5_r6() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_report_counts_each_stage_by_participant_r8_r10() {
+async fn readiness_report_counts_each_stage_by_participant_r8_r10() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let of_firm = |rows: Vec<proto::admin::v1::ParticipantReadiness>| {
@@ -292,7 +292,7 @@ async fn the_report_counts_each_stage_by_participant_r8_r10() {
     cluster.end().await;
 }
 
-/// The serial number of somebody's card, as a check of it finds it.
+/// The serial number of a person's card, as card verification reports it.
 pub(crate) fn serial(
     cluster: &Cluster,
     authority: &Authority,
@@ -348,12 +348,12 @@ async fn a_revoked_card_does_not_log_in_and_an_overdue_list_stops_all_cards_s36(
     let older = cluster.set_revocations(&older).await;
     assert_eq!(refused(older), "REVOCATION_LIST_OLDER");
 
-    // Nothing is told of why: the card proves nothing any more.
+    // A revoked card gets the generic rejection.
     let reason = card_refused(&cluster, &CHAN, CARD).await;
     assert_eq!(reason, "CREDENTIALS_REJECTED");
     cluster.with_card(&TAM).await;
 
-    // The next update was due at midnight, and the grace of a day is over on Monday.
+    // The next update was due at midnight, and the one-day grace period has ended by Monday.
     monday(&cluster).await;
     let reason = card_refused(&cluster, &TAM, CARD).await;
     assert_eq!(reason, "REVOCATION_LIST_OVERDUE");

@@ -1,6 +1,6 @@
-//! The primary's role moves while people log in and change their passwords and operators enter
-//! firms. What those clients were answered is what is judged, not what the service says of itself
-//! (replication.md, "Switchover", "Promotion", "Reinstate"; I11, I12).
+//! Moves the primary while clients log in, change passwords and create participants. The checks use
+//! the responses that the clients received, not the service's own reports (replication.md,
+//! "Switchover", "Promotion", "Reinstate"; I11, I12).
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -23,16 +23,16 @@ use tidemark::render::{Format, Output};
 
 use crate::centres::{assess, promote, protected, switch};
 
-/// How long a client that tries again may be without an answer while the role moves.
+/// The longest time that a retrying client may go without a response while the primary moves.
 const GAP_MAX: Duration = Duration::from_secs(10);
-/// How soon a node must hear that it has another life, once that is decided.
+/// The time limit for a reinstated node to learn that it must restart as a new incarnation.
 const BACK_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) fn everywhere(cluster: &Cluster) -> Vec<Endpoint> {
     [cluster.front_at(EAST), cluster.front_at(WEST)].concat()
 }
 
-/// Clients of every kind, who know both centres.
+/// Starts clients of every kind, each with both centres' endpoints.
 async fn at_work(cluster: &Cluster) -> Recorder {
     let mut clients = Recorder::start(cluster).await;
     clients.logs_in(&CHAN, everywhere(cluster));
@@ -46,8 +46,8 @@ async fn at_work(cluster: &Cluster) -> Recorder {
     clients
 }
 
-/// Clients who know one centre, as with a stale address: those of the east never ask the west. One
-/// knows both, and stays where it is answered.
+/// Starts clients that use only one centre, as with a stale address. One more client has both
+/// centres' endpoints, and stays with the centre that responds.
 pub(crate) async fn at_work_in_each(cluster: &Cluster, changes: &'static Person) -> Recorder {
     let mut clients = Recorder::start(cluster).await;
     clients.logs_in(&CHAN, everywhere(cluster));
@@ -77,7 +77,7 @@ async fn with_protection(cluster: &Cluster, mode: Mode) {
     protected(cluster).await;
 }
 
-/// Moves the role there; again where a check failed because of what went on.
+/// Switches over to `to`, retrying if a check fails under load.
 pub(crate) async fn moved(cluster: &Cluster, to: &str) {
     until("the switchover is done", async || {
         match switch(cluster, 3, to).await {
@@ -121,16 +121,16 @@ async fn there_and_back(mode: Mode) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_switchover_there_and_back_keeps_all_that_clients_were_answered_by_one_centre_i11_i12() {
+async fn sync_switchovers_lose_nothing_and_only_one_centre_serves_i11_i12() {
     there_and_back(Mode::Sync).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_strict_switchover_keeps_all_that_clients_were_answered_by_one_centre_i11_i12() {
+async fn strict_switchovers_lose_nothing_and_only_one_centre_serves_i11_i12() {
     there_and_back(Mode::Strict).await;
 }
 
-/// The flags of `centre reinstate`, as one of the operators says it.
+/// The arguments of `centre reinstate`, run as `operator`.
 pub(crate) fn reinstate(cluster: &Cluster, operator: &str, out: &Path, dry_run: bool) -> Centre {
     Centre::Reinstate(Reinstate {
         centre: EAST.to_owned(),
@@ -159,7 +159,8 @@ async fn say(flags: &Centre) {
     said.unwrap();
 }
 
-/// What would be dropped of the east, once all of it can be read; and the file that says so.
+/// Dry-runs the reinstatement of east until it succeeds. Returns the records that it would drop,
+/// and the file that lists them.
 pub(crate) async fn dropped(cluster: &Cluster, folder: &Path) -> (Vec<Listed>, PathBuf) {
     let out = folder.join("dropped.json");
     let flags = reinstate(cluster, "alice", &out, true);
@@ -172,14 +173,13 @@ pub(crate) async fn dropped(cluster: &Cluster, folder: &Path) -> (Vec<Listed>, P
     (record::listed(&text), out)
 }
 
-/// Both operators say it; whether all nodes are back is what the second one waits for.
+/// Reinstates east as both operators. The second command waits until all nodes have rejoined.
 pub(crate) async fn both_reinstate(cluster: &Cluster, out: &Path) {
     say(&reinstate(cluster, "alice", out, false)).await;
     say(&reinstate(cluster, "bob", out, false)).await;
 }
 
-/// Brings the nodes of the east back, which run in this process: each starts anew by itself
-/// elsewhere.
+/// Reinstates east, and restarts its in-process nodes. A real node process restarts by itself.
 async fn reinstated(cluster: &mut Cluster, out: &Path) {
     say(&reinstate(cluster, "alice", out, false)).await;
     let second = reinstate(cluster, "bob", out, false);
@@ -204,8 +204,8 @@ async fn protected_by_the_east(cluster: &Cluster) {
     .await;
 }
 
-/// What is promised of all that was answered before: the protected is at the new primary, and what
-/// is not there is on the list (I11, I12).
+/// Asserts that the new primary has every protected write, and that every lost write is in `listed`
+/// (I11, I12).
 pub(crate) async fn nothing_is_lost_unlisted(
     cluster: &Cluster,
     record: &Record,
@@ -240,7 +240,7 @@ pub(crate) async fn promoted(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_primary_is_followed_within_10_s_and_what_it_alone_had_is_listed_i11_i12() {
+async fn promotion_replaces_dead_primary_within_10_s_and_lists_lost_writes_i11_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     protected(&cluster).await;
@@ -282,12 +282,12 @@ async fn a_dead_primary_is_followed_within_10_s_and_what_it_alone_had_is_listed_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_primary_that_is_shown_the_certificate_answers_nobody_and_its_list_is_complete_i11_i12() {
+async fn fenced_primary_stops_serving_and_all_its_lost_writes_are_listed_i11_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     protected(&cluster).await;
     let clients = at_work_in_each(&cluster, &LAU).await;
-    // The west listens no more from here on: the east gives it up, and answers alone.
+    // The assessment freezes west, so east degrades and acknowledges writes alone.
     let found = assess(&cluster, 4).await.unwrap();
     let sealed = Instant::now();
     let alone = |one: &Answer| one.kept() == Some(Kept::Alone) && one.is_of(EAST);
@@ -315,7 +315,7 @@ async fn a_primary_that_is_shown_the_certificate_answers_nobody_and_its_list_is_
     let mut late = late.filter(|one| one.is_of(EAST) && one.began >= promoted);
     assert_eq!(late.next().map(|one| &one.asked), None, "I12");
     nothing_is_lost_unlisted(&cluster, &record, &listed).await;
-    // Nothing crossed after the seal: what the east answered since then is there alone.
+    // Nothing was replicated after the freeze, so all of east's later writes must be listed.
     let missing = record.unlisted(&listed, |one| alone(one) && one.began >= sealed);
     assert!(missing.is_empty(), "I12: {missing:?}");
     let protected = |one: &Answer| one.kept() == Some(Kept::Protected);
@@ -331,7 +331,7 @@ async fn a_primary_that_is_shown_the_certificate_answers_nobody_and_its_list_is_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn in_strict_a_promotion_loses_nothing_that_a_client_was_answered_i11_i12() {
+async fn strict_mode_promotion_loses_no_acknowledged_write_i11_i12() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     with_protection(&cluster, Mode::Strict).await;
@@ -369,7 +369,7 @@ async fn in_strict_a_promotion_loses_nothing_that_a_client_was_answered_i11_i12(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_of_more_than_a_page_is_whole_holds_no_secret_and_is_read_later_too_i12() {
+async fn long_list_of_dropped_records_is_complete_retained_and_without_secrets_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     protected(&cluster).await;
@@ -414,7 +414,7 @@ async fn a_list_of_more_than_a_page_is_whole_holds_no_secret_and_is_read_later_t
     let found = Search::of(&secrets).find(&text);
     assert!(found.is_empty(), "{found:?}");
 
-    // The nodes that keep it tell it to operators under its name, after the return too.
+    // After the reinstatement, operators can still read the dropped records under their line name.
     reinstated(&mut cluster, &out).await;
     let document: serde_json::Value = serde_json::from_slice(&text).unwrap();
     let line = document.get("line").unwrap().as_str().unwrap();

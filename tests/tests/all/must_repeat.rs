@@ -1,5 +1,5 @@
-//! What a rollover would forget and must not, unasked: over the API, what administrators took away
-//! in session 2 is listed, and repeated on the main line by an operator's word.
+//! Checks that removals of access on a branch go on the must-repeat list, and that an operator can
+//! repeat them on the main line at rollover.
 
 use credential::pki::authority::Validity;
 use proto::account::v1::{AccountStatus, ChangeReason};
@@ -14,7 +14,7 @@ use tests::{By, Cluster};
 use crate::migration::serial;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_administrators_took_away_in_session_2_is_repeated_after_it_r44_s36() {
+async fn access_removed_on_the_branch_is_repeated_at_rollover_r44_s36() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -27,7 +27,8 @@ async fn what_administrators_took_away_in_session_2_is_repeated_after_it_r44_s36
     cluster
         .given(two, &WONG.resource(), Act::ResetPassword(plain))
         .await;
-    // Whether the former one may be in other hands is said, and what is routine is forgotten.
+    // A request must state whether the old credential may be compromised. Routine changes are
+    // discarded without being listed.
     let by = Admin::Token(&maker);
     for act in [
         Act::ResetPassword(plain),

@@ -1,5 +1,5 @@
-//! Nodes enforce the rules of a promotion and of a membership change for any client, not only for
-//! the CLI.
+//! Checks that the nodes, and not only the CLI, enforce the rules for promotions and membership
+//! changes.
 
 use client::rpc;
 use proto::operator::v1::node_service_client::NodeServiceClient;
@@ -18,7 +18,7 @@ async fn started() -> Cluster {
     cluster
 }
 
-/// The assessed terms, with every risk accepted that has its own flag.
+/// The assessed promotion terms, with unknown loss and split brain accepted.
 async fn assessed(cluster: &Cluster) -> PromotionTerms {
     PromotionTerms {
         accepted_loss: Loss::Unknown.into(),
@@ -37,7 +37,8 @@ fn declaring(terms: &PromotionTerms, dead: &[u64]) -> PromotionTerms {
     }
 }
 
-/// Two operators sign at `node`. It must refuse, and no node may accept an order.
+/// Approves the terms as both operators at `node`. Asserts that the promotion is rejected, and that
+/// no node accepted a promotion order.
 async fn assert_refused(cluster: &Cluster, node: u64, terms: &PromotionTerms, why: &str) {
     let signed = async {
         promote(cluster, 1, node, terms).await?;
@@ -68,7 +69,7 @@ async fn a_minority_is_promoted_only_if_both_operators_declare_the_other_nodes_d
         refused(promote(&cluster, 2, 4, &terms).await),
         "NOT_PROMOTED"
     );
-    // What a released CLI sends after `--name-dead 5,6`.
+    // A released CLI omits `dead_nodes`, even with `--name-dead 5,6`.
     let released = PromotionTerms {
         dead_nodes: None,
         ..terms
@@ -78,7 +79,7 @@ async fn a_minority_is_promoted_only_if_both_operators_declare_the_other_nodes_d
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn terms_that_no_assessment_gave_fence_nobody() {
+async fn altered_promotion_terms_are_rejected_and_do_not_fence_the_primary() {
     let cluster = started().await;
     let terms = assessed(&cluster).await;
 

@@ -1,5 +1,5 @@
-//! Notices of changes (S28): told at least once, by the line on which they were made, whatever
-//! becomes of leaders and of the mail server.
+//! Checks that change notices are mailed at least once, by the line that made the change, despite
+//! leader and mail server failures (S28).
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ const CARD_CHANGED: &str = "The password of your smartcard login was changed.";
 const CHANGED: &str = "The password of your account was changed.";
 const SUSPENDED: &str = "Your account was suspended.";
 
-/// Waits until no notice stands on the main line at any running node.
+/// Waits until the main line's outbox is empty on every running node.
 async fn all_mailed(cluster: &Cluster) {
     until("all is mailed", async || {
         let mut running = cluster.running();
@@ -41,7 +41,7 @@ async fn changes_card_password(cluster: &Cluster, person: &'static Person) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_of_session_2_is_told_as_a_drill_and_then_as_not_carried_forward_s28() {
+async fn branch_change_is_notified_as_a_drill_and_later_as_discarded_s28() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     changes_card_password(&cluster, &TAM).await;
@@ -57,11 +57,11 @@ async fn a_change_of_session_2_is_told_as_a_drill_and_then_as_not_carried_forwar
     let changed = cluster.change_password(&token, OTP, OTP_S2).await;
     changed.unwrap();
     assert!(cluster.notice(&WONG, CHANGED).await.drill);
-    // What is done on the main line meanwhile is told as what it is.
+    // A main-line change during the session is not marked as a drill.
     cluster.suspend_main(&NG).await.unwrap();
     let emergency = cluster.notice(&NG, SUSPENDED).await;
     assert!(!emergency.drill, "{}", emergency.text);
-    // The branch told nothing of what the main line did before.
+    // The branch does not resend the main line's earlier notices.
     assert_eq!(cluster.notices(&TAM, CARD_CHANGED).len(), 1);
 
     cluster.at("2023-06-10 23:00").await;
@@ -76,7 +76,7 @@ async fn a_change_of_session_2_is_told_as_a_drill_and_then_as_not_carried_forwar
         assert!(told.text.contains("hotline"), "R11: {}", told.text);
         assert!(!told.text.contains("://"), "S29: {}", told.text);
     }
-    // Whom the session did not touch is told nothing.
+    // A user with no change on the branch gets no such notice.
     assert!(cluster.notices(&TAM, "not carried forward").is_empty());
     no_branch(&cluster).await;
     all_mailed(&cluster).await;
@@ -90,7 +90,7 @@ async fn a_leader_stopped_between_commit_and_mail_loses_no_notice() {
     let leader = cluster.main_leader().await;
     cluster.mail_is_down_at(leader);
     changes_card_password(&cluster, &CHAN).await;
-    // Committed on every node of the primary, and not mailed.
+    // The notice is committed, but not mailed.
     assert_eq!(cluster.waiting_at(leader), 1);
     let id = {
         let state = cluster.node(leader).lines().main().state();
@@ -105,7 +105,7 @@ async fn a_leader_stopped_between_commit_and_mail_loses_no_notice() {
     cluster.mail_is_up_at(leader);
     cluster.restart(leader).await;
     all_mailed(&cluster).await;
-    // Once or more, and always as the same mail.
+    // The notice may be sent more than once, but always with the same message id.
     let ids: BTreeSet<String> = cluster
         .notices(&CHAN, CARD_CHANGED)
         .into_iter()
@@ -130,7 +130,7 @@ async fn mail_that_is_down_for_an_hour_delays_notices_and_loses_none() {
     let leader = cluster.main_leader().await;
     assert_eq!(cluster.waiting_at(leader), 5);
     cluster.at("2023-06-10 19:00").await;
-    // Operators are told, and nothing of mail holds up a login.
+    // Status warns about the backlog, and logins are not delayed.
     until("the status says it", async || {
         let reasons = cluster.warnings().await;
         let told = |text: &String| text.starts_with("5 notices of main are waiting to be mailed");
@@ -157,7 +157,7 @@ async fn mail_that_is_down_for_an_hour_delays_notices_and_loses_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_branch_goes_only_once_its_notices_have_left() {
+async fn branch_is_deleted_only_after_its_notices_are_mailed() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.session_2().await;
     for node in 4..=6 {
@@ -168,7 +168,7 @@ async fn a_branch_goes_only_once_its_notices_have_left() {
     cluster.closed().await;
     settled(|| cluster.preview()).await.unwrap();
     cluster.rolled_over(Answer::Waive).await;
-    // The main line's mail leaves in the east.
+    // East mails the main line's notice.
     let told = cluster.notice(&CHAN, "was not carried forward").await;
     assert!(!told.drill);
     assert!(cluster.notices(&CHAN, CARD_CHANGED).is_empty());
@@ -176,7 +176,7 @@ async fn a_branch_goes_only_once_its_notices_have_left() {
         let branch = cluster.node(node).lines().branch();
         assert!(branch.is_some(), "node {node} dropped it");
     }
-    // Its leader, which stops now, does not take the notice with it.
+    // The notice survives a stop of the branch's leader.
     let leader = cluster.branch_leader().await;
     cluster.stop(leader).await;
     for node in 4..=6 {
@@ -229,7 +229,7 @@ async fn mail_that_is_down_for_an_hour_across_a_rollover_loses_no_notice_of_eith
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whom_to_ask_is_told_in_both_languages_wherever_people_are_told_something_r11_r12() {
+async fn support_contact_appears_in_both_languages_in_pages_errors_and_mail_r11_r12() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let unsaid = cluster.support().await;
@@ -240,7 +240,7 @@ async fn whom_to_ask_is_told_in_both_languages_wherever_people_are_told_somethin
         ..cluster.policy().await
     };
     cluster.has_policy(&policy).await;
-    // Landing pages, refusals and mail.
+    // The contact appears in landing pages, errors and mail.
     let landing = cluster.support().await;
     assert_eq!(landing.en, policy.support_contact);
     assert_eq!(landing.zh_hant, policy.support_contact_zh_hant);
@@ -265,7 +265,7 @@ async fn whom_to_ask_is_told_in_both_languages_wherever_people_are_told_somethin
     );
     assert!(chinese.contains("請立即聯絡：熱線 2211 6688。"), "{mail}");
 
-    // One that has no words in Chinese still gives its number.
+    // Without a Chinese contact, the English text is used.
     let policy = Policy {
         support_contact_zh_hant: String::new(),
         ..policy

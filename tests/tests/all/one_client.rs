@@ -1,5 +1,5 @@
-//! A client that was configured once goes with the serving centre: the name, the certificate's name
-//! and the ports are the same at both, and nothing but the address behind the name differs.
+//! Checks that one client configuration works at both centres. The host name, certificate name and
+//! ports are the same; only the IP address differs.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -49,7 +49,7 @@ async fn a_client_configured_once_logs_in_at_either_centre_r4() {
     let client = Client::configured(&cluster, "www.ccass.com", primary.port());
 
     cluster.serves_at("2023-06-10 18:00").await;
-    // Each node's certificate holds the name, and no other one (R19).
+    // Each node's certificate is valid for the service name, and not for another (R19).
     for address in east.iter().chain(west) {
         let named = Client::configured(&cluster, "www.ccass.com", address.port());
         let session = landing(named.dial(address.ip())).await.unwrap();
@@ -65,7 +65,7 @@ async fn a_client_configured_once_logs_in_at_either_centre_r4() {
     settled(|| log_in(&name_is_primary)).await.unwrap();
 
     cluster.session_2().await;
-    // The name still stands for the primary: the client is told which centre serves (R19).
+    // While the name resolves to the primary, the error names the serving centre (R19).
     let refused = until("the primary's node has heard of it", async || {
         let status = log_in(&name_is_primary).await.unwrap_err();
         let reason = refusal::reason(&status);

@@ -1,5 +1,7 @@
-//! A participant as a whole through the gRPC API: shut by one operator at once, everywhere within
-//! a second; opened again and deleted by two; on a branch discarded, and to be repeated.
+//! Tests suspending, resuming and deleting a participant through the gRPC API.
+//!
+//! One operator's suspension takes effect on every node within a second. Resuming and deleting take
+//! two operators. A suspension on a branch goes on the must-repeat list.
 
 use std::time::{Duration, Instant};
 
@@ -20,17 +22,17 @@ use tests::{By, Cluster, Person, Token};
 use tidemark::drill::at;
 use tonic::Streaming;
 
-/// How long a stream may take to tell what it must.
+/// The time limit for a stream to deliver an event.
 const TOLD_WITHIN: Duration = Duration::from_secs(20);
 const FIRM: &str = "C00001";
 
-/// What a login with the right card and this password is refused with.
+/// Attempts a login with the correct card and this password. Returns the rejection reason.
 async fn login(cluster: &Cluster, person: &'static Person, password: &str) -> String {
     let option = person.card_option();
     refused(cluster.log_in(person, option, password, By::Card).await)
 }
 
-/// Every node of the centre that serves says within a second of `ended` that the tokens are dead.
+/// Asserts that every serving node reports the tokens as inactive within a second of `ended`.
 async fn dead_everywhere(cluster: &Cluster, tokens: &[&Token], ended: Instant) {
     let doors = at(cluster.back(), &cluster.centre());
     assert_eq!(doors.len(), 3);
@@ -62,7 +64,7 @@ async fn watch(cluster: &Cluster) -> Streaming<WatchRevocationsResponse> {
 async fn told(stream: &mut Streaming<WatchRevocationsResponse>) -> Event {
     loop {
         let told = tokio::time::timeout(TOLD_WITHIN, stream.message()).await;
-        // One without an event says each second how far the stream is.
+        // Skip the heartbeats, which carry only the stream's position.
         if let Some(event) = told.unwrap().unwrap().unwrap().event {
             return event;
         }
@@ -70,7 +72,7 @@ async fn told(stream: &mut Streaming<WatchRevocationsResponse>) -> Event {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_suspended_firms_people_are_out_everywhere_at_once_and_told_after_a_factor_s23_s32_s33() {
+async fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23_s32_s33() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -82,7 +84,7 @@ async fn a_suspended_firms_people_are_out_everywhere_at_once_and_told_after_a_fa
     let code = cluster.mailed(&LEE, "activation-code").await;
     let mut told_endings = watch(&cluster).await;
 
-    // What would come of it is judged, and nothing is changed.
+    // A dry run is validated, and changes nothing.
     let would = cluster.suspend_firm(FIRM, true).await.unwrap();
     let state = would.participant.unwrap().state();
     assert_eq!(state, ParticipantState::Active);
@@ -100,7 +102,7 @@ async fn a_suspended_firms_people_are_out_everywhere_at_once_and_told_after_a_fa
     let again = cluster.suspend_firm(FIRM, false).await;
     assert_eq!(refused(again), "ALREADY_SO");
 
-    // Only who proves a factor is told; its administrators are out as well, and act no more.
+    // The suspension is revealed only after authentication. Administrators are locked out too.
     assert_eq!(
         login(&cluster, &CHAN, "a guess").await,
         "CREDENTIALS_REJECTED"
@@ -125,7 +127,7 @@ async fn a_suspended_firms_people_are_out_everywhere_at_once_and_told_after_a_fa
     let told = asked.message.unwrap().en;
     assert!(told.contains("If this account can be set up"), "{told}");
 
-    // The accounts are as they were, and the report says why nobody comes in.
+    // The accounts are unchanged, and the readiness report shows the suspension.
     let account = cluster.account(&CHAN).await.unwrap();
     assert_eq!(account.status(), AccountStatus::Active);
     let report = cluster.readiness().await;
@@ -140,7 +142,7 @@ async fn a_suspended_firms_people_are_out_everywhere_at_once_and_told_after_a_fa
     assert_eq!(state(FIRM), ParticipantState::Suspended);
     assert_eq!(state("C00002"), ParticipantState::Active);
 
-    // The audit has both: who did it, and whom it kept out after the factors were right.
+    // The audit trail records the suspension, and the valid logins that it blocked.
     let events = cluster.audit(cluster.operators(1), "main").await;
     let suspended = |event: &&proto::audit::v1::AuditEvent| event.kind == "ParticipantSuspended";
     let by = events
@@ -160,7 +162,7 @@ async fn a_suspended_firms_people_are_out_everywhere_at_once_and_told_after_a_fa
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn resuming_a_firm_takes_a_checker_and_a_deleted_one_never_comes_back_s34() {
+async fn resuming_a_firm_needs_two_operators_and_deletion_is_permanent_s34() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let before = cluster.with_card(&CHAN).await;
@@ -219,7 +221,7 @@ async fn resuming_a_firm_takes_a_checker_and_a_deleted_one_never_comes_back_s34(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn on_a_branch_it_is_discarded_and_repeated_where_an_operator_says_so_r44() {
+async fn firm_suspension_on_a_branch_can_be_repeated_at_rollover_r44() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.session_2().await;
@@ -231,7 +233,7 @@ async fn on_a_branch_it_is_discarded_and_repeated_where_an_operator_says_so_r44(
     assert_eq!(done.carry_forward(), CarryForward::DiscardedAtRollover);
     assert_eq!(login(&cluster, &CHAN, CARD).await, "PARTICIPANT_SUSPENDED");
     assert!(cluster.good(&lau, lau.scope()).await);
-    // The emergency is two commands, each of its own line.
+    // In an emergency, each line needs its own command.
     let main = cluster.suspend_firm_main("C00003").await.unwrap();
     assert_eq!(main.carry_forward(), CarryForward::CarriedForward);
     assert!(main.notice.contains("do the same there"), "{}", main.notice);
@@ -266,9 +268,9 @@ async fn on_a_branch_it_is_discarded_and_repeated_where_an_operator_says_so_r44(
     cluster.end().await;
 }
 
-/// What is off for an account or a firm is told like every fact of theirs: after a factor.
+/// Like any fact about an account or firm, a disabled method is revealed only after authentication.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_method_that_is_off_is_told_to_who_proved_a_factor_and_stands_in_the_audit_s23() {
+async fn disabled_method_is_audited_and_revealed_only_after_authentication_s23() {
     use proto::account::v1::{Method, MethodState};
     use tests::administration::Admin;
     let cluster = Box::pin(Cluster::start()).await;
@@ -287,7 +289,7 @@ async fn a_method_that_is_off_is_told_to_who_proved_a_factor_and_stands_in_the_a
     }
     cluster.at("2023-06-10 18:01").await;
 
-    // A wrong password, and a wrong code after the right password, are answered as ever.
+    // A wrong password or a wrong code gets the generic rejection.
     let guess = cluster
         .log_in(&WONG, CCMS_OTP, "a guess", By::App(APP))
         .await;
@@ -302,7 +304,7 @@ async fn a_method_that_is_off_is_told_to_who_proved_a_factor_and_stands_in_the_a
         "CREDENTIALS_REJECTED"
     );
 
-    // Who proves both is told which method, and what to use; of the firm's as of the account's.
+    // With both factors correct, the error names the disabled method and the alternative.
     let right = cluster.log_in(&WONG, CCMS_OTP, OTP, By::App(APP)).await;
     let status = right.err().unwrap();
     assert!(

@@ -1,8 +1,8 @@
-//! Two centres with a link between them that is cut: both ways, one way, again and again. People go
-//! on to log in at the primary, and are told whether it is protected (replication.md, "Protection"); the
-//! role moves, the other centre is promoted, the old primary comes back, and a drill is held.
+//! Cuts the link between the centres: in both directions, in one, and repeatedly.
 //!
-//! Needs network namespaces, so `scripts/netns test` runs it, where they are allowed.
+//! Logins must continue at the primary, and report whether they are protected (replication.md,
+//! "Protection"). Also covers switchover, promotion, reinstatement and a drill. These tests need
+//! network namespaces, so `scripts/netns test` runs them.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail loudly")]
 #![allow(
     clippy::print_stdout,
@@ -28,11 +28,10 @@ use tests::{Cluster, Recorder};
 mod back;
 mod drill;
 
-/// When protection is given up (`T_degrade`), and by when it must have been.
+/// The delay before replication degrades (`T_degrade`), and the test's upper bound for it.
 const DEGRADE: Duration = Duration::from_secs(3);
 const DEGRADE_MAX: Duration = Duration::from_secs(8);
-/// What the link does in a switchover, and how many milliseconds after it began: it dies, both ways
-/// or one, or it flaps.
+/// Link failures during a switchover: the kind of failure, and its delay in milliseconds.
 const SWITCHOVER_CUTS: [(&str, u64); 10] = [
     ("both", 0),
     ("both", 20),
@@ -45,10 +44,10 @@ const SWITCHOVER_CUTS: [(&str, u64); 10] = [
     ("west-east", 150),
     ("flap", 0),
 ];
-/// How long it flaps: longer than a switchover waits for the other centre.
+/// The seconds for which the link flaps: longer than a switchover waits for the other centre.
 const FLAPS_S: &str = "6";
 
-/// Runs a script of ours.
+/// Runs a script from `scripts/`, which must succeed.
 pub(crate) fn script(name: &str, words: &[&str]) {
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts");
     let output = Command::new(scripts.join(name)).args(words).output();
@@ -57,7 +56,7 @@ pub(crate) fn script(name: &str, words: &[&str]) {
     assert!(output.status.success(), "{name} {words:?}: {said}");
 }
 
-/// Works the link, as an operator would.
+/// Controls the link with `scripts/netns`.
 pub(crate) fn link(words: &[&str]) {
     script("netns", words);
 }
@@ -75,14 +74,13 @@ async fn is_degraded(cluster: &Cluster) -> Option<bool> {
     Some(protection.degraded_time.is_some())
 }
 
-/// Returns once every node hears every other one, none trails, and answers are protected.
+/// Waits until all nodes are reachable and caught up, and replication is synchronous.
 pub(crate) async fn healed(cluster: &Cluster, after: &str) {
     until_said(after, async || {
         for node in 1..=6 {
             let status = status(cluster, node).await;
             let status = status.ok_or_else(|| format!("node {node} does not answer"))?;
-            // Where the role has moved, sessions that name a centre are of another kind: that stays.
-            // So does an act that nobody has looked at yet.
+            // Ignore calendar warnings, which persist after the primary moves, and pending reviews.
             let is_of_people = |reason: &String| {
                 reason.starts_with("calendar: ") || reason.contains("of access await")
             };
@@ -99,12 +97,12 @@ pub(crate) async fn healed(cluster: &Cluster, after: &str) {
     .await;
 }
 
-/// Logs people in until protection was given up; how long that took, and how many logged in.
+/// Logs people in until replication degrades. Returns the time taken and the number of logins.
 async fn until_degraded(cluster: &Cluster) -> (Duration, usize) {
     let began = Instant::now();
     let mut logins = 0;
     while is_degraded(cluster).await == Some(false) {
-        // Each of them succeeds: the one that waits is told that it is not protected.
+        // Every login succeeds, including the one that waits for the degradation.
         for person in [&CHAN, &LAU, &TAM] {
             cluster.with_card(person).await;
             logins += 1;
@@ -138,7 +136,7 @@ async fn while_the_link_is_cut(cluster: &Cluster, way: &str) {
         "cut {way}: degraded after {} ms, {logins} logins by then",
         took.as_millis()
     );
-    // Confirmed answers before the cut count from their own time.
+    // The timeout counts from the last confirmation, which may be before the cut.
     assert!(took + Duration::from_secs(1) >= DEGRADE, "{took:?}");
 
     for person in [&CHAN, &LAU, &TAM] {
@@ -148,7 +146,7 @@ async fn while_the_link_is_cut(cluster: &Cluster, way: &str) {
     }
     let cut = status(cluster, 1).await.unwrap();
     assert_eq!(cut.verdict(), Verdict::Warning, "{:?}", cut.reasons);
-    // Whom the leader's word does not reach knows that it does not know.
+    // A secondary that gets no heartbeats from the leader reports an error.
     if way != "west-east" {
         until("the secondary hears nobody", async || {
             let there = status(cluster, 4).await?;
@@ -168,7 +166,7 @@ async fn while_the_link_is_cut(cluster: &Cluster, way: &str) {
     assert_eq!(after.degraded_count, before.degraded_count + 1);
 }
 
-/// Lets the link die this way, or flap for a while.
+/// Cuts the link in this direction, or makes it flap for a while.
 async fn fails(way: &'static str) {
     let act = match way {
         "flap" => [way, FLAPS_S],
@@ -178,9 +176,8 @@ async fn fails(way: &'static str) {
     done.await.unwrap();
 }
 
-/// Begins to move the primary's role, and lets the link fail this way that much later. Whatever
-/// came of it, once the link is back one centre is the primary for all nodes, and people log in
-/// there. Says whether the role moved.
+/// Starts a switchover, and fails the link after `after`. Once the link heals, all nodes must agree
+/// on one primary, and it must serve logins. Returns whether the primary moved.
 async fn a_switchover_that_the_link_fails_in(
     cluster: &Cluster,
     clients: &Recorder,
@@ -191,7 +188,7 @@ async fn a_switchover_that_the_link_fails_in(
     let to = if from == EAST { WEST } else { EAST };
     let node = if from == EAST { 2 } else { 5 };
     let (said, ()) = tokio::join!(switch(cluster, node, to), async {
-        // When it fails is what is tried.
+        // The delay selects the step of the switchover that is interrupted.
         tokio::time::sleep(after).await;
         fails(way).await;
     });
@@ -204,7 +201,7 @@ async fn a_switchover_that_the_link_fails_in(
     };
     link(&["heal"]);
     healed(cluster, "the link is back").await;
-    // A switchover that had begun goes on by itself then.
+    // A switchover that had started completes by itself.
     let now = until("people log in at the primary", async || {
         let now = primary(cluster).await;
         cluster.send_to(&now);
@@ -224,8 +221,8 @@ async fn a_switchover_that_the_link_fails_in(
     now != from
 }
 
-/// What clients were answered while the role moved and the link failed is all kept, and one centre
-/// answered at a time.
+/// Runs a switchover for each link failure. No acknowledged write may be lost, and only one centre
+/// may serve at a time.
 async fn switchovers_that_the_link_fails_in(cluster: &Cluster) {
     let first = primary(cluster).await;
     let mut clients = Recorder::start(cluster).await;
@@ -246,12 +243,12 @@ async fn switchovers_that_the_link_fails_in(cluster: &Cluster) {
     let firms = cluster.firms_at(cluster.operators(1)).await;
     let lost = record.lost_firms(&firms, |_| true);
     assert!(lost.is_empty(), "I11: {lost:?}");
-    // Wherever the role has come to.
+    // Check at whichever centre ended up as the primary.
     let doors = cluster.front_at(&primary(cluster).await);
     record.passwords_hold(cluster, &doors, |_| true).await;
 }
 
-/// The centre that every node takes for the primary.
+/// Waits until all nodes agree on the primary, and returns it.
 async fn primary(cluster: &Cluster) -> String {
     until("all nodes name one primary", async || {
         let mut named = BTreeSet::new();
@@ -268,7 +265,7 @@ async fn primary(cluster: &Cluster) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs network namespaces: scripts/netns test"]
-async fn logins_go_on_while_the_centres_are_cut_apart_and_as_the_primary_moves_i11_i12() {
+async fn logins_continue_during_partitions_and_failovers_i11_i12() {
     let folder = std::env::var_os("TIDEMARK_CLUSTER").map(PathBuf::from);
     let cluster = Box::pin(Cluster::elsewhere(&folder.unwrap())).await;
     cluster.at("2023-06-10 18:00").await;

@@ -1,4 +1,5 @@
-//! New passwords, wrong ones and mailed codes, over the API (S10, S15, S17, S18, S19, S40).
+//! Tests password rules, wrong passwords and mailed codes through the API (S10, S15, S17, S18, S19,
+//! S40).
 
 use client::{request, rpc};
 use domain::access::policy::Policy;
@@ -15,13 +16,13 @@ use tests::cluster::{refused, settled};
 use tests::{By, Cluster, Person, Token};
 use tonic::Status;
 
-/// A password that was stolen elsewhere, and a list that has its SHA-1.
+/// A breached password, and a breach list that contains its SHA-1.
 const STOLEN: &str = "harbour-lantern-17";
 const LIST: &str = "0000000000000000000000000000000000000001:3\n\
     28BFB0C968D6E38817052FEBA205C76867CBE7A0:12\n\
     FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF\n";
 
-/// What may not be a new password of Wong's, and why (S15, S18).
+/// Invalid new passwords for `WONG`, with their rejection reasons (S15, S18).
 fn refused_ones() -> Vec<(String, &'static str)> {
     let ones = [
         ("", "PASSWORD_TOO_SHORT"),
@@ -37,7 +38,7 @@ fn refused_ones() -> Vec<(String, &'static str)> {
     ones.into_iter().chain(long).collect()
 }
 
-/// The nodes of the east hold new passwords to the list from now on.
+/// Restarts east's nodes with the breached-password list configured.
 async fn list_is_configured(cluster: &mut Cluster) {
     for node in 1..=3 {
         let folder = cluster.folder().join(format!("nodes/{node}"));
@@ -51,10 +52,10 @@ async fn list_is_configured(cluster: &mut Cluster) {
     }
 }
 
-/// Refuses each with its reason, in both languages, and quotes none.
+/// Asserts that the rejection has this reason, has both languages, and does not quote the password.
 fn held_to_the_rules<T>(told: Result<T, Status>, password: &str, reason: &str) {
     let status = told.err().unwrap();
-    // The word itself is in each text.
+    // Every message contains the word "password" and the empty string.
     let told_apart = !["", "password"].contains(&password);
     let quoted = told_apart && status.message().contains(password);
     assert!(!quoted, "{status:?}");
@@ -64,12 +65,12 @@ fn held_to_the_rules<T>(told: Result<T, Status>, password: &str, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_password_is_held_to_the_rules_wherever_it_is_set_s15_s17_s18_s19() {
+async fn password_rules_apply_to_initiation_and_password_change_s15_s17_s18_s19() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     list_is_configured(&mut cluster).await;
 
-    // At an initiation: nothing is set, and the code is not used up.
+    // During initiation, a rejected password does not use up the code.
     settled(|| cluster.ask_activation(&WONG)).await.unwrap();
     let code = cluster.mailed(&WONG, "activation-code").await;
     let proof = Proof::CardPassword(CARD.to_owned());
@@ -89,7 +90,7 @@ async fn a_new_password_is_held_to_the_rules_wherever_it_is_set_s15_s17_s18_s19(
         .await
         .unwrap();
 
-    // At a change, of either method's: the one that was there goes on.
+    // In a password change, for either method, the current password stays valid.
     let by_card = cluster.with_card(&WONG).await;
     let by_app = cluster.with_app(&WONG).await;
     for (token, current, new) in [(&by_card, CARD, CARD_S2), (&by_app, OTP, OTP_S2)] {
@@ -99,7 +100,7 @@ async fn a_new_password_is_held_to_the_rules_wherever_it_is_set_s15_s17_s18_s19(
         }
         let told = cluster.change_password(token, "a guess", new).await;
         assert_eq!(refused(told), "CREDENTIALS_REJECTED", "S19");
-        // The other method's password is no more the current one (S38).
+        // The other method's password is not accepted as the current one (S38).
         let other = if current == CARD { OTP } else { CARD };
         let told = cluster.change_password(token, other, new).await;
         assert_eq!(refused(told), "CREDENTIALS_REJECTED", "S19");
@@ -110,7 +111,7 @@ async fn a_new_password_is_held_to_the_rules_wherever_it_is_set_s15_s17_s18_s19(
     let old = cluster.log_in(&WONG, CCMS_OTP, OTP, By::App(APP)).await;
     assert_eq!(refused(old), "CREDENTIALS_REJECTED");
     let new = cluster.log_in(&WONG, CCMS_OTP, OTP_S2, By::App(APP)).await;
-    // No rule is about former ones: whoever wants goes back to it (S17).
+    // There is no password history rule: an earlier password may be reused (S17).
     let back = cluster.change_password(&new.unwrap(), OTP_S2, OTP).await;
     back.unwrap();
     cluster.with_app(&WONG).await;
@@ -118,7 +119,7 @@ async fn a_new_password_is_held_to_the_rules_wherever_it_is_set_s15_s17_s18_s19(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn guesses_of_a_current_password_wait_like_guesses_at_a_login_s13_s19_s37() {
+async fn wrong_current_passwords_share_the_login_rate_limit_s13_s19_s37() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let token: Token = cluster.with_card(&CHAN).await;
@@ -140,7 +141,7 @@ async fn guesses_of_a_current_password_wait_like_guesses_at_a_login_s13_s19_s37(
     cluster.end().await;
 }
 
-/// Begins a login of somebody whose channel is e-mail: its id, and the code that came.
+/// Begins a login with the e-mail channel. Returns the login id and the mailed code.
 async fn by_mail(cluster: &Cluster, person: &Person) -> (String, String) {
     cluster.mailbox_is_read().await;
     let front = cluster.front();
@@ -168,14 +169,14 @@ async fn resend(cluster: &Cluster, login_id: &str) -> Result<(), Status> {
     answer.await.map(drop)
 }
 
-/// How many codes for logins were mailed to the person so far.
+/// The number of login codes mailed to the person so far.
 fn codes_mailed(cluster: &Cluster, person: &Person) -> usize {
     let mails = cluster.mails().into_iter();
     let own = mails.filter(|mail| Some(&*mail.to) == person.email);
     own.filter(|mail| mail.kind == "login-code").count()
 }
 
-/// A code is mailed after the right password alone, and once however often the call is repeated.
+/// Asserts that a code is mailed only for the correct password, and only once despite retries.
 async fn a_login_is_mailed_one_code(cluster: &Cluster) {
     let before = codes_mailed(cluster, &LEE);
     let front = cluster.front();
@@ -198,13 +199,13 @@ async fn a_login_is_mailed_one_code(cluster: &Cluster) {
     assert!(opened.iter().all(|one| *one == opened[0]), "{opened:?}");
     let code = cluster.mailed(&LEE, "login-code").await;
     proves(cluster, &opened[0].login_id, &code).await.unwrap();
-    // What was mailed for those is there before what is mailed for a later one.
+    // Mail is sent in order, so a later login's code shows that no earlier mail is pending.
     by_mail(cluster, &LEE).await;
     assert_eq!(codes_mailed(cluster, &LEE), before + 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mailed_code_is_its_own_logins_once_and_for_minutes_s10_s11() {
+async fn mailed_code_works_once_for_its_own_login_and_expires_s10_s11() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let longest = Policy::for_new_cluster();
@@ -219,7 +220,7 @@ async fn a_mailed_code_is_its_own_logins_once_and_for_minutes_s10_s11() {
     a_login_is_mailed_one_code(&cluster).await;
     let no = "CREDENTIALS_REJECTED";
 
-    // Another login's code is no better than a guess, of the same person too.
+    // Another login's code is rejected, even for the same person.
     let (first, code_of_first) = by_mail(&cluster, &LEE).await;
     let (second, code_of_second) = by_mail(&cluster, &LEE).await;
     assert_ne!(code_of_first, code_of_second);
@@ -227,7 +228,7 @@ async fn a_mailed_code_is_its_own_logins_once_and_for_minutes_s10_s11() {
     assert_eq!(refused(told), no);
     let told = proves(&cluster, &first, &code_of_second).await;
     assert_eq!(refused(told), no);
-    // Its own proves it, once.
+    // A login's own code works once.
     proves(&cluster, &second, &code_of_second).await.unwrap();
     let told = proves(&cluster, &second, &code_of_second).await;
     assert_eq!(refused(told), no);
@@ -235,7 +236,7 @@ async fn a_mailed_code_is_its_own_logins_once_and_for_minutes_s10_s11() {
     assert_eq!(refused(told), no);
     proves(&cluster, &first, &code_of_first).await.unwrap();
 
-    // One that was sent again takes the place of the one before.
+    // A resent code replaces the previous code.
     let (login, before) = by_mail(&cluster, &LEE).await;
     cluster.mailbox_is_read().await;
     resend(&cluster, &login).await.unwrap();
@@ -244,7 +245,7 @@ async fn a_mailed_code_is_its_own_logins_once_and_for_minutes_s10_s11() {
     assert_eq!(refused(told), no);
     proves(&cluster, &login, &again).await.unwrap();
 
-    // And it runs out, before its login does.
+    // A code can expire before its login does.
     let short = Policy {
         code_life_ms: 60_000,
         login_life_ms: 10 * 60_000,
@@ -263,7 +264,7 @@ async fn a_mailed_code_is_its_own_logins_once_and_for_minutes_s10_s11() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_names_no_channel_gets_the_app_and_each_token_says_which_s40() {
+async fn default_channel_is_the_app_and_tokens_record_their_channel_s40() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.ask_activation(&WONG).await.unwrap();

@@ -1,4 +1,4 @@
-//! Checks that every key of a configuration file is on its page. The keys are read from the source.
+//! Checks that the manual documents every configuration key. The keys are read from the source.
 
 use std::collections::BTreeSet;
 
@@ -69,7 +69,7 @@ fn serde_names(code: &str) -> BTreeSet<String> {
         if !head.contains("Deserialize") || head.contains([';', '}']) {
             continue;
         }
-        // Such a type is written as one string, so its fields are no keys.
+        // Such a type is written as one string, so its fields are not keys.
         if attribute(head, "try_from") == Some("String") && head.contains(" struct ") {
             continue;
         }
@@ -131,7 +131,7 @@ fn undocumented(keys: &BTreeSet<String>, text: &str) -> Vec<String> {
     missing.cloned().collect()
 }
 
-/// `at_least` is the number of released keys. It detects a reader that no longer finds them.
+/// `at_least` is the number of released keys. It detects a broken source scanner.
 #[track_caller]
 fn assert_documented(keys: &BTreeSet<String>, at_least: usize, text: &str) {
     assert!(keys.len() >= at_least, "found only {keys:?}");

@@ -1,6 +1,8 @@
-//! The other centre is promoted while the primary is cut off and goes on by itself; then the link is
-//! back, and so is the old primary, as the secondary. Clients of both centres call all the while,
-//! and what they were answered is judged (replication.md, "Promotion", "Reinstate"; I11, I12).
+//! Promotes the secondary while the primary is cut off but still running, then heals the link and
+//! reinstates the old primary.
+//!
+//! Clients call both centres throughout, and their responses are checked against I11 and I12
+//! (replication.md, "Promotion", "Reinstate").
 
 use std::time::{Duration, Instant};
 
@@ -20,16 +22,16 @@ use crate::moves::{
     at_work_in_each, both_reinstate, dropped, moved, nothing_is_lost_unlisted, promoted,
 };
 
-/// How soon people must log in at a centre that is promoted.
+/// The time limit for the first login at a promoted centre.
 const PROMOTION_MAX: Duration = Duration::from_secs(10);
-/// How long a link flaps: longer than a promotion takes.
+/// The seconds for which the link flaps: longer than a promotion takes.
 const FLAPS_S: &str = "15";
 
 fn login_at(centre: &str) -> impl Fn(&Answer) -> bool {
     move |one| one.is_login() && one.is_of(centre)
 }
 
-/// Moves the role there, unless it is there.
+/// Switches over to `centre`, unless it is already the primary.
 pub(super) async fn to(cluster: &Cluster, centre: &str) {
     if primary(cluster).await != centre {
         moved(cluster, centre).await;
@@ -38,7 +40,7 @@ pub(super) async fn to(cluster: &Cluster, centre: &str) {
     cluster.send_to(centre);
 }
 
-/// Returns once no node of the east logs anybody in.
+/// Waits until every node of east rejects logins.
 async fn nobody_is_served_by_the_east(cluster: &Cluster) {
     for node in 1..=3 {
         until("the old primary serves nobody", async || {
@@ -51,7 +53,7 @@ async fn nobody_is_served_by_the_east(cluster: &Cluster) {
     }
 }
 
-/// Both operators bring the east back, and the role goes back to it.
+/// Reinstates east, and switches back to it.
 async fn come_back(cluster: &Cluster, clients: &Recorder, out: &std::path::Path) {
     let began = Instant::now();
     both_reinstate(cluster, out).await;
@@ -67,8 +69,8 @@ async fn come_back(cluster: &Cluster, clients: &Recorder, out: &std::path::Path)
         .await;
 }
 
-/// The west is promoted while the link is cut this way, or flaps; what the old primary answers
-/// then is all on the list of what is dropped.
+/// Promotes west while the link is cut or flapping, then reinstates east. Every write that the old
+/// primary acknowledged alone must be listed as dropped.
 pub(super) async fn promoted_and_back(cluster: &Cluster, way: &str, person: &'static Person) {
     let clients = at_work_in_each(cluster, person).await;
     if way == "both" {
@@ -103,10 +105,10 @@ pub(super) async fn promoted_and_back(cluster: &Cluster, way: &str, person: &'st
         done.fence()
     );
     let alone = |one: &Answer| one.is_of(EAST) && one.kept() == Some(Kept::Alone);
-    // What the west sends reaches the east there: it may be shown the certificate and stop, unheard.
+    // If west can still reach east, east may get the promotion order and stop without confirming.
     let goes_on = flapping.is_none() && way != "east-west";
     if goes_on {
-        // That is what was accepted by name.
+        // The operators accepted this with `accept_split_brain`.
         assert_eq!(done.fence(), Fence::None);
         for kind in [Answer::is_firm, Answer::is_login] {
             let kind = |one: &Answer| alone(one) && kind(one);
@@ -129,7 +131,7 @@ pub(super) async fn promoted_and_back(cluster: &Cluster, way: &str, person: &'st
     let (listed, out) = dropped(cluster, folder.path()).await;
     let record = clients.so_far();
     nothing_is_lost_unlisted(cluster, &record, &listed).await;
-    // The seals stood: nothing that was answered since crossed the link, flapping or not.
+    // West stayed frozen, so no later write was replicated, even over a flapping link.
     let missing = record.unlisted(&listed, |one| alone(one) && one.began >= sealed);
     assert!(missing.is_empty(), "I12: {missing:?}");
     let late = record.acknowledged();
@@ -151,7 +153,7 @@ pub(super) async fn promoted_and_back(cluster: &Cluster, way: &str, person: &'st
     nothing_is_lost_unlisted(cluster, &record, &listed).await;
 }
 
-/// In `strict`, one main line answers at a time whatever the link does, and nothing is lost.
+/// In `strict` mode, only one main line serves at a time during a partition, and nothing is lost.
 pub(super) async fn strictly_promoted_and_back(cluster: &Cluster, person: &'static Person) {
     let sync = cluster.policy().await;
     let strict = Policy {

@@ -1,5 +1,5 @@
-//! Session 2 while the primary is cut off, and alive: it goes on with the main line, and hears of
-//! the session once the link is back (R41; replication.md, "Opening, unplanned").
+//! Opens session 2 while the primary is running but cut off. The main line continues, and learns of
+//! the session when the link heals (R41; replication.md, "Opening, unplanned").
 
 use client::request;
 use proto::operator::v1::session_service_client::SessionServiceClient;
@@ -45,8 +45,8 @@ async fn opened(cluster: &Cluster) -> Session {
     .await
 }
 
-/// People log in at the secondary, on the branch, while operators of the cut-off primary change the
-/// main line: that stays, the branch's goes, and Monday is as planned.
+/// People log in on the branch while operators change the main line at the cut-off primary. The
+/// main line's changes must stay, the branch's must be discarded, and Monday must open normally.
 pub(super) async fn while_the_primary_is_cut_off(cluster: &Cluster) {
     cluster.at("2023-06-10 20:01").await;
     cluster.at("2023-06-10 21:50").await;

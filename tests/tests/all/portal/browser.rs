@@ -56,13 +56,13 @@ impl Browser {
         Self { address, cookies }
     }
 
-    /// The same browser, sent to another instance by the load balancer.
+    /// The same browser, routed to another portal instance as a load balancer might do.
     pub(super) fn via(&self, address: SocketAddr) -> Self {
         let cookies = Arc::clone(&self.cookies);
         Self { address, cookies }
     }
 
-    /// A browser with a copy of the cookies as they are now.
+    /// Returns a browser with a copy of the current cookies.
     pub(super) fn snapshot(&self) -> Self {
         let copy = Self::new(self.address);
         copy.cookies

@@ -1,4 +1,4 @@
-//! The delegated administrators' console.
+//! Tests the delegated administrators' console.
 
 use tests::cast::{CHEUNG, LAU, NG, SIT, WONG};
 

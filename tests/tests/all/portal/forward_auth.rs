@@ -1,4 +1,4 @@
-//! The endpoint that a proxy calls for a protected application.
+//! Tests the forward-auth endpoint, which a proxy calls for a protected application.
 
 use proto::operator::v1::Answer;
 use tests::cast::{OTP, WONG};
@@ -8,7 +8,7 @@ use super::{APPLICATION, Site};
 const CHECK: &str = "/forward-auth/online";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_login_with_open_functions_reaches_the_application() {
+async fn forward_auth_admits_only_logins_whose_business_functions_are_available() {
     let site = Box::pin(Site::start()).await;
     site.cluster.sets_up_app(&WONG).await;
     let test_login = site.logged_in(&WONG).await;

@@ -1,4 +1,4 @@
-//! The web portal over HTTP, against a real cluster.
+//! Tests the web portal over HTTP, against a real cluster.
 
 mod browser;
 mod console;
@@ -21,7 +21,7 @@ use browser::{Browser, Page};
 /// Never contacted: it is only a redirect target.
 const APPLICATION: &str = "http://localhost/app/";
 
-/// One portal process. All of them share a cookie key.
+/// One portal instance. All instances share a cookie key.
 struct Instance {
     address: SocketAddr,
     ids: RequestIds,

@@ -1,4 +1,4 @@
-//! Double clicks, tabs, the back button, forged forms and several instances.
+//! Tests the portal with double clicks, tabs, the back button, forged forms and several instances.
 
 use tests::cast::{OTP, WONG};
 
