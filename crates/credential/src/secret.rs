@@ -36,8 +36,7 @@ pub const TOKEN_BYTES: usize = 32;
 pub const SEED_BYTES: usize = 20;
 /// The minimum length of an imported seed: 128 bits (S7).
 pub const SEED_BYTES_MIN: usize = 16;
-/// The maximum length of a seed: the block size of SHA-1 and SHA-256, and the output size of
-/// SHA-512.
+/// The maximum length of a seed: one block of SHA-1 or SHA-256, or the output of SHA-512.
 pub const SEED_BYTES_MAX: usize = 64;
 
 const TOKEN_DOMAIN: &[u8] = b"tidemark token v1\0";

@@ -22,17 +22,14 @@ impl Statement {
         self
     }
 
-    /// Adds a number.
     pub(crate) fn number(self, field: u64) -> Self {
         self.bytes(&field.to_be_bytes())
     }
 
-    /// Adds a text.
     pub(crate) fn text(self, field: &str) -> Self {
         self.bytes(field.as_bytes())
     }
 
-    /// The finished bytes.
     pub(crate) fn finish(self) -> Vec<u8> {
         self.0
     }

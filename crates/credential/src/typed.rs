@@ -26,8 +26,7 @@ pub fn name(text: &str) -> String {
         return text.to_owned();
     }
     let text = text.replace('\u{a0}', " ");
-    // Apply NFC only if needed: it also replaces CJK compatibility ideographs, which are deliberate
-    // in personal names.
+    // Avoid needless NFC: it replaces CJK compatibility ideographs, which names use on purpose.
     let is_decomposed = |c| is_combining_mark(c) || matches!(c, '\u{1100}'..='\u{11ff}');
     if text.contains(is_decomposed) {
         return text.nfc().collect();

@@ -13,7 +13,6 @@ use crate::keys::keyring::Keyring;
 
 /// The longest plaintext. Password hashes, seeds and codes are far shorter.
 pub const PLAINTEXT_BYTES_MAX: usize = 4 * 1024;
-/// The length of the GCM tag.
 const TAG_BYTES: usize = 16;
 
 /// Why encryption or decryption failed.

@@ -71,8 +71,7 @@ pub struct Keyring {
     keys: RwLock<BTreeMap<u32, Arc<Key>>>,
     sealing: AtomicU32,
     digesting: AtomicU32,
-    /// The activation time of each digest key, oldest first. Empty until `set_active_keys` is
-    /// called.
+    /// Each digest key's activation time, oldest first. Empty until `set_active_keys` is called.
     schedule: RwLock<Vec<(UnixMs, u32)>>,
 }
 
@@ -172,8 +171,7 @@ impl Keyring {
         done.into_iter().collect()
     }
 
-    /// Activates a key for its purpose. Call this once the cluster knows that every node has the
-    /// key.
+    /// Activates a key for its purpose. Call this only once every node is known to have the key.
     ///
     /// # Errors
     /// [`Error::Missing`] if this node lacks the key.

@@ -86,10 +86,9 @@ impl Code {
     }
 }
 
-/// One half of an activation code; both halves are needed (S24).
-///
-/// One half is mailed to the registered address. The other is shown once to the issuing
-/// administrator, who passes it on by voice. Each is generated, encrypted and expires separately.
+/// One half of an activation code; both are needed (S24). One is mailed to the registered address.
+/// The other is shown once to the issuing administrator, who passes it on by voice. Each is
+/// generated, encrypted and expires separately.
 pub struct Half(Zeroizing<String>);
 
 impl Half {

@@ -17,8 +17,7 @@ const MARGIN: usize = 4;
 #[error("a QR code holds 1 to {CONTENT_BYTES_MAX} bytes")]
 pub struct Unfit;
 
-/// Renders a QR code, black on an opaque white background. Each run of dark modules is one
-/// rectangle.
+/// Renders a QR code, black on opaque white. Each run of dark modules is one rectangle.
 ///
 /// # Errors
 /// `InvalidQrContent` if the content is empty or too long.

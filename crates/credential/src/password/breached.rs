@@ -14,7 +14,6 @@ use zeroize::Zeroize;
 
 use crate::secret::Password;
 
-/// The length of a SHA-1 hash.
 const HASH_BYTES: usize = 20;
 /// The length of a SHA-1 hash in hexadecimal.
 const HASH_DIGITS: usize = 2 * HASH_BYTES;

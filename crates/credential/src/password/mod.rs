@@ -153,8 +153,7 @@ impl Memory {
         Ok(memory)
     }
 
-    /// The total Argon2 work done in this memory, in KiB. Shows that all checks cost the same
-    /// (S23).
+    /// The total Argon2 work done so far, in KiB. Shows that all checks cost the same (S23).
     #[must_use]
     pub fn worked_kib(&self) -> u64 {
         self.worked_kib

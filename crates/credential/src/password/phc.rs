@@ -44,8 +44,7 @@ pub struct Params {
 }
 
 impl Params {
-    /// The parameters for new hashes, which are OWASP's minimum (S20): 19 MiB, two passes, one
-    /// lane.
+    /// The parameters for new hashes: OWASP's minimum of 19 MiB, two passes and one lane (S20).
     pub const STANDARD: Self = Self {
         memory_kib: 19_456,
         passes: 2,

@@ -14,8 +14,7 @@ pub(crate) fn parse(text: &str) -> Option<IpAddr> {
             let has_valid_end = rest.is_empty() || rest.strip_prefix(':').is_some_and(is_port);
             parse_host(host).filter(|_| has_valid_end)?
         }
-        // Without brackets, treat the last group as a port only if the whole text is not an
-        // address.
+        // Without brackets, the last group is a port only if the whole text is not an address.
         None => parse_host(text).or_else(|| {
             let (host, port) = text.rsplit_once(':')?;
             parse_host(host).filter(|_| is_port(port))

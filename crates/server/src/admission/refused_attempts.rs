@@ -59,8 +59,7 @@ impl RefusedAttempts {
         }
     }
 
-    /// Returns and resets the aggregate counts, highest first. The smallest are merged into one
-    /// entry if there are too many.
+    /// Returns and resets the counts, highest first. If there are too many, merges the smallest.
     pub(crate) fn take(&self) -> Vec<(Option<IpAddr>, u32)> {
         let counts = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
         let mut told: Vec<_> = counts

@@ -23,8 +23,7 @@ pub struct CardLoginConfig {
     pub certificate: PathBuf,
     /// The certificate's private key (PEM).
     pub private_key: PathBuf,
-    /// The URL at which each front end receives its proofs. A front end without one gets no
-    /// tickets.
+    /// The URL at which each front end receives proofs. A front end without one gets no tickets.
     pub return_urls: BTreeMap<FrontEndId, String>,
 }
 

@@ -383,7 +383,6 @@ impl Config {
     }
 }
 
-/// Validates `[peer_addresses]`.
 fn by_slot(addresses: &BTreeMap<String, HostPort>) -> Result<BTreeMap<NodeId, String>, String> {
     let entries = addresses.iter().map(|(key, address)| {
         let slot = key

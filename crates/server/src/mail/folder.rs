@@ -41,8 +41,7 @@ impl MailFolder {
         }
     }
 
-    /// Writes a file whose name sorts by time. The final rename hides partial messages from
-    /// readers.
+    /// Writes a file whose name sorts by time. The rename hides partial messages from readers.
     async fn write(&self, bytes: &[u8]) -> io::Result<()> {
         let name = Uuid::now_v7();
         let partial = self.0.join(format!(".{name}"));

@@ -115,8 +115,7 @@ impl<'a> OutgoingMessage<'a> {
         Zeroizing::new(format!("{warning}{}{signed}{chinese}", *english))
     }
 
-    /// Builds the envelope explicitly. Otherwise lettre parses the `To` header again, which fails
-    /// for quoted local parts.
+    /// Without an explicit envelope, lettre re-parses `To`, which fails for quoted local parts.
     fn envelope(&self) -> Result<Envelope, DeliveryError> {
         Envelope::new(Some(self.from.email.clone()), vec![self.to.clone()])
             .map_err(|_| invalid_address())

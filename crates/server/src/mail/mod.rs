@@ -38,9 +38,8 @@ pub use notice::Notice;
 use smtp::SmtpRelay;
 pub use stats::DeliveryStats;
 
-/// The maximum number of login and confirmation codes awaiting delivery. Activation codes, which
-/// anyone can request, have a separate limit of the same size. Further codes are dropped and
-/// counted.
+/// The maximum number of pending login and confirmation codes. Activation codes, which anyone can
+/// request, have a separate limit of the same size. Further codes are dropped and counted.
 pub const PENDING_CODES_MAX: usize = 1_024;
 
 /// The delay before a code is sent, so that the response time does not reveal whether a code was
@@ -258,8 +257,7 @@ impl Letter {
         (Zeroizing::new(english), chinese)
     }
 
-    /// The Message-ID. Every attempt uses the same one, so that the recipient's server can drop
-    /// duplicates.
+    /// The Message-ID. Retries reuse it, so that the recipient's server can drop duplicates.
     fn message_id(&self, about: &About) -> String {
         match self {
             Self::Notice(notice) => notice.message_id().to_owned(),

@@ -63,8 +63,7 @@ impl DeliveryStats {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a delivery. It resolves server-wide failures, and earlier failures of the same
-    /// message.
+    /// A delivery resolves server-wide failures, and earlier failures of the same message.
     pub(super) fn record_sent(&self, kind: &'static str, message_id: &str) {
         self.sent.get_or_create(&[("kind", kind)]).inc();
         let open = &mut self.history().open;

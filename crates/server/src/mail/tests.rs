@@ -177,7 +177,6 @@ async fn mail_has_the_institutions_name_and_only_its_languages() {
     }
 }
 
-/// Each kind of notice.
 fn kinds() -> Vec<Kind> {
     let changes = [
         (domain::audit::Kind::PasswordChanged, AT_2214),

@@ -124,8 +124,7 @@ impl Node {
         DescriptorBudget::raise_limit();
         let founding = read_founding(&config.founding)?;
         let keyring = read_keys(&config.keys)?;
-        // Check the keys before creating anything: with the wrong key file, every password hash
-        // would look damaged.
+        // Check this first: with the wrong key file, every password hash would look damaged.
         check_keys(&config, &founding, &keyring)?;
         let files = CertificateFiles::read(&config)?;
         let breached = match &config.breached_passwords {

@@ -25,8 +25,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The size of one read from a checkpoint file.
 const READ_BYTES: u64 = 64 << 10;
 
-/// Whether a new checkpoint is due. `signed` is the last signed sequence number, and `since` is the
-/// time since that signature.
+/// Whether a checkpoint is due, given the last signed sequence number and the time since then.
 fn due(signed: Option<u64>, sequence: u64, since: Duration) -> bool {
     match signed {
         None => sequence > 0,

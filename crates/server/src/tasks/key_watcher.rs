@@ -212,8 +212,7 @@ async fn read_again(edge: &Edge, file: &Path, needed: &[Proof], memory: &mut Wat
     memory.read = Some(name);
 }
 
-/// Submits this node's proof of an announced key, once. Returns a problem description if the file
-/// holds a different key under that id.
+/// Submits this node's proof of an announced key, once. Returns a message if the key differs.
 async fn prove(edge: &Edge, main: &Line, key: &Key) -> Result<Option<String>, line::Error> {
     let (keyring, node) = (edge.keyring(), edge.node());
     let Some(held) = keyring.proof(node.cluster(), key.id) else {

@@ -226,8 +226,7 @@ fn unread(headers: &HeaderMap) -> Option<Unread> {
 }
 
 pin_project! {
-    /// A response future that adds an error reason to tonic's own errors, records metrics, and sets
-    /// the protection header.
+    /// A response future that adds error reasons and the protection header, and records metrics.
     pub struct GatedResponse<F> {
         #[pin]
         answer: F,

@@ -35,8 +35,7 @@ pub struct MissingAddress;
 enum ForwardedAddress {
     Valid(IpAddr),
     Malformed,
-    /// The header is missing: the front end's own server is calling, or the proxy is not
-    /// configured.
+    /// No header: the front end's own server is calling, or the proxy is not configured.
     Absent,
 }
 

@@ -174,8 +174,7 @@ mod tests {
                 let Some(rpc) = table.get(&path) else {
                     continue;
                 };
-                // Token calls record activity as a side effect, at most once a minute, so they need
-                // no id.
+                // Token calls need no id: they only record activity, at most once a minute.
                 if rpc.service == "tidemark.token.v1.TokenService" {
                     continue;
                 }

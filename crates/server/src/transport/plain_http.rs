@@ -1,8 +1,7 @@
 //! A plain HTTP listener for the health probes or the metrics.
 //!
 //! It is off unless `[listen]` names its address. It is unauthenticated, so it reveals nothing
-//! about keys, accounts or people, reads no body, and limits the number and duration of
-//! connections.
+//! about keys, accounts or people, reads no body, and allows only a few short connections.
 
 use std::future::ready;
 use std::net::SocketAddr;
@@ -27,7 +26,6 @@ pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
 const CONNECTION_LIMIT: Duration = Duration::from_secs(2);
 /// The maximum size of a request's head. This is the smallest value that hyper accepts.
 const HEAD_BYTES_MAX: usize = 8 * 1024;
-/// The maximum number of headers in a request.
 const HEADERS_MAX: usize = 32;
 
 /// An HTTP listener that is bound but not yet accepting connections.

@@ -137,8 +137,7 @@ pub struct Sealer {
 }
 
 impl Sealer {
-    /// Starts a file that is encrypted with the first key in `backup.keys`. Returns the writer and
-    /// the file's first bytes.
+    /// Returns a writer that encrypts with the first of `backup.keys`, and the file's first bytes.
     ///
     /// # Errors
     /// `Key` if the keyring has no such encryption key.

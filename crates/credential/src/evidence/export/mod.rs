@@ -226,8 +226,7 @@ fn repairs_clock(row: &Row) -> bool {
     row.kind == Kind::ClockRepaired && row.verdict == Verdict::Done
 }
 
-/// Whether the row belongs to a node's read trail, where time may step back without a clock repair
-/// record.
+/// Whether the row is in a node's read trail, where time may step back without a repair record.
 fn is_read(row: &Row) -> bool {
     let kinds = [
         Kind::Read,

@@ -126,8 +126,7 @@ fn bcrypt(text: &str, prehashed: bool) -> Parsed {
     Ok(ForeignHash::new(scheme, decode(salt)?, decode(hash)?))
 }
 
-/// Parses PHC's `i=29000,l=32$salt$hash` or passlib's `29000$salt$hash`. `id` names the algorithm,
-/// such as `pbkdf2-sha256`.
+/// Parses PHC's `i=29000,l=32$salt$hash` or passlib's `29000$salt$hash`. `id` names the digest.
 fn pbkdf2_with_base64_salt(id: &str, text: &str) -> Parsed {
     let algorithm = match id {
         "pbkdf2" => pbkdf2::PBKDF2_HMAC_SHA1,

@@ -78,8 +78,7 @@ impl<'a> DerElement<'a> {
     }
 }
 
-/// Parses an object identifier's content octets. Returns a hash-based substitute if `x509-cert`
-/// rejects them.
+/// Parses an object identifier's content, or derives a substitute if `x509-cert` rejects it.
 pub(crate) fn oid(content: &[u8]) -> Option<ObjectIdentifier> {
     ObjectIdentifier::from_bytes(content).ok().or_else(|| {
         let hash = digest(&SHA256, content);

@@ -107,8 +107,7 @@ pub(crate) fn upn_text(name: &GeneralName) -> Option<&str> {
     text.filter(|_| other.type_id == UPN)
 }
 
-/// Whether a UPN satisfies a constraint: one UPN, a domain (with or without `@`), or `.domain` for
-/// its subdomains.
+/// A constraint is one UPN, a domain (with or without `@`), or `.domain` for its subdomains.
 fn upn_within(upn: &str, constraint: &str) -> bool {
     let (upn, constraint) = (upn.to_ascii_lowercase(), constraint.to_ascii_lowercase());
     let domain = upn.rsplit('@').next().unwrap_or_default();

@@ -155,8 +155,7 @@ impl CertificatePath<'_> {
         Ok(())
     }
 
-    /// Returns each certificate's issuer, serial and coverage, for the revocation check in
-    /// `domain`.
+    /// Returns each certificate's issuer, serial and coverage, for the revocation check.
     pub(crate) fn for_revocation(&self) -> Result<Vec<revocation::Certificate>, CardRejection> {
         let pairs = self.certificates.iter().zip(self.issuers());
         pairs
@@ -249,8 +248,7 @@ fn placeholder_key() -> Option<SubjectPublicKeyInfoOwned> {
     })
 }
 
-/// Copies a certificate for `pkix-path`, with placeholders for its serial number, dates, key and
-/// signature.
+/// Copies a certificate for `pkix-path`, with a placeholder serial, dates, key and signature.
 fn library_copy(certificate: &ParsedCertificate, index: u32) -> Option<Certificate> {
     let mut values = vec![(
         SUBJECT_ALT_NAME,

@@ -19,8 +19,7 @@ use crate::pki::revocation;
 /// 10 June 2023. The suite's certificates are valid from 2010 to 2030.
 const NOW: UnixMs = UnixMs(1_686_391_200_000);
 
-/// Maps section numbers to keywords. A test belongs to the first section with a keyword in its
-/// name.
+/// Keywords by section. A test belongs to the first section with a keyword in the test's name.
 const SECTIONS: [(u8, &str); 16] = [
     (15, "deltacrl"),
     (
@@ -86,8 +85,7 @@ const DIFFERENT: [&str; 23] = [
     "ValiddeltaCRLTest5",
 ];
 
-/// Whether current lists cover the message's signer and do not revoke it. `None` without a valid
-/// path.
+/// Whether current lists cover the signer and do not revoke it. `None` without a valid path.
 fn check_signer(message: &str, anchors: &Anchors) -> Option<bool> {
     let after_headers = message.rsplit("filename=\"smime.p7s\"").next().unwrap();
     let base64: String = after_headers

@@ -1,8 +1,7 @@
 //! A bounded fair queue for the hashing threads.
 //!
-//! It is round-robin over callers, then over each caller's addresses, then over each address's
-//! users. When it is full, the longest lane loses its newest job, so a flood delays only its
-//! source.
+//! It is round-robin over callers, then their addresses, then each address's users. When it is
+//! full, the longest lane loses its newest job, so a flood delays only its own source.
 
 use std::collections::VecDeque;
 #[cfg(not(feature = "simulation"))]

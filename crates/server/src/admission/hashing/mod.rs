@@ -219,8 +219,7 @@ impl Worker {
         Some(job)
     }
 
-    /// Runs the worker as a task with a fixed delay per job, because a simulation has only one
-    /// thread.
+    /// Runs as a task with a fixed delay per job, because a simulation has only one thread.
     #[cfg(feature = "simulation")]
     #[allow(clippy::unnecessary_wraps, reason = "elsewhere a thread may not start")]
     fn begin(mut self, _index: usize) -> Result<(), Error> {
@@ -255,8 +254,7 @@ impl Worker {
                     Ok(Verdict::Wrong) | Err(_) => false,
                 };
                 let _gone = answer.send(verdict.map_err(Error::from));
-                // Rehash after replying, so that the response time does not reveal that the
-                // password was right.
+                // Rehash after replying, so that timing does not reveal a correct password.
                 if let (true, Some(anew)) = (due, anew) {
                     self.renew(&password, anew);
                 }

@@ -30,8 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const COLLECT_FOR: Duration = Duration::from_millis(100);
 /// How long a failing notice is retried (RFC 5321 §4.5.4.1), by the line's clock.
 pub const REFUSED_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
-/// How long a rejected notice is retried on a closed branch, so that it does not delay the branch's
-/// deletion for days.
+/// How long a rejected notice is retried on a closed branch, which should not be kept for days.
 pub const REFUSED_AFTER_CLOSE_MS_MAX: u64 = 10 * 60_000;
 
 /// Sends notices until the node stops.

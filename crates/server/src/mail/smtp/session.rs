@@ -167,8 +167,7 @@ impl ServerExtensions {
     }
 }
 
-/// Tries the host's addresses in turn, each with its own timeout, so that a dead one does not block
-/// the others.
+/// Tries each address with its own timeout, so that a dead address does not block the others.
 async fn connect(settings: &RelaySettings) -> Result<TcpStream, DeliveryError> {
     let lookup = lookup_host((settings.host.to_str().into_owned(), settings.port));
     let addresses = run_step(Step::Connect, settings.timeout, lookup).await?;

@@ -31,8 +31,7 @@ pub(super) struct SlotPermit<'a> {
 /// The connection slots of one node.
 pub(super) struct ConnectionSlots {
     shared: Semaphore,
-    /// All mail except login codes needs this permit first, which reserves one shared slot for
-    /// logins.
+    /// All mail except login codes takes this first, which reserves one shared slot for logins.
     background: Semaphore,
     login: WaitQueue,
     activation: WaitQueue,
@@ -116,8 +115,7 @@ impl<'a> QueueEntry<'a> {
         Self { queue, queued_at }
     }
 
-    /// Tries to take an extra connection. The newest messages go first: the older a message is, the
-    /// likelier it is to be stuck.
+    /// Takes an extra connection, newest message first: older messages are likelier to be stuck.
     fn try_acquire_extra(&self) -> Option<SlotPermit<'a>> {
         let waiting = lock(&self.queue.waiting);
         let newer = waiting.iter().filter(|at| **at > self.queued_at).count();

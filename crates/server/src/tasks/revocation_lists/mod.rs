@@ -27,8 +27,7 @@ use crate::transport::listener;
 
 /// The maximum number of concurrent downloads. It bounds their memory use.
 const CONCURRENT_MAX: usize = 4;
-/// The maximum number of intermediates. It bounds the path search from a list's signer to an
-/// anchor.
+/// The maximum number of intermediates. It bounds the search for a path to an anchor.
 const INTERMEDIATES_MAX: usize = 32;
 /// The first delay after a failure. It doubles with each further failure, up to the interval.
 const FIRST_RETRY: Duration = Duration::from_secs(30);
@@ -172,8 +171,7 @@ fn can_store(edge: &Edge) -> bool {
 /// Stores a list on the main line, whose revocations apply on a branch too.
 ///
 /// A list on a branch becomes a must-repeat item, which operators must resolve at rollover. So an
-/// open branch gets the list only if the main line is unreachable, or the branch has no current
-/// list.
+/// open branch gets it only if the main line is unreachable, or the branch has no current list.
 async fn store(edge: &Edge, list: &List) -> Result<(), FetchError> {
     let on_main = store_on(edge, &edge.node().main(), list).await;
     let serving = edge.router().serving_line();

@@ -44,8 +44,7 @@ impl Port {
     /// Starts to accept connections.
     pub(crate) fn listen(self) -> Result<TcpListener, Error> {
         let Self { socket, address } = self;
-        // Accepted connections inherit this option, so their TIME_WAIT does not block the next
-        // process.
+        // Accepted connections inherit this option, so their TIME_WAIT cannot block a restart.
         socket
             .set_reuseaddr(true)
             .and_then(|()| socket.listen(BACKLOG))
