@@ -106,8 +106,7 @@ pub(crate) fn start_branch(state: &mut State, session: SessionId, genesis: Diges
     state.outbox = Outbox::default();
 }
 
-/// Ends all short-lived records and raises the TOTP floor. `latest` is the latest time that any
-/// line has reached.
+/// Ends all short-lived records and raises the TOTP floor. `latest` is the latest time on any line.
 pub(crate) fn end_short_lived(state: &mut State, latest: UnixMs) {
     state.short.end_all();
     state.header.generation = state.header.generation.saturating_add(1);

@@ -50,8 +50,7 @@ pub enum Fault {
     PromiseInMemory,
     /// In `strict` mode, too few frozen nodes count as enough.
     StrictAlone,
-    /// The loss is assessed from a node that was frozen after the terms were set and has more
-    /// entries.
+    /// The loss is assessed from a node with more entries, frozen after the terms were set.
     JudgedByALateNode,
     /// A node that was unfrozen after its log was read still accepts the promotion order.
     StaleReading,

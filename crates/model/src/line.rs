@@ -275,8 +275,7 @@ impl Protocol {
                 };
                 begun && held_up && said.protection.may_degrade(said.mode, persisted as u64)
             }
-            // The secondary had the whole log at the last check. One entry may have been added
-            // since.
+            // The secondary had caught up at the last check. One entry may have come since.
             Kind::Recover => {
                 node.epoch == 1
                     && said.protection.degraded_since.is_some()

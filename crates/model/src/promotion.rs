@@ -297,7 +297,7 @@ fn claim(found: &Found, nodes: usize) -> Loss {
     }
 }
 
-/// Returns the clients' changes in a log.
+/// Returns the ids of the clients' changes in a log.
 pub(crate) fn changes(log: &[Entry]) -> Vec<u8> {
     let changes = log.iter().filter_map(|entry| {
         if let Kind::Change(change) = entry.kind {

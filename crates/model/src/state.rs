@@ -262,8 +262,7 @@ pub struct State {
     pub gone: bool,
     /// The branch, once a node has started it.
     pub branch: Option<Branch>,
-    /// The changes that the old main line had committed when the new one began, acknowledged or
-    /// not.
+    /// The changes, acknowledged or not, that the old line had committed when the new one began.
     pub decided: Option<Vec<u8>>,
     /// The remaining budget for each kind of event.
     pub left: Left,

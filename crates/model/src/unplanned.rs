@@ -247,8 +247,7 @@ impl Model for UnplannedOpenModel {
                 if state.awaits(&message) {
                     let (index, node, _) = message;
                     let replies = &mut state.attempts.get_mut(&index)?.replies;
-                    // Ignore a late reply from the source node, which is not part of the current
-                    // phase.
+                    // Ignore a late reply from the source node's earlier phase.
                     if let Some(slot) = replies.get_mut(&node) {
                         *slot = Some(reply);
                     }

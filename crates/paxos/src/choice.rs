@@ -9,8 +9,7 @@ use crate::{Ballot, NodeId, Promise, Value, is_majority};
 /// earlier value can be chosen, so a longer log or a reachable primary overrides it.
 ///
 /// # Errors
-/// If a node can reach the primary, or the best node cannot open the session. The error is that
-/// node's reason.
+/// The node's reason, if any node can reach the primary or the best one cannot open the session.
 pub fn choose<V: Value>(
     promises: Vec<(NodeId, Promise<V, V::Position>)>,
     nodes: usize,

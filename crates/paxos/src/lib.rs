@@ -55,8 +55,7 @@ pub trait Value: Clone + Eq {
 pub enum Promise<V, P> {
     /// The acceptor has accepted nothing, and offers this value.
     Free(Box<V>),
-    /// The acceptor has accepted nothing and cannot open the session. Holds its position and
-    /// reason.
+    /// The acceptor has accepted nothing, and cannot open from this position, for this reason.
     Unable(P, String),
     /// The acceptor has accepted nothing, and can reach the primary.
     PrimaryHeard(String),

@@ -169,9 +169,8 @@ impl Act {
         }
     }
 
-    /// Returns the BLAKE3 digest of `tidemark approval arguments v1`, the operation's name, and
-    /// each argument's name and value. Each part is prefixed with its length as a little-endian
-    /// `u64`.
+    /// Hashes `tidemark approval arguments v1`, the operation's name, and each argument's name and
+    /// value with BLAKE3. Each part is prefixed with its length as a little-endian `u64`.
     #[must_use]
     pub fn digest(&self) -> Digest {
         let arguments = self.arguments();
@@ -329,11 +328,9 @@ pub fn is_carried_out_as(kind: Kind, act: &str) -> bool {
     own.any(|(of, acts)| *of == kind && acts.contains(&act))
 }
 
-/// Whether the audit record is for an operation that several operators must have approved.
-///
-/// Exceptions: a single account's login method is switched by one person or by a change request, a
-/// planned branch's start is covered by the boundary's approvals, and a session that a promotion
-/// abandons is covered by the promotion's approvals.
+/// Whether the audit record is for an operation that needs several operators' approval. Three cases
+/// need none of their own: one account's login method (one person or a change request decides), a
+/// planned branch's start (the boundary is approved), and a session abandoned by a promotion.
 #[must_use]
 pub fn takes_approvals(row: &Row) -> bool {
     let listed = CARRIED_OUT_AS.iter().any(|(kind, _)| *kind == row.kind);
@@ -458,9 +455,8 @@ pub(crate) fn fits(
     fits.then_some(()).ok_or(Rejection::ApprovalDiffers)
 }
 
-/// Whether the operator can have seen log index `index` before the current entry. Entries without a
-/// command have indexes too. On a branch, the index is the main line's: only the server can check
-/// it.
+/// Whether the operator can have seen `index`, which may be that of an entry without a command. On
+/// a branch, `index` refers to the main line, so only the server can check it.
 fn was_seen(state: &State, context: &Context<'_>, index: u64) -> bool {
     match state.header.line {
         LineId::Main => index < context.at.index,

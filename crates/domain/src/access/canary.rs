@@ -145,8 +145,7 @@ pub(crate) fn admitting_session<'a>(
     }))
 }
 
-/// Checks that the login method is enabled for the service. Scripts are exempt, so that canaries
-/// can test a method before it is enabled.
+/// Checks that the login method is enabled. Scripts are exempt, so canaries can test it earlier.
 pub(crate) fn admit_method(
     state: &State,
     context: &Context<'_>,

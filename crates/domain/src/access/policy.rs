@@ -27,7 +27,6 @@ pub const ACTIVATIONS_AN_HOUR_MAX: u32 = 3;
 /// Upper limit for `totp_early_ms` (S8).
 pub const TOTP_EARLY_MS_MAX: u64 = 30 * SECOND_MS;
 
-/// Maximum length of a support contact.
 const SUPPORT_BYTES_MAX: usize = 256;
 
 /// The cluster's limits and settings, which operators control.

@@ -381,8 +381,7 @@ fn holds(state: &State, now: UnixMs, grant: &Grant, deed: Deed) -> Result<(), Re
     if Plan::digest_of(&planned(state, &terms.session)?) != terms.plan {
         return Err(Rejection::PlanDiffers);
     }
-    // Canary checks need no run, because the last ones follow the rollover, which uses the last
-    // run.
+    // Canary checks need no run: the final ones come after the rollover has used the last run.
     if grant.used >= terms.runs && deed != Deed::Canary {
         return Err(Rejection::RunsUsed { runs: terms.runs });
     }

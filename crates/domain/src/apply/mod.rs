@@ -113,8 +113,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         },
         audit: Vec::new(),
     };
-    // A branch's evidence is fixed when it closes, so nothing may change afterwards, even the
-    // clock.
+    // A closed branch's evidence is final, so nothing may change, not even the clock.
     if state.header.ended {
         return unapplied(state, Rejection::LineEnded);
     }
@@ -148,8 +147,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         Effect::rejected(Rejection::ClockJump, Event::new(kind_of(command)))
     } else {
         state.header.clock = now;
-        // Keep `requests_from` monotonic: a later, longer TTL must not cover records already
-        // dropped.
+        // Never lower `requests_from`: a longer TTL must not cover records already dropped.
         let forgotten = now.minus(state.policy.request_life_ms);
         state.header.requests_from = state.header.requests_from.max(forgotten);
         remove_ended(state, now);

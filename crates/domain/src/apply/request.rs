@@ -224,8 +224,7 @@ impl Requests {
         } else if self.count(&caller) > limits.per_caller {
             Some(caller)
         } else if self.records.len() > limits.total {
-            // Evict from the caller with the most records, so that it cannot shorten others'
-            // window.
+            // Evict from the largest caller, so that it cannot push out others' records.
             let largest = self.counts.iter().max_by_key(|(_, count)| **count);
             largest.map(|(caller, _)| caller.clone())
         } else {
@@ -278,8 +277,7 @@ impl Requests {
         self.floors = floors.cloned().collect();
     }
 
-    /// Updates the counts after a record is removed, and raises the floor so that its id is
-    /// rejected.
+    /// Updates the count for a removed record, and raises the floor to reject its id.
     fn removed(&mut self, header: &Header, record: &Answered) {
         let caller = record.caller.clone();
         match self.count(&caller).saturating_sub(1) {

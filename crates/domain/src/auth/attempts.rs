@@ -91,7 +91,7 @@ impl Attempts {
         (now < count.wait_until).then_some(count.wait_until)
     }
 
-    /// Whether the password is disabled until somebody unlocks it.
+    /// Whether the password is locked because of too many consecutive failures.
     #[must_use]
     pub fn locked(&self) -> bool {
         self.consecutive >= CONSECUTIVE_FAILURES_MAX

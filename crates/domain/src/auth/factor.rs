@@ -101,8 +101,7 @@ pub struct Card {
     pub password: Password,
 }
 
-/// The factor that was reset and must be set again. The other factor authenticates the person
-/// (S26).
+/// The factor that must be set again after a reset. The other one authenticates the person (S26).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Reset {
     /// The password was reset. The channel remains.

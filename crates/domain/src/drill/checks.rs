@@ -81,8 +81,7 @@ impl DiscardCheck {
         }
     }
 
-    /// Compares the audit records with the discard list's length and, if available, with the
-    /// branch's first and last state.
+    /// Compares the trail with the discard list's length, and with the branch's states if given.
     #[must_use]
     pub fn finish(self, listed: u64, states: Option<(&State, &State)>) -> Discards {
         Discards {

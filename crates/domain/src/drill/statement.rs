@@ -1,5 +1,4 @@
-//! The statements that nodes sign for a drill's proofs: digests, counts and user ids, but no
-//! secrets.
+//! Statements that nodes sign for a drill's proofs: digests, counts and user ids, but no secrets.
 //!
 //! Evidence bundles store statements as JSON, so their field names must not change.
 

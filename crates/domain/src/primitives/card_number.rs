@@ -11,7 +11,6 @@ use crate::primitives::text::misleads;
 /// Maximum length of a certificate's serial number (RFC 5280 §4.1.2.2 allows 20 bytes).
 pub const SERIAL_BYTES_MAX: usize = 32;
 
-/// Maximum length of a user principal name.
 const UPN_BYTES_MAX: usize = 256;
 /// The number of hexadecimal digits that identify the issuer in the issuer-and-serial form.
 const ISSUER_DIGITS: usize = 32;

@@ -1,9 +1,8 @@
 //! Digests: a plain hash, and a multiset hash that is updated one record at a time.
 //!
 //! The multiset hash is LtHash with 1,024 lanes of 16 bits over BLAKE3 (Bellare and Micciancio
-//! 1997; Lewi et al., 2019). Adding or removing a record is one vector addition. Finding a
-//! collision is as hard as a short-vector problem, which would not be true for a sum of short
-//! hashes.
+//! 1997; Lewi et al., 2019). Adding or removing a record is one vector addition. Unlike with a sum
+//! of short hashes, finding a collision is as hard as a short-vector problem.
 
 use std::fmt;
 use std::sync::Arc;
@@ -95,7 +94,6 @@ impl std::str::FromStr for Digest {
 #[error("a digest is 64 hexadecimal digits")]
 pub struct NotADigest;
 
-/// The number of 16-bit lanes in the multiset hash.
 const LANES: usize = 1024;
 
 /// A multiset hash of records (replication.md, "Digests").

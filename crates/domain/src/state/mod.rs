@@ -465,9 +465,8 @@ impl State {
     /// Returns the session that is serving logins on this line at `now`.
     ///
     /// # Errors
-    /// `CentreNotServing` on a paused line, and `CentreSwitching` during a switchover.
-    /// `SessionClosed` if no session is open, or if its closing time has passed even though no
-    /// entry has closed it.
+    /// `CentreNotServing` on a paused line, `CentreSwitching` during a switchover, and
+    /// `SessionClosed` if no session is open or its closing time has passed, whatever the log says.
     pub fn open_session(&self, now: UnixMs) -> Result<&Plan, Rejection> {
         if let (Some(_), Some(serving)) = (&self.header.fence, self.serving_centre()) {
             return Err(Rejection::CentreNotServing {

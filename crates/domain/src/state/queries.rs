@@ -44,8 +44,7 @@ impl State {
         self.keys.get(&id)
     }
 
-    /// Returns the active key for this purpose; `None` if the cluster was bootstrapped without
-    /// keys.
+    /// Returns the active key for this purpose; `None` if bootstrap recorded no keys.
     #[must_use]
     pub fn key_in_use(&self, purpose: Purpose) -> Option<&Key> {
         self.keys
@@ -80,11 +79,9 @@ impl State {
         values_by(self, move |by| by != key)
     }
 
-    /// Returns the session whose branch the secondary should run. It runs only one at a time.
-    ///
-    /// A session opened without the primary has priority until its rollover. Otherwise it is the
-    /// session for which this line is paused, which the primary may have opened unaware of the
-    /// other.
+    /// Returns the session whose branch the secondary should run; it runs one at a time. A session
+    /// opened without the primary has priority until its rollover. Otherwise the result is the
+    /// session for which this line is paused.
     #[must_use]
     pub fn standing_branch(&self) -> Option<&SessionId> {
         let unplanned = self.unplanned().next().map(|plan| &plan.session.id);
@@ -162,8 +159,7 @@ impl State {
             .ok_or(Rejection::UpgradeIncomplete { needed: version })
     }
 
-    /// Iterates over operations that removed access and are unreviewed or recently reviewed, oldest
-    /// first.
+    /// Iterates over access removals that await review or were recently reviewed, oldest first.
     pub fn reviews(&self, now: UnixMs) -> impl Iterator<Item = &Review> {
         let all = self.reviews.iter();
         all.filter(move |review| now < review.expires())

@@ -161,11 +161,10 @@ impl State {
             .chain(boxed(self.reviews.iter(), Row::Review))
     }
 
-    /// Rebuilds a state from its rows, in any order. The caller must verify it by its digests.
+    /// Rebuilds a state from its rows, in any order. The caller must verify the state's digests.
     ///
     /// # Errors
-    /// `Damaged` if the header is missing, or has a rules version that this binary does not
-    /// support.
+    /// `Damaged` if the header is missing, or its rules version is too new for this binary.
     pub fn from_rows(rows: impl IntoIterator<Item = Row>) -> Result<Self, Damaged> {
         let mut state = Self::unfounded();
         let mut header = None;

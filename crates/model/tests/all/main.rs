@@ -1,5 +1,4 @@
-//! Model-checks the protocol within bounds: every invariant holds, and every planted fault is
-//! detected.
+//! Model-checks the protocol: every invariant holds, and every planted fault is detected.
 #![allow(clippy::panic, reason = "a test may fail loudly")]
 
 mod promotion;

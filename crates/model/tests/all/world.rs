@@ -7,7 +7,6 @@ use domain::topology::protection::Mode;
 use model::{Fault, Left, NOT_VACUOUS, Protocol, SAFE};
 use stateright::{Checker, HasDiscoveries, Model};
 
-/// Builds a model without a planted fault.
 pub(crate) fn protocol(nodes: [usize; 2], mode: Mode, left: Left) -> Protocol {
     Protocol {
         nodes,
@@ -57,8 +56,7 @@ pub(crate) fn holds_to(steps: usize, protocol: Protocol, happens: &[&'static str
     }
 }
 
-/// Asserts that the checker finds a violation of the property with this fault, and prints the
-/// steps.
+/// Asserts that the checker finds a property violation with this fault, and prints the steps.
 pub(crate) fn is_seen(protocol: Protocol, fault: Fault, against: &'static str) {
     assert!(SAFE.contains(&against));
     let began = Instant::now();

@@ -440,8 +440,7 @@ fn unused(state: &State, now: UnixMs, key: &Key, purpose: Purpose) -> Result<(),
             0 => Ok(()),
             values => in_use(values, None),
         },
-        // Failure counters of unknown user ids and request records use this key's digests until
-        // they expire.
+        // Request records and unknown user ids' counters need this key until they expire.
         Purpose::Digest => match key.used_until.map(|at| at.plus(FORGOTTEN_AFTER_MS)) {
             Some(until) if now < until => in_use(0, Some(until)),
             Some(_) | None => Ok(()),

@@ -416,8 +416,7 @@ fn judge(state: &State, registering: &Registering) -> Result<(), Rejection> {
         return Err(Rejection::BadValues(problems));
     }
     let holder = &registering.holder;
-    // A key identifies one caller: two ids with one key would be one person. This includes the keys
-    // of retired callers.
+    // Two ids with one key would be one person, so reject even a retired caller's key.
     let mut others = state.registrations.iter();
     let taken = others.find(|other| other.key == registering.key && other.holder != *holder);
     if let Some(other) = taken {

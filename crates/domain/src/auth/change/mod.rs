@@ -25,9 +25,8 @@ pub const TRIES_MAX: u8 = 5;
 pub enum Reason {
     /// A routine change.
     Routine,
-    /// The old value is lost or compromised, so a change on a branch must be repeated after
-    /// rollover. This is the default: a needless prompt is better than a stolen factor working
-    /// again.
+    /// The old value is lost or compromised. On a branch, the change is a must-repeat item. This is
+    /// the default, because a needless prompt is better than a stolen factor working again.
     #[default]
     LostOrCompromised,
 }

@@ -234,8 +234,7 @@ pub(crate) fn check_offered(state: &State, option: LandingOption) -> Result<(), 
     Ok(())
 }
 
-/// Adds the option to a login's audit event. Preset options are omitted, so that their records stay
-/// the same as in earlier releases.
+/// Adds the option to a login's audit event. Preset options are omitted for compatibility.
 pub(crate) fn with_option(event: Event, option: LandingOption) -> Event {
     if matches!(option, LandingOption::Configured { .. }) {
         return event.detail(format!("option {}", option.id()));

@@ -23,8 +23,7 @@ pub(super) fn problems(institution: &Institution) -> Vec<String> {
     } = institution;
     let mut problems = Vec::new();
     for (key, name) in [("name", name), ("name_zh_hant", name_zh_hant)] {
-        // A colon would end the issuer in an authenticator's URI, and mail must have no links
-        // (S29).
+        // A colon would end the issuer in an authenticator URI. Mail must have no links (S29).
         let is_link = name.contains(':') || name.to_ascii_lowercase().contains("www.");
         if !name.is_empty() && (is_link || !is_line(name, INSTITUTION_NAME_BYTES_MAX)) {
             problems.push(format!(
@@ -50,8 +49,7 @@ pub(super) fn problems(institution: &Institution) -> Vec<String> {
     if count(Audience::Users) == 0 {
         problems.push(r#"at least one application must have for = "users""#.to_owned());
     }
-    // Every administrator token can manage users, so a second such application could not be
-    // restricted.
+    // Any administrator token can manage users, so a second application could not be restricted.
     if count(Audience::Administrators) != 1 {
         problems.push(r#"exactly one application must have for = "administrators""#.to_owned());
     }

@@ -37,10 +37,9 @@ pub const LOGINS_MAX: usize = 200_000;
 pub const TRIES_MAX: u8 = 5;
 /// Maximum number of codes sent for one login, including the first.
 pub const CODES_MAX: u8 = 3;
-/// Maximum number of unknown user ids with their own failure counter.
-///
-/// The oldest is evicted, but not if it failed in the last hour. Otherwise an attacker could try
-/// many other ids and see that an unknown id's throttling ends while a real one's does not (S23).
+/// Maximum number of unknown user ids with their own failure counter. The oldest is evicted, unless
+/// it failed in the last hour. Otherwise an attacker could try many other ids and see that an
+/// unknown id's throttling ends while a real one's does not (S23).
 pub const UNKNOWN_MAX: usize = 50_000;
 /// Maximum number of codes mailed to one account per hour.
 pub const MAILS_AN_HOUR_MAX: u32 = 20;
@@ -54,8 +53,7 @@ const HOUR_MS: u64 = 3_600_000;
 pub enum Subject {
     /// An account that exists.
     Known(AccountId),
-    /// The keyed digest of an unknown user id. It is often a password, so it is never kept in
-    /// clear.
+    /// The keyed digest of an unknown user id, which may be a password typed in the wrong field.
     Unknown(Digest),
 }
 

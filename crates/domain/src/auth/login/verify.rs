@@ -159,8 +159,7 @@ fn factor_proved(
     }
 }
 
-/// Rejects a verified card whose revocation lists are overdue. Its issuer is known only at this
-/// step.
+/// Rejects a verified card whose revocation lists are overdue. Its issuer is not known earlier.
 fn overdue(state: &State, proof: &Proof, now: UnixMs) -> Option<Rejection> {
     match proof {
         Proof::Card(shown) => revocation::overdue(state, shown.as_ref(), now),

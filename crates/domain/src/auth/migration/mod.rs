@@ -113,8 +113,7 @@ impl Methods {
     }
 }
 
-/// The go-live date. Smartcards are rejected from 00:00 on that day, if the regulator has approved
-/// it.
+/// The go-live date. If the regulator has approved it, smartcards are rejected from 00:00 that day.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GoLive {
     /// The day, in the cluster's time zone.

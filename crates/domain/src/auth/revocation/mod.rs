@@ -67,8 +67,7 @@ impl Serial {
     }
 }
 
-/// Identifies a certificate authority by the digest of its subject and key. A new key gives a new
-/// id.
+/// Identifies a certificate authority by the digest of its subject and key. A new key is a new id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IssuerId(pub Digest);
 
@@ -101,8 +100,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Checks that current lists cover this certificate for every revocation reason. `lists` are
-    /// those of its issuer.
+    /// Checks that the issuer's current `lists` cover this certificate for every revocation reason.
     ///
     /// # Errors
     /// `RevocationsOverdue` if they do not, and either a covering list is overdue beyond the

@@ -95,9 +95,8 @@ impl Partition {
         ReasonSet(referred.0 & self.reasons.0)
     }
 
-    /// Whether this partition is the successor of `other`, where `None` means the complete list.
-    /// That happens when the authority adds a name to a distribution point, or splits its complete
-    /// list.
+    /// Whether this partition replaces `other` (`None` is the complete list), because the authority
+    /// added a name to a distribution point or split its complete list.
     pub(super) fn continues(&self, other: Option<&Self>) -> bool {
         let Some(other) = other else {
             return self.scope != CertificateScope::Authorities && self.reasons == ReasonSet::ALL;
