@@ -1,5 +1,4 @@
 //! Runs one fuzz target under libFuzzer, which keeps the inputs that reach new code.
-//!
 //! `TIDEMARK_FUZZ_TARGET` selects the target. Command-line arguments go to libFuzzer.
 #![no_main]
 #![allow(

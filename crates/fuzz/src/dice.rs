@@ -58,8 +58,7 @@ impl Dice {
         bytes
     }
 
-    /// Returns a mutated copy, in which bytes are flipped, truncated, duplicated, removed or
-    /// inserted.
+    /// Returns a copy in which bytes are flipped, truncated, duplicated, removed or inserted.
     #[must_use]
     pub fn altered(&self, bytes: &[u8]) -> Vec<u8> {
         let mut bytes = bytes.to_vec();

@@ -1,8 +1,7 @@
-//! Fuzzes `apply` with sequences of log entries on the main line and on branches.
-//!
-//! `apply` must never panic: such an entry would crash every node at every start. A node restored
-//! from a snapshot must have the same outcomes and state (I4). The clock must not go back, and the
-//! audit chain must have no gap (I7).
+//! Fuzzes `apply` with sequences of log entries on the main line and on branches. It must never
+//! panic, because such an entry would crash every node at every start. A node restored from a
+//! snapshot must have the same outcomes and state (I4). The clock must not go back, and the audit
+//! chain must have no gap (I7).
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,6 @@
-//! Fuzz targets for log entries, snapshot rows, timetables and certificates.
-//!
-//! Each target asserts invariants on any input, and has a mutator. `corpus/` holds the seed inputs,
-//! and `scripts/fuzz` runs the targets.
+//! Fuzz targets for log entries, snapshot rows, timetables and certificates. Each target asserts
+//! invariants on any input, and has a mutator. `corpus/` holds the seed inputs, and `scripts/fuzz`
+//! runs the targets.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -77,8 +76,7 @@ impl Target {
 mod tests {
     use super::*;
 
-    /// The size limit of one target's corpus. Inputs that fuzzers generate should not be checked
-    /// in.
+    /// The size limit of one target's corpus. Do not check in the inputs that fuzzers generate.
     const CORPUS_BYTES_MAX: usize = 512 << 10;
 
     #[test]

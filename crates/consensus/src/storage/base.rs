@@ -1,7 +1,6 @@
-//! The initial state of a restored cluster's main line.
-//!
-//! Each node keeps it in a file beside the bootstrap record (`founding.json`), which holds its
-//! digest. A node reads the file at every start, and does not start if it is missing or different.
+//! The initial state of a restored cluster's main line. Each node keeps it in a file beside the
+//! bootstrap record (`founding.json`), which holds its digest. A node reads the file at every
+//! start, and does not start if it is missing or different.
 
 use std::path::{Path, PathBuf};
 

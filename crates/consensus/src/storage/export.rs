@@ -1,6 +1,5 @@
-//! Exports a line's log to a file that another process can replay (I4).
-//!
-//! The file alone reproduces the state. If the log was purged, the replay also needs a snapshot.
+//! Exports a line's log to a file that another process can replay (I4). The file alone reproduces
+//! the state. If the log was purged, the replay also needs a snapshot.
 
 use std::io::{self, BufReader, BufWriter};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,5 @@
-//! Genesis files: the state at a session's boundary, from which its branch starts.
-//!
-//! They are stored apart from the snapshots, and removed only together with the branch.
+//! Genesis files: the state at a session's boundary, from which its branch starts. They are stored
+//! apart from the snapshots, and removed only together with the branch.
 
 use std::path::{Path, PathBuf};
 

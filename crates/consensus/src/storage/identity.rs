@@ -1,7 +1,5 @@
-//! The `identity` file, which records the cluster and node that own a data folder.
-//!
-//! It is written at first use and checked at every start, before anything else in the folder is
-//! read.
+//! The `identity` file, which records the cluster and node that own a data folder. It is written at
+//! first use, and checked at every start before anything else in the folder is read.
 
 use std::io::{self, BufReader, BufWriter};
 use std::path::{Path, PathBuf};
@@ -71,9 +69,8 @@ pub enum Error {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Identity {
     cluster: ClusterId,
-    /// Stored as `owner`. Releases up to 0.2.0 read this file first and require `node`, so they
-    /// reject the folder as written by a newer version. They would otherwise start with an empty
-    /// log.
+    /// Stored as `owner`, so that releases up to 0.2.0, which require `node`, reject the folder as
+    /// written by a newer version. They would otherwise start with an empty log.
     #[serde(rename = "owner", alias = "node")]
     node: NodeId,
 }

@@ -15,8 +15,7 @@ pub fn line_name(line: &LineRef) -> String {
     match &line.line {
         LineId::Main => format!("main.e{}", line.epoch),
         LineId::Branch { session, genesis } => {
-            // A prefix of the digest is enough to distinguish branches. The store keeps the full
-            // digest.
+            // A prefix of the digest distinguishes branches. The store keeps the full digest.
             let digest: String = genesis.to_string().chars().take(16).collect();
             format!("branch.{session}.{digest}.e{}", line.epoch)
         }

@@ -148,8 +148,7 @@ impl Folder {
     /// Opens or creates the folder, and removes unfinished files.
     ///
     /// # Errors
-    /// `Damaged` or `Mismatch` if a header is unreadable or not this line's; or a file system
-    /// error.
+    /// `Damaged` or `Mismatch` for a corrupt or another line's header, or a file system error.
     pub fn open(data: &Path, reference: &LineRef) -> Result<Self, Error> {
         let path = layout::snapshots(data, reference);
         at(&path, layout::create_folder(&path))?;
@@ -361,9 +360,8 @@ impl Incoming {
         (&self.file.0.file).write_all(bytes)
     }
 
-    /// Completes the transfer, and reads the metadata from the file's header. Blocks.
-    ///
-    /// `Folder::install` verifies the rest. The file is deleted if it is dropped before that.
+    /// Completes the transfer, and reads the metadata from the header. `Folder::install` verifies
+    /// the rest; dropping the file before that deletes it. Blocks.
     ///
     /// # Errors
     /// `Damaged` or `Mismatch` if the header is unreadable or not this line's.

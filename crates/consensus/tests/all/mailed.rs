@@ -64,8 +64,7 @@ fn all_keep(drill: &Drill, session: &str) -> bool {
 async fn unsent_branch_mail_survives_the_next_session_without_delaying_it() {
     let drill = Box::pin(rolled_over_unmailed()).await;
     drill.set_clocks(at(15));
-    // An approval expires 30 minutes after the line's time, so first advance that time with a
-    // write.
+    // Approvals expire 30 minutes after the line's time, so advance that time with a write.
     let suspend = domain::Command::Account(account::Command::Suspend {
         account: who(4),
         token: None,

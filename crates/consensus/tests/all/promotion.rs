@@ -368,8 +368,7 @@ async fn freeze_report_ignores_an_uncommitted_change_to_a_stricter_mode_i11() {
         assert!(report.applied < report.last);
         assert_eq!(report.mode, Mode::Sync, "node {}", report.node);
     }
-    // The other two voters continue in `sync` mode, degrade, and acknowledge writes without the
-    // west.
+    // The other two voters stay in `sync` mode, degrade, and accept writes without the west.
     for id in &rest {
         cluster.start(*id).await;
     }

@@ -72,8 +72,7 @@ async fn strict_mode_acknowledges_nothing_that_the_secondary_has_not_persisted()
     }
     let leader = cluster.wait_leader().await;
     assert_eq!(mark_of(&cluster.main(leader)), "mark 2", "it is committed");
-    // A read would reveal the unprotected write, so every node reports the secondary as
-    // unreachable.
+    // A read would reveal the unprotected write, so reads fail through every node.
     for node in 1..=3 {
         let read = cluster.main(node).read_index().await;
         assert_eq!(read.unwrap_err(), Error::SecondaryUnreachable);
@@ -128,8 +127,7 @@ async fn a_leader_that_stops_tries_the_next_voter_if_the_first_refuses() {
     .await;
 }
 
-/// A promoted secondary could have changed the data, so a read must contact it even if it is
-/// current.
+/// A promoted secondary could have changed the data, so even a read must contact the secondary.
 #[tokio::test(flavor = "multi_thread")]
 async fn strict_mode_rejects_reads_while_an_up_to_date_secondary_is_unreachable_i12() {
     let mut cluster = six(Mode::Strict).await;
@@ -221,8 +219,7 @@ async fn sync_mode_degrades_before_responding_without_the_secondary_and_recovers
     cut_off(&mut cluster).await;
     let began = Instant::now();
     let asked = cluster.main(2).propose(marking(1)).await.unwrap();
-    // The timeout runs from the last contact with the secondary, which may be shortly before
-    // `began`.
+    // The timeout runs from the last contact with the secondary, which may precede `began`.
     assert!(
         began.elapsed() >= degrade_after / 2,
         "{:?}",

@@ -1,7 +1,5 @@
-//! Freezes that are released in the middle of a promotion (replication.md, "Promotion").
-//!
-//! The old primary may then be fenced for a line that never begins. The next promotion must still
-//! work.
+//! Freezes that are released during a promotion (replication.md, "Promotion"). The old primary may
+//! then be fenced for a line that never begins, but the next promotion must still work.
 
 use consensus::cluster::failover::promotion::{best, stopped};
 use domain::NodeId;

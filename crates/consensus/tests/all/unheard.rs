@@ -58,8 +58,7 @@ async fn not_taken_over(drill: &mut Drill) {
     .await;
 }
 
-/// Leaves two sessions pending: the primary opens session 3, and then learns of the ended session
-/// 2.
+/// The primary opens session 3, and only then learns of session 2, which has already ended.
 async fn two_stand() -> Drill {
     let mut drill = Drill::begin().await;
     let timetable = Timetable::parse(&format!("{TIMETABLE}{SESSION_3}")).unwrap();

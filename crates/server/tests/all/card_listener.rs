@@ -123,8 +123,7 @@ impl Fixture {
         self.browser(Some((card, card)), &rustls::version::TLS13)
     }
 
-    /// Sends a GET request. Returns the whole HTTP response, or an empty string if the handshake
-    /// fails.
+    /// Returns the whole response to a GET request, or an empty string if the handshake fails.
     async fn get(&self, browser: &Arc<ClientConfig>, path: &str) -> String {
         let address = self.world.nodes[EAST].addresses().card.unwrap();
         let socket = TcpStream::connect(address).await.unwrap();

@@ -38,8 +38,7 @@ async fn node_reports_status_rejects_early_logins_and_separates_its_listeners() 
     assert_eq!(status.node_id, 1);
     assert_eq!(status.node_centre, "east");
 
-    // At the front listener, a front end can list the login options, but not log in outside a
-    // session.
+    // At its own listener, a front end can list login options, but not log in outside a session.
     let addresses = world.nodes[0].addresses();
     let channel = world.channel(addresses.front, &world.front).await.unwrap();
     let mut client = AuthServiceClient::new(channel);

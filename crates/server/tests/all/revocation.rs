@@ -102,8 +102,7 @@ async fn revocation_list_affects_only_its_own_cards_and_intermediates_s36() {
 
     assert_eq!(enter().await, [true, true]);
     set(world.card_authority().revoke(7, &[], day).unwrap()).await;
-    // The newer root's first list has a lower number than the older CA's, and revokes the
-    // intermediate.
+    // The newer root's first list revokes its intermediate, despite having a lower list number.
     set(root.revoke(1, &[above], day).unwrap()).await;
     assert_eq!(enter().await, [true, false]);
     set(root.revoke(2, &[], day).unwrap()).await;

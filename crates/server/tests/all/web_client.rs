@@ -1,5 +1,4 @@
 //! gRPC-Web through the `tonic-web` client, over HTTP/1.1 and TLS with the front end's certificate.
-//!
 //! Responses, statuses and error details arrive intact, and only for a configured origin.
 //! `scripts/web` tests third-party clients in a browser.
 

@@ -1,9 +1,8 @@
 //! The main line's audit history across epochs.
 //!
 //! Each epoch has its own trail, whose first row chains to the previous epoch's row at the
-//! promotion boundary. Following those hashes backwards gives the history. An old trail may
-//! continue past the boundary with rows that the promotion dropped; they are not part of the
-//! history.
+//! promotion boundary. Following those hashes backwards gives the history. Rows past a boundary
+//! were dropped by the promotion, and are not part of the history.
 
 use std::ops::Range;
 
@@ -136,8 +135,7 @@ impl MainHistory {
         next.map_or(self.current_start, |span| span.start).sequence
     }
 
-    /// Returns at most `rows_max` stored rows, in order, starting at sequence number `from`.
-    /// Blocks.
+    /// Returns at most `rows_max` stored rows, in order, starting at `from`. Blocks.
     pub(crate) fn rows(&self, from: u64, rows_max: usize) -> Result<Vec<Row>, Error> {
         Ok(self.search(from, &Selector::default(), rows_max)?.rows)
     }

@@ -1,6 +1,5 @@
-//! Imports audit rows from another node: rows that this node missed, or another line's trail.
-//!
-//! Every import is verified against a hash that this node already knows.
+//! Imports audit rows from another node: rows that this node missed, or another line's trail. Every
+//! import is verified against a hash that this node already knows.
 
 use std::io::{self, Write};
 
@@ -12,10 +11,9 @@ use crate::storage::files::File;
 use crate::storage::layout;
 
 impl Trail {
-    /// Fills the end of a gap in the trail. Blocks until the rows are durable.
-    ///
-    /// The last row must directly precede a stored row or the state's head. A gap is therefore
-    /// filled backwards, and each batch is verified against a known hash.
+    /// Fills the end of a gap. The last row must directly precede a stored row or the state's head,
+    /// so a gap is filled backwards and each batch is verified against a known hash. Blocks until
+    /// the rows are durable.
     ///
     /// # Errors
     /// `ChainMismatch` if the rows do not fit the gap. Nothing is stored then.
@@ -56,8 +54,7 @@ impl Trail {
         }
         let path = self.path(first.sequence);
         let bytes = (|| {
-            // Fsync the previous segment first: the new file must not chain to rows that can be
-            // lost.
+            // Fsync the previous segment first, because the new file chains to its rows.
             if let Some((_, before)) = before {
                 super::resync(&before.path)?;
             }

@@ -143,8 +143,7 @@ struct Held {
 struct Inner {
     /// The segments, keyed by their first sequence number.
     segments: BTreeMap<u64, Segment>,
-    /// The chain head before the first row. On a branch, this is the main line's head at the
-    /// boundary.
+    /// The chain head before the first row. For a branch, the head at its boundary.
     origin: Head,
     /// The chain head in the line's state. The next row must chain to it.
     next: Head,
@@ -157,9 +156,8 @@ struct Inner {
 }
 
 impl Trail {
-    /// Opens and fully verifies a line's trail in a node's data folder.
-    ///
-    /// Truncates a partly written last row, so the trail must not be open elsewhere: see `Trails`.
+    /// Opens and fully verifies a line's trail in a data folder. It truncates a partly written last
+    /// row, so the trail must not be open elsewhere: see `Trails`.
     ///
     /// # Errors
     /// `Damaged` or `NewerVersion`, naming the file and row.
@@ -491,9 +489,8 @@ impl Trail {
         runs
     }
 
-    /// Returns the chain head before the contiguous run of rows that leads to `head`. Blocks.
-    ///
-    /// Returns `None` if the row that ends at `head` is missing or has a different hash.
+    /// Returns the chain head before the contiguous run of rows that leads to `head`, or `None` if
+    /// the row that ends at `head` is missing or has a different hash. Blocks.
     ///
     /// # Errors
     /// As `rows`.

@@ -281,8 +281,7 @@ pub(super) fn visit(
     }
 }
 
-/// Reads a whole segment, verifies its chain, and truncates a torn tail if `tail` allows one.
-/// Returns `None` if the segment has no rows.
+/// Verifies a whole segment, and truncates a torn tail if allowed. `None` if it has no rows.
 pub(super) fn check(
     line: &str,
     path: &Path,
@@ -295,8 +294,7 @@ pub(super) fn check(
         match rows.next()? {
             NextRow::Row(row) => {
                 if encoding::encode(&row) != rows.written {
-                    // The row's hash covers fields that this version drops, so the chain would
-                    // break.
+                    // The row's hash covers unknown fields, so the chain would break.
                     return Err(Error::Later {
                         file: path.to_owned(),
                         sequence: row.sequence,

@@ -62,8 +62,7 @@ impl Summaries<'_> {
             let summary = summaries.remove(&first);
             let summary = summary.filter(|summary| length(&path) == Some(summary.bytes));
             let segment = match (found.segments.is_empty(), summary) {
-                // This is the newest segment with rows: a later file without a complete row is
-                // ignored.
+                // The newest segment with rows. A later file without rows is ignored.
                 (true, _) => segment::check(self.line, &path, first, Tail::MayBeTorn)?,
                 (false, None) => segment::check(self.line, &path, first, Tail::Whole)?,
                 (false, Some(summary)) => {

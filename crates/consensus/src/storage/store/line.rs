@@ -59,8 +59,7 @@ impl LineStore {
             purged: stored.purged,
             last: stored.purged,
             vote: stored.vote.map(Vote::from),
-            // Raised below if the committed entry is in the log. A lower mark is safe: the leader
-            // resends it.
+            // Raised below if the log has the entry. Too low is safe: the leader resends it.
             committed: stored.purged,
             pins: stored.pins,
             ..Index::default()

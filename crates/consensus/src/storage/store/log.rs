@@ -172,8 +172,7 @@ impl RaftLogReader<TypeConfig> for Log {
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
         let entries = self.line.read(start, end, Some(MESSAGE_BYTES_MAX))?;
-        // If `start` was purged, return nothing: openraft would send later entries as if they began
-        // there.
+        // If `start` was purged, return nothing: openraft would send the wrong entries.
         let begins = entries.first().map(|entry| entry.log_id.index);
         Ok(if begins == Some(start) {
             entries

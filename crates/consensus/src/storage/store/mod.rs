@@ -69,8 +69,7 @@ impl Drop for Inner {
     fn drop(&mut self) {
         let lines = self.lines.get_mut().unwrap_or_else(PoisonError::into_inner);
         for line in std::mem::take(lines).into_values() {
-            // Write the commit mark, so that the next start need not wait for the leader. Best
-            // effort.
+            // Best effort: a saved commit mark spares the next start a wait for the leader.
             let task = Task::change(&line, None);
             let done = Done::Nobody;
             self.queue.push(Work { task, done });
@@ -153,8 +152,7 @@ impl Disk {
         references.collect()
     }
 
-    /// Returns a line's log, and creates it if necessary. A new log is durable before any later
-    /// write.
+    /// Returns or creates a line's log. A new log is durable before any later write.
     ///
     /// # Errors
     /// `OtherLine` if the folder belongs to another cluster.

@@ -160,8 +160,7 @@ impl Queue {
         waiting.is_ready()
     }
 
-    /// Waits for the next batch, which is empty once the queue is closed and drained. Single
-    /// consumer.
+    /// Waits for the next batch; empty once the queue is closed and drained. Single consumer.
     #[cfg(not(feature = "simulation"))]
     pub(super) fn take(&self) -> Vec<Work> {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -184,8 +183,7 @@ impl Queue {
         }
     }
 
-    /// Waits for the next batch, which is empty once the queue is closed and drained. Single
-    /// consumer.
+    /// Waits for the next batch; empty once the queue is closed and drained. Single consumer.
     #[cfg(feature = "simulation")]
     pub(super) async fn take(&self) -> Vec<Work> {
         loop {

@@ -41,8 +41,7 @@ async fn is_unconfirmed(drill: &Drill) {
     }
 }
 
-/// Restarts nodes 5 and 6. Checks that the branch has the boundary's digest and the drill
-/// completes.
+/// Restarts nodes 5 and 6, checks the branch's genesis digest, and completes the drill.
 async fn goes_on(drill: &mut Drill, own: Digest) {
     for node in [5, 6] {
         drill.cluster.start(node).await;

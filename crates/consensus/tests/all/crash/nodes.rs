@@ -74,8 +74,7 @@ async fn node_replaced_while_down_rejoins_under_its_new_id() {
     ends_at(&cluster, "east", &[1, 2, 3], &[1]).await;
 }
 
-/// The east is reinstated after the west's promotion. Each of its nodes crashes at a different
-/// step.
+/// The east is reinstated after the west's promotion. Each east node crashes at a different step.
 #[tokio::test(flavor = "multi_thread")]
 async fn old_primary_is_reinstated_despite_crashes_during_the_wipe() {
     let mut cluster = six(Mode::Sync).await;
@@ -138,8 +137,7 @@ const PAGE: u64 = 4_096;
 async fn copy_of_dropped_tail_resumes_after_a_crash() {
     let mut cluster = six(Mode::Async).await;
     let found = seal(&cluster, 4).await;
-    // The west is frozen and replication is asynchronous, so over a page of writes is only in the
-    // east.
+    // With the west frozen in `async` mode, over a page of writes exists only in the east.
     let leader = cluster.wait_leader().await;
     let marks: Vec<u64> = (1..=PAGE + 100).collect();
     for some in marks.chunks(128) {

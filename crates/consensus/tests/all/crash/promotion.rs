@@ -305,8 +305,7 @@ async fn node_with_a_conflicting_order_stops_instead_of_joining_the_new_line() {
             && cluster.main(4).running().is_err()
     })
     .await;
-    // Node 4's line needed node 5 or 6 for a quorum. It can never have begun, so their line
-    // continues.
+    // Node 4's line never had a quorum without nodes 5 and 6, so their line continues.
     assert!(other.terms.excludes(&alone.terms));
     cluster.main(5).propose(marking(51)).await.unwrap();
     assert!((5..=6).all(|id| cluster.node(id).failover().standing().conflicting.is_none()));

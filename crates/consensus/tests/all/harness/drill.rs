@@ -174,8 +174,7 @@ impl Drill {
         self.phase("S1", Phase::Closed).await;
     }
 
-    /// Opens session 2, and waits until its branch is confirmed and running. Returns the genesis
-    /// digest.
+    /// Opens session 2, waits for its confirmed branch, and returns the genesis digest.
     pub async fn open_session_2(&self) -> Digest {
         self.end_session_1().await;
         let boundary = self.approve_and_open().await.at;

@@ -18,8 +18,7 @@ impl World {
         &self.authorities.card
     }
 
-    /// Advances to session 1, and logs in with a card of this number. Returns the client and the
-    /// result.
+    /// Advances to session 1, and logs in with this card number. Returns the client and result.
     pub async fn log_in_by_card(
         &self,
         user: &str,

@@ -136,8 +136,7 @@ impl Index {
         Ok(true)
     }
 
-    /// Returns the blocks that may hold selected rows. `None` if the segment is not indexed.
-    /// Blocks.
+    /// Returns the blocks that may hold selected rows, or `None` if not indexed. Blocks.
     pub(super) fn blocks(
         &self,
         line: &str,

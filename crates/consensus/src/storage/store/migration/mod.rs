@@ -38,8 +38,7 @@ pub(super) fn run(data: &Path) -> Result<(), Error> {
         tracing::info!(folder = %old.display(), "migrating the log of an earlier release");
         at(&work, layout::remove_folder(&work))?;
         if let Err(error) = prepare(data, &work) {
-            // Free the space: the disk may be full, and the earlier release can still use the
-            // folder.
+            // Clean up: the disk may be full, and the old release can still use the folder.
             drop(layout::remove_folder(&work));
             return Err(error);
         }

@@ -28,8 +28,7 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    /// The changes that recreate this metadata. Each segment starts with them, so that older
-    /// segments can be deleted.
+    /// This metadata as changes. Each segment starts with them, so older segments can be deleted.
     pub(crate) fn changes(&self) -> impl Iterator<Item = Change> {
         let pins = self.pins.values().copied().map(Change::Pinned);
         pins.chain(self.vote.map(Change::Vote))

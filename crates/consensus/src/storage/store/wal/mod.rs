@@ -49,8 +49,7 @@ impl Manifest {
         if let Some(manifest) = identity::read_record(&file, MANIFEST.as_bytes())? {
             return Ok(manifest);
         }
-        // The manifest is written before the first line's folder, so such a folder means it was
-        // lost.
+        // The manifest is written before any line's folder, so a folder means it was lost.
         let mut entries = files::read_dir(folder).into_iter().flatten().flatten();
         if entries.any(|entry| files::is_dir(&entry.path())) {
             let why = "it is missing".to_owned();
@@ -240,8 +239,7 @@ impl Wal {
 }
 
 impl LineWriter {
-    /// Removes only the oldest segment: a later segment can hold the truncation of an earlier
-    /// entry.
+    /// Removes only the oldest segment, because a later segment can truncate earlier entries.
     fn remove_unneeded_segment(&mut self) -> Result<bool, Error> {
         if self.oldest >= self.log.oldest_needed().unwrap_or(self.active.number) {
             return Ok(false);

@@ -12,8 +12,7 @@ use crate::storage::files::{self, File, FileExt as _};
 use crate::storage::frame::{self, Unreadable};
 use crate::storage::layout;
 
-/// The size at which the next record starts a new segment. Smaller in simulations, so they reach
-/// it.
+/// The size at which the next record starts a new segment. Small enough for simulations to reach.
 pub(crate) const SEGMENT_BYTES: u64 = if cfg!(feature = "simulation") {
     16 << 10
 } else {
