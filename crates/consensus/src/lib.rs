@@ -1,7 +1,7 @@
-//! Lines: agree on envelopes, keep them on disk, fork, close, roll over.
+//! Replication and storage of lines, with branches, rollover, failover and membership.
 //!
-//! A `Line` is a Raft group, its storage and its state. What is deliberately absent: any rule about
-//! accounts (that is `domain::apply`), and any credential.
+//! A `Line` is a Raft group with its storage and its state. This crate has no rules about accounts
+//! (see `domain::apply`), and handles no credentials.
 
 pub mod cluster;
 pub mod replication;

@@ -47,7 +47,7 @@ pub(super) async fn open_disk(
     node: NodeId,
 ) -> Result<(Disk, LineRef), Error> {
     blocking(move || {
-        // Opening may migrate the folder, so another node's is refused first.
+        // Opening may migrate the folder, so first reject a folder that belongs to another node.
         if identity::of(&data)?.is_some() {
             identity::claim(&data, cluster, node)?;
         }

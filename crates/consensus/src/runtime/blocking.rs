@@ -2,10 +2,10 @@
 
 use std::io;
 
-/// Runs it in a thread that may block.
+/// Runs `work` on a thread that may block.
 ///
 /// # Errors
-/// When it panicked.
+/// When `work` panics.
 #[cfg(not(feature = "simulation"))]
 pub(crate) async fn run<T, F>(work: F) -> io::Result<T>
 where
@@ -17,7 +17,7 @@ where
         .map_err(io::Error::other)
 }
 
-/// Runs it here: a simulation has one thread, and files that do not block.
+/// Runs `work` inline, because a simulation has one thread and its files do not block.
 ///
 /// # Errors
 /// Never.
@@ -31,7 +31,7 @@ where
     Ok(work())
 }
 
-/// Runs it to its end, also where who waits for it gives up: a request ends with its connection.
+/// Runs `step` to completion even if the caller is cancelled, as when its connection closes.
 pub(crate) async fn to_its_end<T, E, F>(step: F) -> Result<T, E>
 where
     T: Send + 'static,

@@ -12,7 +12,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use tokio::task::JoinHandle;
 
-/// A background task that no longer does its job.
+/// The failure of a background task: a panic or an unexpected exit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the background task \"{task}\" failed: {cause}")]
 pub struct TaskFailure {
@@ -45,7 +45,8 @@ impl TaskSet {
                     task: name,
                     cause: panic_message(panic.as_ref()),
                 });
-                // The simulation fails a run by the panics that its runtime sees.
+                // Rethrow, because the simulation detects failures by the panics that reach its
+                // runtime.
                 resume_unwind(panic);
             }
         });

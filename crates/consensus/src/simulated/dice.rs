@@ -1,4 +1,4 @@
-//! Chance, all of it from one seed. A process simulates one seed, in one thread.
+//! Seeded random numbers for the simulation. A process simulates one seed on one thread.
 
 use std::cell::Cell;
 
@@ -6,7 +6,7 @@ thread_local! {
     static STATE: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Begins anew from this seed.
+/// Restarts the generator from this seed.
 pub fn seed(seed: u64) {
     STATE.set(seed);
 }
@@ -20,17 +20,17 @@ pub fn draw() -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// A number from 0 up to but not including `end`; 0 when there is none.
+/// A random number in `0..end`, or 0 if `end` is 0.
 pub fn below(end: u64) -> u64 {
     draw().checked_rem(end).unwrap_or(0)
 }
 
-/// A number from `first` to `last`, both included.
+/// A random number in `first..=last`.
 pub fn between(first: u64, last: u64) -> u64 {
     first + below(last.saturating_sub(first) + 1)
 }
 
-/// Whether it happens that happens once in `times`.
+/// Returns true with a probability of 1 in `times`.
 pub fn once_in(times: u64) -> bool {
     below(times) == 0
 }

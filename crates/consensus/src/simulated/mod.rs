@@ -1,8 +1,7 @@
-//! What a node stands on in a simulation: one thread, chance from a seed, disks in memory that
-//! forget what was not synced. In builds with the feature `simulation` alone (docs/testing.md).
+//! A node's simulated environment: one thread, seeded randomness, and in-memory disks that lose
+//! unsynced data. Built only with the feature `simulation` (docs/testing.md).
 //!
-//! Deliberately absent: the network and the time, which are turmoil's, and what goes wrong when,
-//! which is the `simulation` crate's.
+//! turmoil simulates the network and time. The `simulation` crate schedules the faults.
 
 pub mod dice;
 pub mod files;

@@ -1,4 +1,4 @@
-//! The engine's runtime: tokio's, with chance from the seed.
+//! openraft's runtime in a simulation: tokio, with seeded randomness.
 
 use std::fmt;
 use std::future::Future;
@@ -12,7 +12,7 @@ use rand::rngs::SmallRng;
 
 use super::dice;
 
-/// As `TokioRuntime`, but for election time-outs and the like, which come from the seed.
+/// Like `TokioRuntime`, but random values such as election timeouts come from the seed.
 pub struct Runtime(TokioRuntime);
 
 impl fmt::Debug for Runtime {

@@ -1,4 +1,5 @@
-//! Forwards proposals to the leader in batches. Each is answered as soon as its outcome is known.
+//! Forwards proposals to the leader in batches. Each gets its response as soon as its outcome is
+//! known.
 
 use std::mem;
 
@@ -15,11 +16,11 @@ use crate::replication::line::{Line, PATIENCE, PROPOSALS_MAX};
 use crate::replication::transport::peers::Client;
 use crate::replication::transport::wire;
 
-/// Bytes of proposals after which a message takes no further one. The largest proposal that comes
-/// after one byte less still fits into `peers::MESSAGE_BYTES_MAX`.
+/// A message that has reached this size takes no more proposals. Even with one more proposal of the
+/// largest size, it fits into `peers::MESSAGE_BYTES_MAX`.
 const MESSAGE_BYTES: usize = 1 << 20;
 
-/// A proposal that waits for the leader's answer.
+/// A proposal that waits for the leader's response.
 pub(crate) struct Waiting {
     leader: NodeId,
     proposal: peer::Proposal,
@@ -30,7 +31,7 @@ pub(crate) struct Waiting {
 pub(super) struct Forwarder(pub(super) mpsc::Sender<Waiting>);
 
 impl Forwarder {
-    /// Has the leader attempt it.
+    /// Sends a proposal to the leader, and waits for the result until `deadline`.
     pub(crate) async fn forward(
         &self,
         leader: NodeId,
@@ -48,30 +49,31 @@ impl Forwarder {
         }
         match tokio::time::timeout_at(deadline, answered).await {
             Ok(Ok(attempt)) => attempt,
-            // It was sent, and the answer is lost or late.
+            // The proposal may have been sent, but the response is lost or late.
             Ok(Err(_)) | Err(_) => Attempt::Unclear,
         }
     }
 }
 
-/// Sends what is to be forwarded, for as long as the line runs.
+/// Sends the queued proposals, for as long as the line runs.
 pub(crate) async fn run(line: Line, mut queue: mpsc::Receiver<Waiting>) {
     let mut waiting = Vec::new();
     while queue.recv_many(&mut waiting, PROPOSALS_MAX).await > 0 {
-        // Whoever is about to ask goes along.
+        // Yield once, so that concurrent callers can join this batch.
         tokio::task::yield_now().await;
         while let Ok(next) = queue.try_recv() {
             waiting.push(next);
         }
         for (leader, together) in messages(mem::take(&mut waiting)) {
             let client = line.inner.peers.client(leader);
-            // Without the line: it may be stopped, and opened again, before the leader answers.
+            // The task must not hold the line, which may be stopped and reopened before the
+            // response.
             tokio::spawn(send(client, line.named(), together));
         }
     }
 }
 
-/// What goes together. Whoever gave up in the meantime does not go at all.
+/// Groups proposals into messages by leader and size. Drops those whose caller has gone.
 fn messages(waiting: Vec<Waiting>) -> Vec<(NodeId, Vec<Waiting>)> {
     let mut messages: Vec<(NodeId, Vec<Waiting>)> = Vec::new();
     let mut bytes = 0;
@@ -111,7 +113,7 @@ async fn send(client: Option<Client>, line: peer::LineRef, together: Vec<Waiting
     let mut answers = match tokio::time::timeout(PATIENCE, client.propose(message)).await {
         Ok(Ok(answers)) => answers.into_inner(),
         Ok(Err(status)) if propose::was_not_sent(&status) => return not_sent(waiting),
-        // Those who wait see that their answers are lost.
+        // Dropping the senders makes each caller's outcome unclear.
         Ok(Err(_)) | Err(_) => return,
     };
     while let Ok(Ok(Some(answer))) = tokio::time::timeout(PATIENCE, answers.message()).await {
@@ -122,7 +124,7 @@ async fn send(client: Option<Client>, line: peer::LineRef, together: Vec<Waiting
     }
 }
 
-/// Attempts here what another node sent in one message, if it may speak in the name of all who ask.
+/// Executes a forwarded batch on this node. Fails unless `authorise` accepts every actor.
 pub(crate) fn attempts(
     line: &Line,
     proposals: Vec<peer::Proposal>,
@@ -139,7 +141,7 @@ pub(crate) fn attempts(
         attempts.push(async move {
             let attempt = match proposal {
                 Ok(proposal) => line.write(proposal, deadline).await,
-                // A node of another version may understand it, once it leads.
+                // Let the sender retry: a later leader of another version may be able to decode it.
                 Err(_) => Attempt::Again,
             };
             Ok(propose::answer(place, attempt, line.leader()))

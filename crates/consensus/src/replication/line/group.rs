@@ -19,7 +19,7 @@ use crate::storage::raft::{self, TypeConfig};
 /// How long a leader that is about to stop waits for its writes in flight. It covers one round trip
 /// between the centres.
 const DRAIN_MAX: Duration = Duration::from_millis(400);
-/// How long that leader waits for one voter to take over, before it tries the next.
+/// How long a stopping leader waits for one voter to take over, before it tries the next.
 const TRANSFER_MAX: Duration = Duration::from_millis(300);
 /// A voter that has acknowledged no heartbeat for this long is the last choice as a successor.
 const SILENT_AFTER: Duration = Duration::from_millis(250);
@@ -27,11 +27,11 @@ const SILENT_AFTER: Duration = Duration::from_millis(250);
 /// The members of a line's group, as this node knows them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members {
-    /// Those whose majority commits.
+    /// The voting members. A majority of them commits an entry.
     pub voters: BTreeSet<NodeId>,
-    /// Those that only receive.
+    /// The members that receive the log without voting.
     pub learners: BTreeSet<NodeId>,
-    /// Two sets of voters at once: a change is under way.
+    /// Whether a joint-consensus change is in progress.
     pub joint: bool,
 }
 
@@ -89,19 +89,19 @@ impl Group {
         }
     }
 
-    /// Whether none of these votes, in a change that is under way neither.
+    /// Whether the group has voters and none of `nodes` is one, in either half of a joint change.
     #[must_use]
     pub fn is_not_led_by(&self, mut nodes: impl Iterator<Item = NodeId>) -> bool {
         let metrics = self.raft.server_metrics();
         let stored = Arc::clone(&metrics.borrow_watched().membership_config);
-        // Every call checks this, and `voter_ids` would build a set each time.
+        // Avoid `voter_ids`, which builds a set: every request runs this check.
         let configs = stored.membership().get_joint_config();
         let votes = |id: NodeId| configs.iter().any(|voters| voters.contains(&id.0));
         configs.iter().any(|voters| !voters.is_empty()) && nodes.all(|node| !votes(node))
     }
 
-    /// Forms the group with these voters, unless it was formed before. Several nodes may do so
-    /// with the identical set.
+    /// Initialises the group with these voters, unless it is already initialised. Several nodes may
+    /// call this with the identical set.
     ///
     /// # Errors
     /// `Stopped` and `Storage`.
@@ -122,11 +122,10 @@ impl Group {
         }
     }
 
-    /// Adds a node that receives the log and has no vote. For the leader alone; does not wait
-    /// until the node has caught up.
+    /// Adds a learner, without waiting for it to catch up. Only the leader may call this.
     ///
     /// # Errors
-    /// `NoLeader` when this node does not lead or another change is under way.
+    /// `NoLeader` when this node is not the leader, or another change is in progress.
     #[crate::boxed]
     pub async fn add_learner(&self, node: NodeId) -> Result<(), Error> {
         let added = self
@@ -136,18 +135,18 @@ impl Group {
         added.map(drop).map_err(membership_error)
     }
 
-    /// Makes these the group's voters, by way of a joint majority, and keeps the former ones as
-    /// learners. For the leader alone, which is not one of them: it hands over at the end. May be
-    /// repeated by whoever leads, and goes on where a former leader stopped.
+    /// Changes the voters by joint consensus, and keeps the former voters as learners. Only the
+    /// leader may call this; if it is no longer a voter, it must hand over afterwards. A new leader
+    /// can repeat the call to resume the change.
     ///
     /// # Errors
-    /// `NoLeader` when this node does not lead or another change is not committed yet.
+    /// `NoLeader` when this node is not the leader, or another change is not committed yet.
     pub(crate) async fn change_voters(&self, voters: &BTreeSet<NodeId>) -> Result<(), Error> {
         let voters: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
         self.changed_members(voters, true).await
     }
 
-    /// Takes learners out of the group, for good. For the leader alone.
+    /// Removes learners from the group. Only the leader may call this.
     ///
     /// # Errors
     /// As `change_voters`.

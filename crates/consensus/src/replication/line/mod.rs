@@ -1,7 +1,7 @@
-//! One line on this node: its Raft member, its applied state and the clock that stamps proposals.
+//! One line on this node: its Raft member, its applied state and the clock for its proposals.
 //!
-//! This file starts and stops the member. See `propose` for writes, `read` for reads and `group` for
-//! membership.
+//! This file starts and stops the member. See `propose` for writes, `read` for reads and `group`
+//! for membership.
 
 pub(crate) mod forward;
 pub mod group;
@@ -36,12 +36,12 @@ use crate::runtime::tasks::TaskSet;
 use crate::storage::raft::TypeConfig;
 use crate::storage::store::Log;
 
-/// Largest encoded envelope, in bytes. The store ends an append with the entry that exceeds a
-/// mebibyte, so that one such entry more still fits into `peers::MESSAGE_BYTES_MAX`.
+/// The largest encoded envelope, in bytes. An append ends with the entry that takes it past one
+/// mebibyte, so it always fits into `peers::MESSAGE_BYTES_MAX`.
 pub const ENVELOPE_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Most entries in one append.
+/// The maximum number of entries in one append.
 pub const ENTRIES_EACH_APPEND: u64 = 300;
-/// Most proposals of this node under way on one line.
+/// The maximum number of this node's proposals in flight on one line.
 pub const PROPOSALS_MAX: usize = 4096;
 
 /// How often a leader sends heartbeats. `ticks` triggers them, not openraft.
@@ -54,37 +54,34 @@ const HEARTBEAT_TIMEOUT_MS: u64 = ELECTION_MIN_MS - 10;
 // timeout between the two: about 0.9 s after the last heartbeat.
 const ELECTION_MIN_MS: u64 = 400;
 const ELECTION_MAX_MS: u64 = 450;
-/// One segment's limit; a whole snapshot's is in `network`.
+/// The timeout for one snapshot segment. `network` has the timeout for a whole snapshot.
 const SNAPSHOT_TIMEOUT_MS: u64 = 60_000;
-/// Entries kept behind a snapshot, so that a node that was away for a while needs none.
+/// Entries kept before a snapshot, so that a briefly absent node can catch up from the log.
 const ENTRIES_KEPT: u64 = 5_000;
 /// A follower this far behind is sent a snapshot.
 const LAG_MAX: u64 = 20_000;
-/// Entries that are purged at once.
+/// The number of entries that are purged at once.
 const PURGE_BATCH: u64 = 256;
 
-/// Why a line has no answer. None of these says anything about the command itself: that would be
-/// an `Outcome`.
+/// The reason why a line returned no result. A rejected command is an `Outcome`, not an error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// No leader was found in time; nothing was executed.
     #[error("no leader is reachable; nothing was executed, try again")]
     NoLeader,
-    /// The secondary centre does not confirm what the answer rests on, and nothing is answered
-    /// without it: of a read alone. Nothing was executed.
+    /// A read failed because the secondary centre has not acknowledged the state it depends on.
     #[error("the secondary centre is not acknowledging writes; nothing was executed, try again")]
     SecondaryUnreachable,
-    /// The command may have been executed, or may still be: only a repeat under the same request
-    /// id tells.
+    /// The command may have been executed, or may still be. Retry with the same request id.
     #[error("the outcome is unknown; repeat with the same request id")]
     OutcomeUnknown,
-    /// The message or the caller meant another line than the one that runs here.
+    /// The request is for a different line from the one on this node.
     #[error("wrong line: {detail}")]
     WrongLine {
-        /// Which was meant and which is here.
+        /// The requested line and the local line.
         detail: String,
     },
-    /// This node's clock is not near its peers', so that it must not lead or propose.
+    /// This node's clock differs from its peers' or is unchecked, so it must not lead or propose.
     #[error(
         "this node's clock differs from its peers' or has not been checked yet; run \
              tidemark status"
@@ -99,7 +96,7 @@ pub enum Error {
     /// The envelope exceeds `ENVELOPE_BYTES_MAX`; nothing was executed.
     #[error("the command has {bytes} bytes, but the limit is {ENVELOPE_BYTES_MAX}; split it")]
     TooLarge {
-        /// Its encoded size.
+        /// The envelope's encoded size.
         bytes: usize,
     },
 }
@@ -116,38 +113,38 @@ impl From<Fatal<TypeConfig>> for Error {
     }
 }
 
-/// What this node is in a line's group.
+/// This node's role in a line's Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Receives the log and has no vote.
     Learner,
-    /// A voter that follows.
+    /// A voter that follows a leader.
     Follower,
     /// A voter that stands for election.
     Candidate,
-    /// The one that leads.
+    /// The group's leader.
     Leader,
-    /// Stopped.
+    /// The Raft engine has shut down.
     Stopped,
 }
 
-/// What a line is started with.
+/// The settings with which a line is started.
 pub struct Start {
-    /// Which line.
+    /// The line's identity.
     pub reference: LineRef,
     /// The directory of nodes; this node is `peers.me()`.
     pub peers: Peers,
-    /// The clock that stamps what is proposed here.
+    /// The clock that timestamps this node's proposals.
     pub clock: Arc<dyn Clock>,
-    /// Whether this node's clock was found near its peers'.
+    /// Whether this node's clock agreed with its peers' at the last check.
     pub clock_is_ok: bool,
-    /// When it was last, by which its steps are seen.
+    /// The clock's last good reading, which reveals later steps.
     pub last_good: LastGood,
     /// The line's log on this node's disk.
     pub log: Log,
-    /// The line's state on this node.
+    /// The line's state machine.
     pub machine: Machine,
-    /// At most one snapshot is built at a time in a process.
+    /// Limits the node to building one snapshot at a time.
     pub builders: Arc<Semaphore>,
 }
 
@@ -159,7 +156,7 @@ impl fmt::Debug for Start {
     }
 }
 
-/// A line on this node. Clones are handles of the same line.
+/// A line on this node. Clones are handles to the same line.
 #[derive(Clone)]
 pub struct Line {
     pub(crate) inner: Arc<Inner>,
@@ -167,7 +164,7 @@ pub struct Line {
 
 pub(crate) struct Inner {
     pub(crate) reference: LineRef,
-    /// Names a main line among those of its epoch, after a promotion (`Terms::line`).
+    /// The digest that distinguishes a promoted main line from others of its epoch (`Terms::line`).
     pub(crate) beginning: Option<Digest>,
     pub(crate) raft: Raft,
     group: Group,
@@ -195,7 +192,7 @@ impl fmt::Debug for Line {
 }
 
 impl Line {
-    /// Starts this node's member of the line's group from what is on its disk.
+    /// Starts this node's Raft member from its files on disk.
     ///
     /// # Errors
     /// `Storage` when the disk cannot be read.
@@ -204,9 +201,9 @@ impl Line {
         Self::start_as(start, None).await
     }
 
-    /// As `start`, a main line that this names among those of its epoch.
+    /// Like `start`, with the digest that identifies a promoted main line.
     pub(crate) async fn start_as(start: Start, beginning: Option<Digest>) -> Result<Self, Error> {
-        // On the heap: it holds a state machine across awaits.
+        // Boxed, because the future holds a state machine across awaits.
         Box::pin(Self::start_whole(start, beginning)).await
     }
 
@@ -288,7 +285,7 @@ impl Line {
         &self.inner.group
     }
 
-    /// Whether the group was formed, here or elsewhere, and this node has heard of it.
+    /// Whether this node knows that the Raft group was initialised, by itself or by another node.
     ///
     /// # Errors
     /// `Stopped` and `Storage`.
@@ -302,7 +299,7 @@ impl Line {
         Ok(self.inner.raft.is_initialized().await?)
     }
 
-    /// How far the secondary has persisted the log, if this node leads.
+    /// The last index that the secondary has persisted. `None` unless this node is the leader.
     #[must_use]
     pub fn persisted_by_secondary(&self) -> Option<u64> {
         let known = *self.inner.persisted.borrow();
@@ -320,37 +317,36 @@ impl Line {
         }
     }
 
-    /// Whether both are handles of one line that was started once.
+    /// Whether both handles refer to the same running instance of a line.
     pub(crate) fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.inner, &other.inner)
     }
 
-    /// Which line this is, as messages name it.
+    /// The line's identity in its wire form.
     pub(crate) fn named(&self) -> proto::peer::v1::LineRef {
         wire::line_ref_from(&self.inner.reference, self.inner.beginning)
     }
 
-    /// Which line this is.
+    /// The line's identity.
     #[must_use]
     pub fn reference(&self) -> LineRef {
         self.inner.reference.clone()
     }
 
-    /// The end of the audit chain that this line began with: on another line, or in the cluster that
-    /// was restored.
+    /// The audit head in the line's initial state, inherited from another line or from a backup.
     #[must_use]
     pub fn began_with(&self) -> Head {
         self.inner.shared.base().header().audit
     }
 
-    /// The state as applied on this node so far. For an answer that must not be stale, see
-    /// `read_state`.
+    /// The state that this node has applied, which may be stale. See `read_state` for a current
+    /// one.
     #[must_use]
     pub fn state(&self) -> Arc<State> {
         self.inner.shared.state()
     }
 
-    /// The log id of the last entry applied on this node, as it moves.
+    /// Watches the log id of the last entry that this node has applied.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<Option<LogId>> {
         self.inner.shared.applied()
@@ -362,13 +358,13 @@ impl Line {
         self.inner.shared.digests_at(log_id)
     }
 
-    /// Whether this node leads, as far as it knows.
+    /// Whether this node considers itself the leader.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.role() == Role::Leader
     }
 
-    /// Who leads, as far as this node knows.
+    /// The leader, as far as this node knows.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         let metrics = self.inner.raft.server_metrics();
@@ -376,7 +372,7 @@ impl Line {
         leader.map(NodeId)
     }
 
-    /// What this node is in the group.
+    /// This node's role in the Raft group.
     #[must_use]
     pub fn role(&self) -> Role {
         let metrics = self.inner.raft.server_metrics();
@@ -390,7 +386,7 @@ impl Line {
         }
     }
 
-    /// The term that this node is in.
+    /// This node's current Raft term.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.inner.raft.metrics().borrow_watched().current_term
@@ -402,19 +398,19 @@ impl Line {
         self.inner.raft.metrics().borrow_watched().last_log_index
     }
 
-    /// Notified whenever the leader, this node's role or the membership changes.
+    /// Resolves at the next change of the leader, this node's role or the membership.
     #[crate::boxed]
     pub async fn changed(&self) {
         let mut metrics = self.inner.raft.server_metrics();
         drop(metrics.borrow_and_update());
         if metrics.changed().await.is_err() {
-            // The engine is gone, and nothing will change any more.
+            // The engine has stopped, so nothing will change again.
             std::future::pending::<()>().await;
         }
     }
 
-    /// Resolves once the engine has ended by a fault of its own, and with what. It answers nothing
-    /// any more then, and only a new start of the process helps.
+    /// Resolves with the error when the Raft engine fails. Only a process restart recovers from
+    /// that.
     #[crate::boxed]
     pub async fn failed(&self) -> Error {
         let mut metrics = self.inner.raft.metrics();
@@ -429,9 +425,9 @@ impl Line {
         }
     }
 
-    /// Says whether this node's clock is near its peers' (replication.md, Time). While it is not, this
-    /// node does not stand for election, hands its leadership over, and refuses proposals. May be
-    /// repeated: each time, a leader tries again to hand over.
+    /// Sets whether this node's clock agrees with its peers' (replication.md, Time). While it does
+    /// not, the node starts no election and rejects proposals. A leader tries to hand over on each
+    /// call with `false`.
     pub fn set_clock_ok(&self, ok: bool) {
         self.inner.clock_is_ok.store(ok, Ordering::SeqCst);
         self.inner.raft.runtime_config().elect(ok);
@@ -441,18 +437,19 @@ impl Line {
         }
     }
 
-    /// Whether this node's clock was last found near its peers', and has not stepped since.
+    /// Whether this node's clock agreed with its peers' at the last check, and has not stepped
+    /// since.
     #[must_use]
     pub fn clock_is_ok(&self) -> bool {
         self.clock_was_ok() && self.inner.last_good.holds()
     }
 
-    /// Whether this node's clock was last found near its peers'.
+    /// Whether this node's clock agreed with its peers' at the last check.
     pub(crate) fn clock_was_ok(&self) -> bool {
         self.inner.clock_is_ok.load(Ordering::SeqCst)
     }
 
-    /// Starts building a snapshot of what is applied here.
+    /// Starts building a snapshot of the applied state.
     ///
     /// # Errors
     /// `Stopped` and `Storage`.
@@ -461,7 +458,7 @@ impl Line {
         Ok(self.inner.raft.trigger().snapshot().await?)
     }
 
-    /// Stands for election now.
+    /// Starts an election immediately.
     ///
     /// # Errors
     /// `Stopped` and `Storage`.
@@ -494,7 +491,7 @@ impl Line {
         metrics.purged.as_ref().map(|log_id| log_id.index)
     }
 
-    /// Stops this node's member of the group. What is on its disk stays.
+    /// Stops this node's Raft member. Its files are kept.
     #[crate::boxed]
     pub async fn stop(&self) {
         self.inner.stopped.send_replace(true);
@@ -504,12 +501,12 @@ impl Line {
         }
     }
 
-    /// Resolves once the line is stopped here. What waits for messages must wait for this too, or
-    /// it keeps the data folder in use.
+    /// Resolves once the line is stopped on this node. A task that waits for messages must also
+    /// wait for this, or it keeps the data folder in use.
     #[crate::boxed]
     pub async fn stopped(self) {
         let mut stopped = self.inner.stopped.subscribe();
-        // The sender lives as long as this handle does.
+        // Cannot fail, because `self` owns the sender.
         let _closed = stopped.wait_for(|stopped| *stopped).await;
     }
 
@@ -543,7 +540,7 @@ fn config(reference: &LineRef, clock_is_ok: bool) -> Result<openraft::Config, Er
         install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,
         max_payload_entries: ENTRIES_EACH_APPEND,
         replication_lag_threshold: LAG_MAX,
-        // Every node would fire at the same index; `pace` spreads them instead.
+        // openraft would snapshot at the same index on every node; `snapshot_policy` staggers them.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: ENTRIES_KEPT,
         purge_batch_size: PURGE_BATCH,
@@ -551,7 +548,7 @@ fn config(reference: &LineRef, clock_is_ok: bool) -> Result<openraft::Config, Er
         notification_channel_size: Some(8192),
         enable_elect: clock_is_ok,
         enable_pre_vote: Some(true),
-        // A leader that was away must be elected anew: its clock was not compared yet.
+        // A restarted leader must be re-elected, because its clock has not been checked yet.
         enable_leader_restore: Some(false),
         ..openraft::Config::default()
     }
@@ -559,5 +556,5 @@ fn config(reference: &LineRef, clock_is_ok: bool) -> Result<openraft::Config, Er
     .map_err(|error| Error::Storage(error.to_string()))
 }
 
-/// How long something may take that has no better limit.
+/// The default timeout, for operations that have no specific one.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);

@@ -1,8 +1,8 @@
-//! Proposing: from whichever node, to the leader, and back with the outcome.
+//! Proposes a command from any node: sends it to the leader and returns the outcome.
 //!
-//! The leader stamps the time. What can be repeated safely is repeated until the deadline: a
-//! refusal always (nothing was executed), a lost answer only under a request id, which the state
-//! recognises. Otherwise a lost answer is `OutcomeUnknown`.
+//! The leader adds the timestamp. Attempts are retried until the deadline if that is safe: always
+//! when nothing was executed, but after a lost response only with a request id, which the state
+//! deduplicates. Without one, a lost response is `OutcomeUnknown`.
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -22,17 +22,17 @@ use crate::replication::line::{ENVELOPE_BYTES_MAX, Error, Line, PATIENCE};
 use crate::replication::transport::wire;
 use crate::storage::raft::{self, Proposed};
 
-/// What an attempt that found no leader waits for a change, before it looks again anyway.
+/// The longest wait for a leader change before the next attempt.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// A command that somebody wants executed.
+/// A command to execute, with its actor and request id.
 #[derive(Debug, Clone)]
 pub struct Proposal {
-    /// Who asks.
+    /// The actor on whose behalf the command runs.
     pub actor: Actor,
-    /// The caller's request id, which makes a repeat harmless.
+    /// The caller's request id, which makes a retry idempotent.
     pub request: Option<request::Key>,
-    /// What is asked.
+    /// The command to execute.
     pub command: Command,
 }
 
@@ -47,16 +47,16 @@ impl Proposal {
     }
 }
 
-/// What came of one attempt.
+/// The result of one attempt to execute a proposal.
 #[derive(Debug)]
 pub(crate) enum Attempt {
     /// Executed, at this log id.
     Done(LogId, Outcome),
-    /// Not executed, and worth another attempt.
+    /// Not executed, and worth retrying.
     Again,
-    /// Executed, or not, or not yet.
+    /// The command may have been executed, or may still be.
     Unclear,
-    /// Not executed, and not worth another attempt.
+    /// Not executed, and not worth retrying.
     Refused(Error),
 }
 
@@ -73,7 +73,7 @@ impl Attempt {
 }
 
 impl Line {
-    /// Has the leader execute a command, and waits until this node has applied it too, so that
+    /// Executes a command through the leader, and waits until this node has applied it too, so that
     /// `state` shows it.
     ///
     /// # Errors
@@ -84,7 +84,7 @@ impl Line {
         if !self.clock_was_ok() {
             return Err(Error::ClockOff);
         }
-        // Checked before the log, because an older node could not even decode the entry.
+        // Check before appending, because an older node could not even decode the entry.
         let state = self.state();
         if let Err(rejection) = state.require_rules(proposal.command.rules_needed()) {
             return Ok(Outcome {
@@ -101,12 +101,13 @@ impl Line {
         let mut unclear = false;
         while Instant::now() < deadline {
             match self.attempt(&proposal, deadline).await {
-                // The earlier attempt may have run, and lost its record since.
+                // An earlier attempt may have run, and its request record may have been evicted
+                // since.
                 Attempt::Done(_, outcome) if unclear && is_too_old(&outcome) => {
                     return Err(Error::OutcomeUnknown);
                 }
                 Attempt::Done(log_id, outcome) => {
-                    // The outcome stands even if this node is slow to apply it.
+                    // The outcome is final even if this node is slow to apply the entry.
                     if !self.wait_applied(log_id.index, deadline).await {
                         tracing::warn!(%log_id, "this node has not applied a committed entry in time");
                     }
@@ -154,7 +155,7 @@ impl Line {
         }
     }
 
-    /// An error once the engine has stopped here, on purpose or by a fault of its own.
+    /// Fails if the Raft engine has stopped on this node, on purpose or after a fault.
     ///
     /// # Errors
     /// `Stopped` and `Storage`.
@@ -164,7 +165,7 @@ impl Line {
         Ok(state?)
     }
 
-    /// Executes a command here, where the leader is thought to be.
+    /// Executes a command on this node, which should be the leader. Never forwards it.
     pub(crate) async fn write(&self, proposal: Proposal, deadline: Instant) -> Attempt {
         if !self.clock_was_ok() {
             return Attempt::Refused(Error::ClockOff);
@@ -179,13 +180,13 @@ impl Line {
             return Attempt::Again;
         };
         let now = self.inner.clock.now();
-        // Asked after the clock was read. The next comparison says whether the step was the peers'
-        // too, or this node must not lead; until then nothing is stamped.
+        // Check after reading the time, so that a stepped clock never timestamps an entry. The next
+        // clock check shows whether the peers stepped too, or this node must stop leading.
         if !self.clock_is_ok() {
             return Attempt::Again;
         }
-        // Stamps do not run backwards, whoever led before. A clock that awaits repair is not
-        // copied, or an entry queued behind the repair would move it ahead again.
+        // Timestamps never go back, even across leaders. But do not copy a line clock that awaits
+        // repair, or an entry queued behind the repair would move it ahead again.
         let at = {
             let state = self.state();
             let is_ahead = state.clock_ahead_ms(now).is_some();
@@ -213,7 +214,7 @@ impl Line {
             };
         }
         match self.submit(envelope, deadline).await {
-            // A rejection tells of the state too: it waits as a change does.
+            // A rejection also reveals state, so it waits for the secondary like a change.
             Attempt::Done(at, outcome) => {
                 match protection::protect(self, at, at.term, deadline).await {
                     Ok(known_at) => Attempt::Done(known_at, outcome),
@@ -224,16 +225,15 @@ impl Line {
         }
     }
 
-    /// Whether the state here is of the line's own epoch. A main line of a later one begins with the
-    /// state that two operators signed: nothing comes before the entry that says so, not even the
-    /// clock of a line that was idle.
+    /// Whether the first entry of the line's epoch is applied. A promoted main line starts from the
+    /// state that two operators signed, so no entry may precede `Promote`, not even `AdvanceClock`.
     fn has_begun(&self) -> bool {
         let reference = &self.inner.reference;
         reference.line != LineId::Main || reference.epoch == self.state().header().epoch
     }
 
-    /// The entry that must come before this one, because the line was idle for so long that its
-    /// clock would jump (replication.md, Time). Only a node whose peers confirm its clock gets here.
+    /// The `AdvanceClock` entry that must precede `next` after a long idle period (replication.md,
+    /// Time). The caller has checked this node's clock against its peers'.
     fn advance(&self, next: &Envelope) -> Option<Envelope> {
         if matches!(
             next.command,
@@ -277,7 +277,7 @@ impl Line {
                 | ClientWriteError::ChangeMembershipError(_)
                 | ClientWriteError::PreconditionFailed(_),
             ))) => Attempt::Unclear,
-            // The engine stopped while the entry was on its way: it may be in the log.
+            // The engine stopped or the deadline passed, but the entry may already be in the log.
             Ok(Err(RaftError::Fatal(_))) | Err(_) => Attempt::Unclear,
         }
     }
@@ -287,7 +287,7 @@ fn is_too_old(outcome: &Outcome) -> bool {
     outcome.result == outcome::Result::Rejected(outcome::Rejection::RequestTooOld)
 }
 
-/// Whether the leader certainly did not see the message, or refused it before looking inside.
+/// Whether the request certainly did not reach the leader, or was rejected before execution.
 pub(crate) fn was_not_sent(status: &Status) -> bool {
     if matches!(
         status.code(),
@@ -305,7 +305,7 @@ pub(crate) fn was_not_sent(status: &Status) -> bool {
     false
 }
 
-/// What the leader answered.
+/// Decodes the leader's response to a forwarded proposal.
 pub(crate) fn read_answer(answer: peer::ProposeResponse) -> Attempt {
     match answer.result {
         Some(peer::propose_response::Result::Done(done)) => {
@@ -317,8 +317,8 @@ pub(crate) fn read_answer(answer: peer::ProposeResponse) -> Attempt {
         Some(peer::propose_response::Result::Refusal(refusal)) => {
             use peer::refusal::Reason;
             match refusal.reason() {
-                // A leader whose clock is off hands over: the next one may answer.
-                // And one whose disk failed has stopped leading.
+                // Retry: a leader with a bad clock hands over, and one with a failed disk has
+                // stopped.
                 Reason::NotLeader | Reason::ClockOff | Reason::Stopped | Reason::Storage => {
                     Attempt::Again
                 }
@@ -334,7 +334,7 @@ pub(crate) fn read_answer(answer: peer::ProposeResponse) -> Attempt {
     }
 }
 
-/// What came of an attempt at the leader, as it is sent to the node that asked.
+/// Encodes the result of an attempt for the node that forwarded the proposal.
 pub(crate) fn answer(
     place: u32,
     attempt: Attempt,

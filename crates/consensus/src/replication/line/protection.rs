@@ -25,10 +25,10 @@ use crate::replication::machine::Shared;
 use crate::replication::transport::heartbeat::{self, Pacing};
 use crate::storage::raft;
 
-/// How often the leader looks whether the secondary confirms.
+/// How often the leader checks the secondary's progress.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How many looks in a row must find the secondary caught up before it is relied on again, so that
-/// a link that comes and goes does not make the line degrade again and again.
+/// How many consecutive checks must find the secondary caught up before synchronous replication
+/// resumes. This keeps a flapping link from degrading the line repeatedly.
 const STEADY_LOOKS: u32 = 10;
 /// The secondary counts as caught up if it has the log as it was this many checks ago. Under load it
 /// always trails by one round trip.
@@ -39,19 +39,19 @@ const PROBE_AFTER: Duration = Duration::from_millis(10);
 /// How far the secondary has persisted the log, as the leader of a term knows it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Persisted {
-    /// The term; what is known of an earlier one says nothing of this one's log.
+    /// The leader's term. Progress from an earlier term says nothing about this term's log.
     pub(crate) term: u64,
-    /// The index that enough nodes of the secondary have persisted.
+    /// The last index that a majority of the secondary has persisted.
     pub(crate) index: u64,
 }
 
-/// Waits, at the leader of `term`, until an answer that depends on the entry at `at` may go
-/// out. Gives the log id that a node must have applied to know how it went out: a later one
-/// where the line is degraded.
+/// Waits on the leader of `term` until a response that depends on the entry `at` may be sent.
+/// Returns the log id that a node must apply before it responds. On a degraded line that is the
+/// last applied entry, so that the node sees the degradation.
 ///
 /// # Errors
-/// `SecondaryUnreachable` when the deadline came before the secondary confirmed,
-/// `OutcomeUnknown` when leadership went before that.
+/// `SecondaryUnreachable` when the deadline passed before the secondary confirmed. `OutcomeUnknown`
+/// when this node lost its leadership first.
 pub(crate) async fn protect(
     line: &Line,
     at: LogId,
@@ -98,9 +98,9 @@ pub(crate) async fn protect(
     }
 }
 
-/// Where the policy is `strict`: waits, at the leader of `term`, until enough nodes of the
-/// secondary have answered something that was sent since `asked`. What is read may be protected
-/// long since; but they may have been promoted meanwhile, and have changed it.
+/// Under `strict`, waits on the leader of `term` until a majority of the secondary acknowledges a
+/// message sent after `since`. Even old data needs this, because the secondary may have been
+/// promoted and changed it.
 ///
 /// # Errors
 /// As `protect`.
@@ -155,7 +155,7 @@ async fn probe_secondary(line: &Line, term: u64) -> Option<()> {
     Some(())
 }
 
-/// As `followed_since`, from the responses that openraft has received.
+/// Like `followed_since`, but uses only the responses to openraft's own heartbeats.
 async fn heartbeats_since(
     line: &Line,
     asked: raft::Instant,
@@ -196,7 +196,7 @@ pub(crate) fn heartbeat_pacing(line: &LineId, shared: Arc<Shared>) -> Pacing {
     })
 }
 
-/// Keeps `Line::persisted` true for as long as the line runs.
+/// Keeps `Line::persisted` up to date for as long as the line runs.
 pub(crate) async fn watch_secondary(line: Line, persisted: watch::Sender<Persisted>) {
     let mut metrics = line.inner.raft.metrics();
     loop {
@@ -228,9 +228,8 @@ pub(crate) async fn watch_secondary(line: Line, persisted: watch::Sender<Persist
     }
 }
 
-/// What enough nodes of the secondary have reached, the index of an entry as a rule; the greatest
-/// there is without a secondary.
-/// After its nodes changed, enough of the former ones too, until that is settled.
+/// The highest value, usually a log index, that a majority of the secondary has reached. `u64::MAX`
+/// if there is no secondary. During a membership change, the former majority must reach it too.
 fn confirmed(line: &Line, replicated: &[(u64, u64)]) -> u64 {
     let state = line.state();
     let now = reached(state.secondary_nodes(), replicated);
@@ -240,7 +239,7 @@ fn confirmed(line: &Line, replicated: &[(u64, u64)]) -> u64 {
     })
 }
 
-/// The index that enough of these nodes have.
+/// The highest value that a majority of `nodes` has reached.
 fn reached(nodes: impl Iterator<Item = NodeId>, replicated: &[(u64, u64)]) -> u64 {
     let mut reached: Vec<u64> = nodes
         .map(|node| {
@@ -256,8 +255,8 @@ fn reached(nodes: impl Iterator<Item = NodeId>, replicated: &[(u64, u64)]) -> u6
     }
 }
 
-/// Gives the secondary up when it confirms nothing for too long, and relies on it again once it
-/// has caught up; for as long as the line runs, and where this node leads.
+/// Background task of the leader. Degrades to asynchronous replication when the secondary
+/// acknowledges nothing for too long, and recovers once it has caught up.
 pub(crate) async fn guard(line: Line) {
     let mut clock = tokio::time::interval(LOOK_EVERY);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -291,13 +290,13 @@ pub(crate) async fn guard(line: Line) {
     }
 }
 
-/// What the leader has seen of the secondary.
+/// The leader's view of the secondary's recent progress.
 struct SecondaryProgress {
     term: u64,
     persisted: u64,
     /// The leader's last log index at each recent check, oldest first.
     last_logs: VecDeque<u64>,
-    /// Since when something waits and nothing was confirmed.
+    /// The last time that the secondary made progress, or had nothing left to acknowledge.
     silent_since: Instant,
     caught_up: u32,
 }
@@ -340,14 +339,14 @@ impl SecondaryProgress {
         let mode = state.policy().protection;
         let promise = state.header().protection;
         if promise.degraded_since.is_some() {
-            // After a promotion nobody is there to rely on.
+            // Right after a promotion there is no secondary, so the line cannot recover.
             state.secondary_nodes().next()?;
             return (self.caught_up >= STEADY_LOOKS).then_some(protection::Command::Recover);
         }
         let limit = Duration::from_millis(state.policy().degrade_after_ms);
         let held_up = match mode {
             Mode::Sync => true,
-            // Only what `sync` had promised can hold anything up.
+            // Under `async`, only entries written under `sync` still wait for the secondary.
             Mode::Async => self.persisted < promise.sync_until,
             Mode::Strict => false,
         };

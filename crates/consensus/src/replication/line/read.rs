@@ -1,8 +1,8 @@
-//! Reads that are never stale: the leader confirms by a quorum that it still leads, and this
-//! node waits until it has applied all that was committed before.
+//! Linearizable reads: a quorum confirms the leader, and this node waits until it has applied
+//! everything that was committed before the read.
 //!
-//! Callers that come while a round is under way share the next one, and so do the rounds of all
-//! nodes at the leader: a quorum is asked once for all who wait. The next round does not wait for a
+//! Callers that arrive during a round share the next one. The leader batches the rounds of all
+//! nodes in the same way, so one quorum check serves them all. The next round does not wait for a
 //! slow one, or each of these queues would add a round trip between the centres.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -22,32 +22,32 @@ use crate::replication::line::{Error, Line, PATIENCE};
 use crate::replication::transport::wire;
 use crate::storage::raft;
 
-/// Most callers that may wait for a round.
+/// The maximum number of callers that wait for a round.
 pub(crate) const READS_QUEUED_MAX: usize = 8192;
-/// How long one round may look for a leader.
+/// The timeout of one round, including the search for a leader.
 const ROUND_MAX: Duration = Duration::from_secs(2);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
-/// How long after a confirmation that several callers shared the leader begins the next one: under load
-/// it is for more of them then, and each costs every member a message.
+/// The leader's pause after a confirmation that several callers shared. Under load this makes
+/// larger batches, and each confirmation costs a message to every member.
 const PAUSE: Duration = Duration::from_millis(1);
 /// How long a round may delay the next one. With `ROUND_MAX`, this limits the rounds in flight to 100.
 const OVERLAP_AFTER: Duration = Duration::from_millis(20);
-/// Most rounds that may wait for a confirmation at the leader.
+/// The maximum number of rounds that wait for confirmation at the leader.
 pub(crate) const CONFIRMATIONS_QUEUED_MAX: usize = 256;
-/// How long before its deadline the leader says that the secondary does not confirm, so that the
-/// word arrives in time.
+/// How long before the deadline the leader reports an unreachable secondary, so that the error
+/// arrives in time.
 const WORD_MAX: Duration = Duration::from_millis(400);
 
-/// What was read, and when that was asked for.
+/// A cached linearizable read, with the time at which it started.
 pub(crate) struct Recent {
     asked: Instant,
     state: Arc<State>,
 }
 
-/// A caller that waits for a round.
+/// The reply channel of a caller that waits for a round.
 pub(crate) type Waiting = oneshot::Sender<Result<LogId, Error>>;
 
-/// A node's round that waits for this node to confirm that it leads.
+/// A node's read round that waits for this node to confirm its leadership.
 pub(crate) struct Round {
     callers: u32,
     deadline: Instant,
@@ -55,12 +55,12 @@ pub(crate) struct Round {
 }
 
 impl Line {
-    /// Waits until `state` shows everything that was committed anywhere before this call, and
-    /// says up to which entry that is.
+    /// Waits until `state` includes everything that was committed before this call, and returns the
+    /// log id that it waited for.
     ///
     /// # Errors
-    /// `NoLeader` when no leader could confirm that it leads, `SecondaryUnreachable` when one did
-    /// and what is read is not protected; `Stopped`, `Storage`.
+    /// `NoLeader` when no leader could be confirmed. `SecondaryUnreachable` when the state is not
+    /// protected. `Stopped` and `Storage`.
     #[crate::boxed]
     pub async fn read_index(&self) -> Result<LogId, Error> {
         let deadline = Instant::now() + PATIENCE;
@@ -85,8 +85,8 @@ impl Line {
         Err(why)
     }
 
-    /// The state, for an answer that must not be stale: it shows everything that was committed
-    /// anywhere before this call, and nothing that the secondary could still lose.
+    /// A linearizable read: the state includes everything that was committed before this call, and
+    /// nothing that the secondary could still lose.
     ///
     /// # Errors
     /// As `read_index`.
@@ -100,7 +100,7 @@ impl Line {
         if self.inner.reference.line == LineId::Main {
             let (header, mode) = (state.header(), state.policy().protection);
             let needed = header.protection.needed(mode, header.applied.index);
-            // What was applied here since is not protected yet: a round that begins now covers it.
+            // Entries applied since the round may not be protected yet. A new round covers them.
             while at.index < needed {
                 at = self.read_index().await?;
             }
@@ -108,10 +108,10 @@ impl Line {
         Ok(state)
     }
 
-    /// As `read_state`, of at most this age: what was read for one call serves those after it.
+    /// Like `read_state`, but reuses an earlier result that is at most `age_max` old.
     ///
     /// # Errors
-    /// As `read_index`, once there is nothing that new.
+    /// As `read_index`, when no recent result is cached.
     #[crate::boxed]
     pub async fn read_recent(&self, age_max: Duration) -> Result<Arc<State>, Error> {
         let recent = self.recent().as_ref().and_then(|recent| {
@@ -138,8 +138,8 @@ impl Line {
         recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The log id that a read must wait for, if this node leads, a quorum says so, and what is read
-    /// is protected. So many callers wait for it.
+    /// Returns the log id that a read must wait for, once a quorum has confirmed this node as the
+    /// leader and that entry is protected. `callers` is the number of reads in the round.
     pub(crate) async fn confirm_leading(
         &self,
         callers: u32,
@@ -162,7 +162,7 @@ impl Line {
 
     async fn confirm(&self, deadline: Instant) -> Result<LogId, Error> {
         let (term, asked) = (self.term(), raft::now());
-        // What is waited for depends on the entries up to there.
+        // Apply first: the protection that is needed depends on the entries up to the read index.
         let at = self.lead_and_apply(deadline).await?;
         if planted::is(Fault::UnprotectedRead) {
             return Ok(at);
@@ -185,7 +185,7 @@ impl Line {
         })
     }
 
-    /// As `confirm_leading`, protected or not: for what the leader itself decides by.
+    /// Like `confirm_leading`, but does not wait for the secondary. For the leader's own decisions.
     pub(crate) async fn lead_and_apply(&self, deadline: Instant) -> Result<LogId, Error> {
         let at = self.leading_at().await?;
         if self.wait_applied(at.index, deadline).await {
@@ -267,7 +267,7 @@ impl Line {
     }
 }
 
-/// Lets go of what was read once it is too old: it holds all that the line has dropped since.
+/// Clears the cached read once it expires, because it keeps an old state in memory.
 async fn forget(line: Line, age_max: Duration) {
     loop {
         tokio::time::sleep(age_max).await;
@@ -282,7 +282,7 @@ async fn forget(line: Line, age_max: Duration) {
     }
 }
 
-/// Runs rounds for as long as the line does, each for all who wait when it starts.
+/// Runs read rounds while the line runs. Each round serves all callers queued at its start.
 pub(crate) async fn rounds(line: Line, mut queue: mpsc::Receiver<Waiting>) {
     while let Some(first) = queue.recv().await {
         let mut waiting = vec![first];
@@ -315,10 +315,10 @@ async fn run_or_detach(line: &Line, round: impl Future<Output = ()> + Send + 'st
     }
 }
 
-/// Confirms that this node leads, for as long as the line runs, each time for all who wait then.
+/// Confirms this node's leadership while the line runs, once for each batch of queued rounds.
 pub(crate) async fn confirmations(line: Line, mut queue: mpsc::Receiver<Round>) {
     while let Some(first) = queue.recv().await {
-        // Whoever has waited longest hears in time that the secondary does not confirm.
+        // Use the earliest deadline, so that every caller gets an error in time.
         let (mut callers, mut deadline) = (first.callers, first.deadline);
         let mut waiting = vec![first.told];
         while let Ok(next) = queue.try_recv() {

@@ -9,20 +9,20 @@ use tokio::sync::Semaphore;
 
 use crate::replication::line::Line;
 
-/// Entries between two snapshots, before the node's own addition.
+/// The base number of entries between two snapshots.
 const ENTRIES_BASE: u64 = 10_000;
-/// The addition is a multiple of this, by node.
+/// Each node adds a different multiple of this, to stagger the snapshots.
 const ENTRIES_STEP: u64 = 1_700;
 const STEPS: u64 = 7;
 /// A snapshot's cost grows with the state, so the distance between two grows by one entry for this
 /// many rows.
 const ROWS_PER_ENTRY: u64 = 16;
-/// The same under heavy load, where throughput matters more than the replay after a crash.
+/// Replaces `ROWS_PER_ENTRY` under heavy load, where throughput matters more than replay time.
 const ROWS_PER_ENTRY_BUSY: u64 = 2;
-/// The number of entries between two checks from which the load counts as heavy.
+/// The load is heavy if at least this many entries are applied between two checks.
 const BUSY_ENTRIES: u64 = 1_000;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long a builder is waited for before another line may have its turn.
+/// The longest wait for a snapshot before another line may build one.
 const BUILD_MAX: Duration = Duration::from_secs(120);
 
 /// Builds snapshots of the line for as long as it runs.

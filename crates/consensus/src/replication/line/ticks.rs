@@ -51,7 +51,7 @@ pub(super) async fn suspend_while_following(line: Line) {
     }
 }
 
-/// How long no election timeout can expire on this node; none if one may have.
+/// The time until the earliest possible election timeout. `None` if it may already have passed.
 async fn time_to_timeout(line: &Line) -> Option<Duration> {
     let (sender, receiver) = oneshot::channel();
     // `with_raft_state` would log an error if this task were cancelled meanwhile.

@@ -1,4 +1,4 @@
-//! The digests of the latest states, by log id: two nodes compare theirs at one entry only
+//! Keeps recent state digests by log id, because nodes can compare digests only at the same entry
 //! (replication.md, "Digests").
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use domain::LogId;
 use domain::state::{Digests, Undigested};
 
-/// How many of the latest are kept.
+/// The number of recent entries whose digests are kept.
 pub(crate) const LATEST: usize = 1024;
 
-/// The digests after each of the latest entries, and after those that are kept for good.
+/// The digests after each recent entry, and after selected entries that are never evicted.
 #[derive(Debug, Default)]
 pub(crate) struct Ring {
     latest: VecDeque<(LogId, Undigested)>,
@@ -18,7 +18,7 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
-    /// Notes what the digests after the entry, which is the latest, are counted from.
+    /// Records the digest inputs for the newest entry. The digests are computed on demand.
     pub(crate) fn note(&mut self, at: LogId, state: Undigested) {
         if self.wanted.remove(&at) {
             self.kept.insert(at, state.digests());
@@ -29,7 +29,8 @@ impl Ring {
         self.latest.push_back((at, state));
     }
 
-    /// Keeps the digests after this entry, which is among the latest or still to come.
+    /// Protects the digests after this entry from eviction. The entry may be recent or still to
+    /// come.
     pub(crate) fn keep(&mut self, at: LogId) {
         match self.find(at) {
             Some(digests) => drop(self.kept.insert(at, digests)),

@@ -1,5 +1,5 @@
-//! The state machine of a line: applies entries with `domain::apply` to a state in memory, and
-//! publishes what came of it. What it keeps on disk is snapshots and audit rows.
+//! A line's state machine: applies entries to an in-memory state with `domain::apply`, and
+//! publishes the result. It stores only snapshots and audit rows on disk.
 
 pub(crate) mod digests;
 
@@ -24,14 +24,14 @@ use crate::storage::raft::{
 use crate::storage::snapshot::{File, Folder};
 use crate::storage::store::{Durable, Log, Pin};
 
-/// Most entries that are applied before their outcomes are published.
+/// The maximum number of entries that are applied before their outcomes are published.
 const ENTRIES_MAX: usize = 64;
 
-/// Called after each envelope, before anybody hears of its outcome. The state is the one right
-/// after it: cloning it is O(1), and so the genesis is taken at a boundary.
+/// Called after each envelope is applied, before its outcome is published. It gets the state right
+/// after that entry, so it can take a genesis as an O(1) clone.
 pub type Hook = Arc<dyn Fn(LogId, &Envelope, &Outcome, &State) + Send + Sync>;
 
-/// Why a state machine cannot be opened, or a state not be rebuilt.
+/// The reason why a state machine cannot be opened, or a state cannot be rebuilt.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A snapshot cannot be used.
@@ -43,17 +43,17 @@ pub enum Error {
     /// The log cannot be read.
     #[error("log error: {0}")]
     Log(#[from] io::Error),
-    /// The log on the disk does not reach from the snapshot to the boundary any more.
+    /// The log on disk no longer covers the range from the snapshot to the boundary.
     #[error("the state at {boundary} cannot be rebuilt: log entry {index} is not on the disk")]
     NotKept {
-        /// What was to be rebuilt.
+        /// The entry whose state was requested.
         boundary: LogId,
         /// The first entry that is missing.
         index: u64,
     },
 }
 
-/// The line's rules were raised beyond those that this program knows.
+/// An entry raised the rules version above the highest that this binary supports.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "entry {at} raises the rules version to {rules}, but this binary supports up \
@@ -75,7 +75,7 @@ pub struct Machine {
     rules: u32,
 }
 
-/// What others may see of a line's state machine, and ask of it.
+/// The part of a line's state machine that other components can use.
 pub struct Shared {
     log: Log,
     base: State,
@@ -99,12 +99,13 @@ impl std::fmt::Debug for Shared {
 }
 
 impl Machine {
-    /// Opens the state machine of the log's line. `base` is the state before the first entry: an
-    /// unfounded one for a main line, the genesis for a branch. openraft then installs the current
-    /// snapshot and replays the log. Blocks.
+    /// Opens the state machine of the log's line. `base` is the state before the first entry, such
+    /// as a branch's genesis. openraft then installs the current snapshot and replays the log.
+    /// Blocks.
     ///
     /// # Errors
-    /// When a snapshot's header is damaged, or the audit trail begins elsewhere.
+    /// When a snapshot's header is damaged, or the audit trail does not start at the head in
+    /// `base`.
     pub fn open(log: Log, trail: Trail, base: State, hook: Hook) -> Result<Self, Error> {
         let snapshots = Folder::open(log.disk().data(), log.reference())?;
         trail.begin_at(base.header().audit)?;
@@ -127,14 +128,14 @@ impl Machine {
         })
     }
 
-    /// The latest rules that it applies entries by; an entry that raises them further stops it.
+    /// Sets the highest supported rules version. An entry that exceeds it stops the state machine.
     #[must_use]
     pub fn knowing(mut self, rules: u32) -> Self {
         self.rules = rules;
         self
     }
 
-    /// What others may see of it.
+    /// The handle through which other components use this state machine.
     #[must_use]
     pub fn shared(&self) -> Arc<Shared> {
         Arc::clone(&self.shared)
@@ -184,8 +185,8 @@ impl Machine {
 }
 
 impl Shared {
-    /// The state after the latest entry that was applied. Whoever reads shares it: a clone of the
-    /// state itself touches some hundred counters.
+    /// The state after the last applied entry. Readers share one `Arc`, because cloning the state
+    /// itself updates about a hundred reference counts.
     #[must_use]
     pub fn state(&self) -> Arc<State> {
         self.state
@@ -194,19 +195,19 @@ impl Shared {
             .clone()
     }
 
-    /// The log id of the latest entry that was applied; changes with each.
+    /// Watches the log id of the last applied entry.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<Option<LogId>> {
         self.applied.subscribe()
     }
 
-    /// The digests after the entry, if it is one of the latest or was asked to be kept.
+    /// The digests after the entry, if it is recent or was passed to `keep_digests`.
     #[must_use]
     pub fn digests_at(&self, at: LogId) -> Option<Digests> {
         self.ring().find(at)
     }
 
-    /// Keeps the digests after this entry beyond the latest ones; from the hook, at plan entries.
+    /// Protects the digests after this entry from eviction. The hook calls it for session entries.
     pub fn keep_digests(&self, at: LogId) {
         self.ring().keep(at);
     }
@@ -239,9 +240,9 @@ impl Shared {
         &self.base
     }
 
-    /// Keeps what rebuilding the state at the boundary needs, from now on: called from the hook at
-    /// the boundary. It holds over a restart once the answer has resolved; what could break it
-    /// (purges, newer snapshots) waits for that.
+    /// Retains the snapshot and log entries that rebuild the boundary's state. The hook calls this.
+    /// The pin survives a restart once the result resolves; purges and newer snapshots wait for
+    /// that.
     pub fn pin(&self, boundary: LogId) -> Durable {
         if planted::is(Fault::SkipGenesisPin) {
             return self.log.barrier();
@@ -250,16 +251,16 @@ impl Shared {
         self.log.pin(Pin { boundary, from })
     }
 
-    /// Lets go of what was kept for the boundary: its genesis is durable.
+    /// Releases the boundary's pin, once its genesis is durable.
     pub fn release(&self, boundary: LogId) -> Durable {
         self.log.release(boundary)
     }
 
-    /// The state right after the boundary, from a snapshot at or before it and the log from there.
-    /// What was appended may still be on its way to the disk: `Log::barrier` comes first. Blocks.
+    /// Rebuilds the state right after the boundary, from an earlier snapshot and the log. Blocks.
+    /// Call `Log::barrier` first, because appended entries may not be on disk yet.
     ///
     /// # Errors
-    /// `NotKept` when neither a pin nor the log's age left enough; else what is damaged.
+    /// `NotKept` when the log no longer has the entries. Otherwise, a damaged snapshot or log.
     pub fn rebuild(&self, boundary: LogId) -> Result<State, Error> {
         let pinned = self
             .log
@@ -400,14 +401,13 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = File;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        // A pin of a boundary that this snapshot includes must not be lost once the snapshot lets
-        // the log go.
+        // Make the pins durable first, because this snapshot allows the log to be purged.
         self.shared.log.barrier().await?;
         let shared = Arc::clone(&self.shared);
         let (state, last) = (self.state.clone(), self.last);
         let membership = self.membership.clone();
         let (meta, snapshot) = blocking(move || {
-            // Replay brings lost audit rows back, but only those after the snapshot.
+            // Fsync the trail, because a replay restores only the audit rows after the snapshot.
             shared.trail.sync()?;
             Ok(shared.snapshots.write(&state, last, &membership)?)
         })

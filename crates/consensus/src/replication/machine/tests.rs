@@ -106,7 +106,7 @@ async fn replay_and_snapshot_both_give_the_live_state() {
     let live = {
         let mut node = Node::open(folder.path(), no_hook()).await;
         node.commit(sample::history(30)).await;
-        // What is committed goes to the disk with the next batch.
+        // The commit index is written to disk only with the next batch.
         node.commit(vec![sample::enter(30, 9)]).await;
         node.commit(vec![sample::blank(31)]).await;
         node.digests()
@@ -172,7 +172,7 @@ async fn a_snapshot_streams_to_another_node_and_its_audit_is_fetched() {
     follower.shared.audit().fill(&rows).unwrap();
     assert_eq!(follower.shared.audit().missing(), []);
 
-    // It is there after a restart, with nothing replayed.
+    // The snapshot survives a restart, with no log to replay.
     let digests = follower.digests();
     drop(follower);
     let follower = Node::open(other.path(), no_hook()).await;
@@ -180,7 +180,7 @@ async fn a_snapshot_streams_to_another_node_and_its_audit_is_fetched() {
 }
 
 #[tokio::test]
-async fn a_received_snapshot_that_is_dropped_or_damaged_leaves_nothing() {
+async fn damaged_received_snapshot_is_rejected_and_leaves_no_file() {
     let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut leader = Node::open(one.path(), no_hook()).await;
     leader.commit(sample::history(30)).await;
@@ -207,7 +207,7 @@ async fn a_received_snapshot_that_is_dropped_or_damaged_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_flipped_byte_in_a_snapshot_is_found_wherever_it_is() {
+async fn flipped_byte_anywhere_in_a_snapshot_is_detected() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = Node::open(folder.path(), no_hook()).await;
     node.commit(sample::history(5)).await;
@@ -259,7 +259,7 @@ async fn a_pinned_boundary_is_rebuilt_after_newer_snapshots_purge_and_restart() 
         node.log.barrier().await.unwrap();
     }
     drop(shared);
-    // The hook holds what it was given: the store closes once it is gone.
+    // Take the pin's future out of the shared slot, so that the store can close.
     let pinned = pinned.lock().unwrap().take().unwrap();
     pinned.await.unwrap();
 
@@ -283,7 +283,7 @@ async fn a_pinned_boundary_is_rebuilt_after_newer_snapshots_purge_and_restart() 
 }
 
 #[tokio::test]
-async fn a_genesis_is_the_state_it_was_written_from_and_nothing_else() {
+async fn genesis_verifies_only_with_its_own_boundary_and_digest() {
     let folder = tempfile::tempdir().unwrap();
     let session = SessionId::parse("2023-06-10-2").unwrap();
     let path = genesis::path(folder.path(), &session);
@@ -304,7 +304,7 @@ async fn a_genesis_is_the_state_it_was_written_from_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn an_unfounded_genesis_has_golden_bytes() {
+async fn empty_genesis_header_matches_golden_bytes() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("golden.genesis");
     genesis::write(
@@ -323,7 +323,7 @@ async fn an_unfounded_genesis_has_golden_bytes() {
 }
 
 #[tokio::test]
-async fn a_snapshots_header_has_golden_bytes() {
+async fn snapshot_header_matches_golden_bytes() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = Node::open(folder.path(), no_hook()).await;
     node.commit(vec![sample::members(0)]).await;
@@ -351,7 +351,7 @@ async fn an_exported_log_replays_to_the_same_state() {
     assert_eq!(replayed.start, export::Start::FirstEntry);
     assert_eq!(replayed.entries, 600);
 
-    // Not from the first entry any more: only with the snapshot.
+    // After a purge the export lacks the first entry, so the replay needs the snapshot.
     let mut more: Vec<Entry> = sample::history(610);
     node.commit(more.split_off(600)).await;
     node.log.purge(raft_log_id(sample::at(500))).await.unwrap();

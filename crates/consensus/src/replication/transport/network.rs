@@ -1,9 +1,7 @@
-//! How openraft speaks to the other members of a line: over the peer service, each message
-//! marked with its line.
+//! openraft's network layer: sends Raft messages over the peer service, each tagged with its line.
 //!
-//! Appends go over one bidirectional stream, so that many are under way at once. Every wait has
-//! a limit: an answer that does not come is a time-out, a node that cannot be reached is
-//! `Unreachable`, and openraft then backs off.
+//! Appends use one bidirectional stream, so that many can be in flight. Every wait has a timeout. A
+//! node that cannot be reached is reported as `Unreachable`, and openraft then backs off.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -38,22 +36,22 @@ use crate::storage::raft::{self, Snapshot, TypeConfig, Vote};
 use crate::storage::snapshot;
 use crate::storage::store::Log;
 
-/// How long a stream of appends may take to be accepted.
+/// The timeout for opening an append stream.
 const STREAM_SETUP_MAX: Duration = Duration::from_secs(2);
-/// How long a peer that refuses a stream is left alone: it may refuse at once.
+/// The pause after a peer rejects a stream. It prevents a busy loop.
 const STREAM_AGAIN_AFTER: Duration = Duration::from_millis(100);
-/// How many requests in a row may carry nothing of what the follower lacks.
+/// The number of consecutive empty requests to a lagging follower that ends the stream.
 const EMPTY_MAX: u32 = 3;
-/// How long an append may stay unanswered: a follower answers once its disk has it, and disks
-/// pause under load.
+/// The timeout for an append's response. It is long because the follower must fsync first, and
+/// disks stall under load.
 const APPEND_ANSWER_MAX: Duration = Duration::from_secs(4);
-/// What a snapshot may take, however small, and how much longer for each mebibyte.
+/// The base timeout for a snapshot, and the addition for each mebibyte.
 const SNAPSHOT_BASE: Duration = Duration::from_secs(60);
 const SNAPSHOT_EACH_MIB: Duration = Duration::from_secs(2);
 
 type Answer<T> = Result<T, RPCError<TypeConfig>>;
 
-/// Makes the links from this node to the other members of one line.
+/// Creates the links from this node to the other members of one line.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     peers: Peers,
@@ -64,7 +62,7 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// The links of a line. `stopped` turns true before the line's engine is shut down.
+    /// Creates a line's network. `stopped` turns true before the line's engine is shut down.
     #[must_use]
     pub(crate) fn new(
         peers: Peers,
@@ -88,8 +86,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, node: &raft::Peer) -> Link {
         let target = NodeId(target);
-        // The directory is what people configured; the membership entry is for the nodes that
-        // joined since.
+        // The directory takes precedence. The membership entry only adds nodes that joined since.
         if self.peers.get(target).is_none()
             && let Ok(centre) = CentreName::parse(&node.centre)
             && let Err(error) = self.peers.register(peers::Peer {
@@ -102,7 +99,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         }
         Link {
             peers: self.peers.clone(),
-            // Meant for this node alone: another one may have its address by now.
+            // Name the target, because another node may have taken over its address.
             line: peer::LineRef {
                 node: target.0,
                 ..self.line.clone()
@@ -122,7 +119,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// The way from this node to one other member of one line.
+/// The connection from this node to one other member of one line.
 #[derive(Debug)]
 pub(crate) struct Link {
     peers: Peers,
@@ -157,7 +154,7 @@ impl Link {
         .into()
     }
 
-    /// Sends one message and decodes its answer.
+    /// Awaits one RPC for at most `limit`, and decodes its response.
     async fn ask<T: DeserializeOwned>(
         &self,
         action: RPCTypes,
@@ -172,7 +169,7 @@ impl Link {
     }
 }
 
-/// A refusal or a broken connection: either way, asking again at once would not help.
+/// Maps a rejection or a broken connection to `Unreachable`, so that openraft backs off.
 fn failed(target: NodeId, status: &Status) -> RPCError<TypeConfig> {
     if status.code() == Code::FailedPrecondition {
         tracing::debug!(node = %target, reason = status.message(), "a peer refused a message");
@@ -230,7 +227,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let mut client = match self.client() {
                 Ok(client) => client,
                 Err(error) => {
-                    // A member that the directory does not have yet, or not any more.
+                    // The member is not in the directory yet, or was removed from it.
                     tokio::time::sleep(STREAM_AGAIN_AFTER).await;
                     return Err(error);
                 }
@@ -238,8 +235,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let sent = Arc::new(AtomicU64::new(0));
             let counted = Arc::clone(&sent);
             let line = self.line.clone();
-            // The transport reads the requests by itself, and would go on waiting for one after
-            // the answers are gone: with it, openraft's place in the log would stay taken.
+            // End the request stream when the responses are dropped. Otherwise the transport keeps
+            // waiting for a request, and holds on to openraft's log reader.
             let (unanswered, dropped) = oneshot::channel::<()>();
             let requests = until_purged(input).take_until(dropped).map(move |request| {
                 counted.fetch_add(1, Ordering::SeqCst);
@@ -254,7 +251,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let inbound = match begun {
                 Ok(answer) => answer.into_inner(),
                 Err(status) => {
-                    // openraft's own pause is among the requests, of which none was taken.
+                    // openraft's backoff is part of the request stream, which was never read, so
+                    // pause here.
                     tokio::time::sleep(STREAM_AGAIN_AFTER).await;
                     return Err(failed(self.target, &status));
                 }
@@ -314,8 +312,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             stream::once(async move { peer::install_snapshot_request::Part::Header(header) })
                 .chain(
                     transfer::chunks(move |offset, buffer| file.read_at(offset, buffer), length)
-                        // A file that cannot be read to its end is a stream that ends too early, which
-                        // the other side refuses.
+                        // A read error ends the stream early, so the receiver rejects the snapshot.
                         .filter_map(|chunk| async { chunk.ok() })
                         .map(|chunk| peer::install_snapshot_request::Part::Chunk(chunk.into())),
                 )
@@ -403,14 +400,14 @@ impl Link {
     }
 }
 
-/// What a snapshot of this length may take.
+/// The timeout for transferring a snapshot of this length.
 pub(crate) fn snapshot_limit(length: u64) -> Duration {
     let mebibytes = u32::try_from(length >> 20).unwrap_or(u32::MAX);
     SNAPSHOT_BASE.saturating_add(SNAPSHOT_EACH_MIB.saturating_mul(mebibytes))
 }
 
-/// The requests until this node follows another. The transport may ask for one long after, when the
-/// log has become shorter than what was sent: openraft asserts that it has not before it looks who leads.
+/// Ends the request stream once this node follows another leader. The transport may poll it after
+/// the log was truncated, and openraft asserts the log's length before it checks its leadership.
 fn until_deposed<S>(mut requests: S, log: Log, me: NodeId) -> impl Stream<Item = S::Item> + Unpin
 where
     S: Stream + Unpin,
@@ -421,23 +418,23 @@ where
     })
 }
 
-/// The requests until the log lacks what comes next. From there on openraft would send nothing again
-/// and again, and looks for another order, of a snapshot, only once the stream has ended.
+/// Ends the request stream when the follower's next entry was purged. openraft would otherwise send
+/// empty requests forever, because it switches to a snapshot only after the stream ends.
 fn until_purged<S>(requests: S) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>>,
 {
     let mut empty = 0;
     requests.take_while(move |request| {
-        // At the end of the log, all that is committed is before it.
+        // An empty request is normal only if the follower has every committed entry.
         let lacks = request.entries.is_empty() && request.leader_commit > request.prev_log_id;
         empty = if lacks { empty + 1 } else { 0 };
         future::ready(empty < EMPTY_MAX)
     })
 }
 
-/// Whether the entries of a request follow on what it says is before them, and on one another.
-/// openraft looks only in builds with assertions, and would take them.
+/// Whether the request's entries are consecutive, starting right after `prev_log_id`. openraft
+/// checks this only in debug builds, and would otherwise accept a gap.
 pub(crate) fn has_no_hole(request: &AppendEntriesRequest<TypeConfig>) -> bool {
     let before = request.prev_log_id.as_ref();
     let first = before.map_or(0, |prev| raft::log_id(prev).index.saturating_add(1));
@@ -445,23 +442,23 @@ pub(crate) fn has_no_hole(request: &AppendEntriesRequest<TypeConfig>) -> bool {
     entries.all(|(index, entry)| entry.log_id.index == index)
 }
 
-/// The answers to a stream of appends.
+/// The response side of an append stream.
 struct Answers<'s> {
     link: &'s Link,
     inbound: tonic::Streaming<peer::AppendResponse>,
     sent: Arc<AtomicU64>,
     received: u64,
-    /// Dropped with the answers, it ends the requests.
+    /// Dropping this ends the request stream.
     _unanswered: oneshot::Sender<()>,
 }
 
 impl<'s> Answers<'s> {
-    /// The next answer; after an error or a refusal the stream is over.
+    /// Returns the next response. The stream ends after an error or a rejection.
     async fn next(
         mut self,
     ) -> Option<(Answer<StreamAppendResult<TypeConfig>>, Option<Answers<'s>>)> {
         loop {
-            // A stream with nothing to answer may be silent for as long as it likes.
+            // The timeout applies only while a request is outstanding.
             let waiting = self.sent.load(Ordering::SeqCst) > self.received;
             match tokio::time::timeout(APPEND_ANSWER_MAX, self.inbound.message()).await {
                 Ok(Ok(Some(answer))) => {
@@ -513,7 +510,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_leader_that_follows_another_is_asked_for_no_more_appends() {
+    async fn append_stream_ends_when_the_leader_is_deposed() {
         let (_folder, mut log) = empty_log();
         log.save_vote(&Vote::new_committed(1, 1)).await.unwrap();
         let mut all = stream::iter(1..);
@@ -526,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_with_a_hole_is_told_from_one_without() {
+    fn gap_in_append_entries_is_detected() {
         assert!(has_no_hole(&request(3, &[], 3)));
         assert!(has_no_hole(&request(3, &[4, 5], 3)));
         assert!(!has_no_hole(&request(3, &[5, 6], 3)));
@@ -534,7 +531,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_of_which_the_log_lacks_the_rest_ends() {
+    async fn append_stream_ends_when_the_next_entry_is_purged() {
         let whole = [
             request(3, &[], 9),
             request(3, &[4, 5], 9),
@@ -548,7 +545,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_member_that_is_not_in_the_directory_is_left_alone_for_a_while() {
+    async fn append_to_unknown_member_fails_after_a_pause() {
         let (cluster, me) = (sample::main_line().cluster, NodeId(1));
         let peers = Peers::new(cluster, me, Dialer::plaintext(), &Versions::default(), []);
         let (_folder, log) = empty_log();

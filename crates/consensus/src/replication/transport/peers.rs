@@ -14,38 +14,38 @@ use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
 use crate::replication::transport::versions::{Speaks, Versions};
 
-/// Largest message that a node accepts from another, in bytes: the largest envelope several
-/// times over, since an append may hold more than one.
+/// The largest message that a node accepts from another, in bytes. It is several times the largest
+/// envelope, because an append may hold more than one.
 pub const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Size of the parts in which files travel, in bytes.
+/// The chunk size for file transfers, in bytes.
 pub const CHUNK_BYTES: usize = 256 * 1024;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A peer that is silent for the sum of these two is taken for gone.
+/// A connection is closed after silence for the keepalive interval plus its timeout.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
-/// Requests that may wait for a connection to take them.
+/// The maximum number of requests that are queued for a connection.
 const REQUESTS_QUEUED_MAX: usize = 1024;
 
-/// The client of the peer service, over one of our channels.
+/// A peer service client that adds this node's protocol versions to each request.
 pub type Client = PeerServiceClient<InterceptedService<Channel, Speaks>>;
 
-/// A node as the directory knows it.
+/// A node's entry in the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// Its id, never used again once retired.
+    /// The node's id. A retired id is never reused.
     pub node: NodeId,
-    /// The centre it belongs to.
+    /// The node's centre.
     pub centre: CentreName,
-    /// Host and port of its peer listener.
+    /// The host and port of the node's peer listener.
     pub address: String,
 }
 
-/// An address that no connection can be made to, whatever the network does.
+/// A peer's address is malformed, or the TLS settings for it are unusable.
 #[derive(Debug, thiserror::Error)]
 #[error("address {address:?} of node {node} cannot be used: {source}")]
 pub struct BadAddress {
@@ -72,7 +72,7 @@ enum Security {
     },
 }
 
-/// Makes a channel over a transport of the caller's.
+/// Creates a channel over a custom transport.
 type Through = dyn Fn(Endpoint) -> Channel + Send + Sync;
 
 impl fmt::Debug for Dialer {
@@ -87,7 +87,7 @@ impl fmt::Debug for Dialer {
 }
 
 impl Dialer {
-    /// Connections without TLS: for tests within one process alone.
+    /// Connections without TLS. Only for tests within one process.
     #[must_use]
     pub fn plaintext() -> Self {
         Self {
@@ -96,7 +96,7 @@ impl Dialer {
         }
     }
 
-    /// Connections without TLS that `connect` makes: over a simulated network.
+    /// Connections without TLS that `connect` creates, for a simulated network.
     #[must_use]
     pub fn through(connect: impl Fn(Endpoint) -> Channel + Send + Sync + 'static) -> Self {
         Self {
@@ -105,8 +105,8 @@ impl Dialer {
         }
     }
 
-    /// Mutual TLS. `name` gives the DNS name that a node's certificate must carry, so that a
-    /// stolen address does not make another node of the one we meant.
+    /// Mutual TLS. `name` returns the DNS name that a node's certificate must have, so that a host
+    /// which takes over the address cannot impersonate the node.
     #[must_use]
     pub fn tls(config: ClientTlsConfig, name: fn(NodeId) -> String) -> Self {
         Self {
@@ -125,10 +125,10 @@ impl Dialer {
         Self { overrides, ..self }
     }
 
-    /// A channel to the peer, not connected yet. A name is resolved for each new connection.
+    /// Creates a channel that connects on first use. The host name is resolved for each connection.
     ///
     /// # Errors
-    /// `BadAddress` when the address is no host and port, or the TLS settings are unusable.
+    /// `BadAddress` when the address is not a host and port, or the TLS settings are unusable.
     pub fn channel(&self, peer: &Peer) -> Result<Channel, BadAddress> {
         let address = self.overrides.get(&peer.node.place());
         let address = address.unwrap_or(&peer.address);
@@ -172,7 +172,7 @@ pub struct Peers {
 struct Inner {
     cluster: ClusterId,
     me: NodeId,
-    /// Locked while channels are made, so that none outlives a change of the TLS settings.
+    /// Locked while channels are created, so that none misses a change of the TLS settings.
     dialer: Mutex<Dialer>,
     speaks: Speaks,
     connected: RwLock<BTreeMap<NodeId, Connected>>,
@@ -181,7 +181,7 @@ struct Inner {
 #[derive(Debug, Clone)]
 struct Connected {
     peer: Peer,
-    /// Whether it belongs to a centre now. One that does not is still asked for what it has.
+    /// Whether the node belongs to a centre. A retired node stays, so that its data can be fetched.
     member: bool,
     messages: Channel,
     files: Channel,
@@ -199,10 +199,10 @@ impl Connected {
 }
 
 impl Peers {
-    /// A directory of these nodes, seen from `me`.
+    /// Creates the directory of node `me` with these nodes.
     ///
     /// # Errors
-    /// `BadAddress` when one of the addresses can never be connected to.
+    /// `BadAddress` when an address is unusable.
     pub fn new(
         cluster: ClusterId,
         me: NodeId,
@@ -225,10 +225,10 @@ impl Peers {
         Ok(directory)
     }
 
-    /// Adds a node, or gives a known one another address.
+    /// Adds a node, or changes the address of a known node.
     ///
     /// # Errors
-    /// `BadAddress` when the address can never be connected to; the directory is unchanged.
+    /// `BadAddress` when the address is unusable. The directory is then unchanged.
     pub fn register(&self, peer: Peer) -> Result<(), BadAddress> {
         let dialer = self.dialer();
         let connected = Connected::new(&dialer, peer, true)?;
@@ -236,8 +236,8 @@ impl Peers {
         Ok(())
     }
 
-    /// Makes the directory that of these members, and of those that are gone and may have something
-    /// left. Channels to nodes that stay are kept; one whose address cannot be used is left out.
+    /// Replaces the directory with these members and retired nodes. Keeps the channels of unchanged
+    /// nodes, and skips any node whose address is unusable.
     pub(crate) fn follow(&self, members: Vec<Peer>, gone: Vec<Peer>) {
         let dialer = self.dialer();
         let mut wanted = BTreeMap::new();
@@ -256,7 +256,7 @@ impl Peers {
         self.write(|directory| *directory = wanted);
     }
 
-    /// Uses another certificate and other anchors for later calls. Calls in progress continue on
+    /// Uses a new certificate and new trust anchors for later calls. Calls in progress continue on
     /// their connections.
     ///
     /// # Errors
@@ -306,13 +306,13 @@ impl Peers {
         dialer.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The cluster whose nodes these are.
+    /// The cluster's id.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
         self.inner.cluster
     }
 
-    /// This node.
+    /// This node's id.
     #[must_use]
     pub fn me(&self) -> NodeId {
         self.inner.me
@@ -327,7 +327,7 @@ impl Peers {
         })
     }
 
-    /// Every known node but this one, in the order of their ids: those that are gone too.
+    /// Every other known node, including retired ones, in the order of their ids.
     #[must_use]
     pub fn others(&self) -> Vec<Peer> {
         self.read(|connected| {
@@ -347,7 +347,7 @@ impl Peers {
             .collect()
     }
 
-    /// What is known of a node.
+    /// A node's directory entry.
     #[must_use]
     pub fn get(&self, node: NodeId) -> Option<Peer> {
         self.read(|connected| connected.get(&node).map(|one| one.peer.clone()))

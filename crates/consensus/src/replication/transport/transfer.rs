@@ -11,8 +11,8 @@ use crate::runtime::blocking;
 use crate::storage::image;
 use crate::storage::raft::{Snapshot, SnapshotMeta};
 
-/// The first `length` bytes in parts. `read` reads at an offset, as much as there is and fits; a
-/// file that is shorter than it was yields an error, and the receiver refuses what it has.
+/// Streams the first `length` bytes in chunks. `read` fills a buffer from an offset. A file that
+/// has become shorter yields an error, so the receiver rejects the transfer.
 pub(crate) fn chunks<R>(read: R, length: u64) -> impl Stream<Item = io::Result<Vec<u8>>> + Send
 where
     R: Fn(u64, &mut [u8]) -> io::Result<usize> + Clone + Send + 'static,
@@ -42,19 +42,19 @@ where
     })
 }
 
-/// Counts received bytes against what was announced.
+/// Checks the received bytes against the announced length.
 #[derive(Debug)]
 pub(crate) struct Count {
     left: u64,
 }
 
 impl Count {
-    /// `length` bytes are to come.
+    /// Expects `length` bytes.
     pub(crate) fn new(length: u64) -> Self {
         Self { left: length }
     }
 
-    /// Some came.
+    /// Counts a chunk. Fails if the total exceeds the announced length.
     pub(crate) fn add(&mut self, chunk: &[u8]) -> io::Result<()> {
         self.left = self
             .left
@@ -63,7 +63,7 @@ impl Count {
         Ok(())
     }
 
-    /// No more come.
+    /// Fails if fewer bytes arrived than were announced.
     pub(crate) fn finish(self) -> io::Result<()> {
         if self.left > 0 {
             return Err(refused("received fewer bytes than announced"));
@@ -76,7 +76,7 @@ fn refused(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
-/// Receives a snapshot for a line, to be installed.
+/// Receives and validates a line's snapshot, ready to be installed.
 pub(crate) async fn receive_snapshot(
     line: &Line,
     announced: SnapshotMeta,

@@ -10,20 +10,20 @@ use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-/// Names the protocols of the sender, as `1-2`. One that is not there is the first.
+/// The header with the sender's protocol range, such as `1-2`. If absent, it means protocol 1.
 const PROTOCOLS: &str = "tidemark-peer-protocols";
 
-/// What one program understands.
+/// The protocol and rules versions that a binary supports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versions {
-    /// The peer protocols that it speaks.
+    /// The supported peer protocols.
     pub protocols: RangeInclusive<u32>,
-    /// The latest rules by which it can apply entries.
+    /// The highest supported rules version.
     pub rules: u32,
 }
 
 impl Default for Versions {
-    /// What this program understands.
+    /// The versions that this binary supports.
     fn default() -> Self {
         Self {
             protocols: 1..=1,
@@ -37,7 +37,7 @@ impl Versions {
         format!("{}-{}", self.protocols.start(), self.protocols.end())
     }
 
-    /// Whether the sender of a message speaks a protocol that is spoken here.
+    /// Fails unless the message's sender shares a protocol with this node.
     fn check(&self, message: &MetadataMap) -> Result<(), Status> {
         let theirs = match message.get(PROTOCOLS) {
             None => 1..=1,
@@ -63,7 +63,7 @@ fn read(named: &MetadataValue<Ascii>) -> Option<RangeInclusive<u32>> {
     Some(least.parse().ok()?..=greatest.parse().ok()?)
 }
 
-/// Names our protocols in each message that goes out.
+/// A client interceptor that adds this node's protocol range to each request.
 #[derive(Debug, Clone)]
 pub struct Speaks(Option<MetadataValue<Ascii>>);
 
@@ -82,7 +82,7 @@ impl Interceptor for Speaks {
     }
 }
 
-/// Refuses messages whose sender speaks none of our protocols.
+/// A server interceptor that rejects requests from peers with no protocol in common.
 #[derive(Debug, Clone)]
 pub struct Understands(pub(crate) Versions);
 
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_understand_each_other_and_strangers_are_told_why_not() {
+    fn request_is_accepted_only_if_protocol_ranges_overlap() {
         let (old, new, newer) = (speaking(1..=1), speaking(1..=2), speaking(2..=3));
         for (from, to, understood) in [
             (&old, &new, true),
@@ -122,7 +122,7 @@ mod tests {
                 assert!(refused.message().contains("upgrade the older"), "{refused}");
             }
         }
-        // A program that names none speaks the first.
+        // A request without the header means protocol 1.
         assert!(old.check(&MetadataMap::new()).is_ok());
         assert!(newer.check(&MetadataMap::new()).is_err());
         let mut garbage = MetadataMap::new();

@@ -9,7 +9,7 @@ use tonic::Status;
 
 use crate::replication::line::PATIENCE;
 
-/// A peer's message does not say what it must.
+/// A required field of a peer's message is missing or invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the message has no valid {field}")]
 pub struct Malformed {
@@ -22,7 +22,7 @@ impl From<Malformed> for Status {
     }
 }
 
-/// Which line a message speaks of, as sent.
+/// Encodes a line reference.
 #[must_use]
 pub fn line_ref(line: &LineRef) -> peer::LineRef {
     let id = match &line.line {
@@ -40,7 +40,7 @@ pub fn line_ref(line: &LineRef) -> peer::LineRef {
     }
 }
 
-/// The same, with what names a main line among those of its epoch after a promotion.
+/// Encodes a line reference, with the digest that identifies a promoted main line.
 #[must_use]
 pub fn line_ref_from(line: &LineRef, beginning: Option<Digest>) -> peer::LineRef {
     let mut named = line_ref(line);
@@ -51,7 +51,7 @@ pub fn line_ref_from(line: &LineRef, beginning: Option<Digest>) -> peer::LineRef
     named
 }
 
-/// What names a main line, as a message says; none if it does not.
+/// The digest that identifies a promoted main line, if the reference has one.
 #[must_use]
 pub fn beginning(line: &peer::LineRef) -> Option<Digest> {
     match &line.line {
@@ -60,10 +60,10 @@ pub fn beginning(line: &peer::LineRef) -> Option<Digest> {
     }
 }
 
-/// Which line a received message speaks of.
+/// Decodes a line reference.
 ///
 /// # Errors
-/// `Malformed` when the reference is absent or a part of it has the wrong form.
+/// `Malformed` when the reference is absent, or one of its fields is invalid.
 pub fn read_line_ref(line: Option<peer::LineRef>) -> Result<LineRef, Malformed> {
     let malformed = |field| Malformed { field };
     let line = line.ok_or(malformed("line"))?;
@@ -81,7 +81,7 @@ pub fn read_line_ref(line: Option<peer::LineRef>) -> Result<LineRef, Malformed> 
     })
 }
 
-/// The cluster that a message names.
+/// Decodes a cluster id.
 ///
 /// # Errors
 /// `Malformed` when it is not 16 bytes.
@@ -90,7 +90,7 @@ pub fn read_cluster(bytes: &[u8]) -> Result<ClusterId, Malformed> {
     Ok(ClusterId(bytes))
 }
 
-/// A digest that a message holds.
+/// Decodes a digest.
 ///
 /// # Errors
 /// `Malformed` when it is not 32 bytes.
@@ -99,7 +99,7 @@ pub fn read_digest(bytes: &[u8]) -> Result<Digest, Malformed> {
     Ok(Digest(bytes))
 }
 
-/// A log id, as sent.
+/// Encodes a log id.
 #[must_use]
 pub fn log_id(log_id: LogId) -> peer::LogId {
     peer::LogId {
@@ -109,7 +109,7 @@ pub fn log_id(log_id: LogId) -> peer::LogId {
     }
 }
 
-/// A received log id.
+/// Decodes a log id.
 #[must_use]
 pub fn read_log_id(log_id: peer::LogId) -> LogId {
     LogId {
@@ -119,12 +119,12 @@ pub fn read_log_id(log_id: peer::LogId) -> LogId {
     }
 }
 
-/// The moment until which a caller of another node waits.
+/// Converts a peer's remaining wait time to a local deadline, capped at the default timeout.
 pub(crate) fn deadline(millis: u32) -> Instant {
     Instant::now() + Duration::from_millis(millis.into()).min(PATIENCE)
 }
 
-/// What is left until a deadline, in milliseconds, as sent.
+/// The milliseconds left until a deadline, for a request to a peer.
 #[must_use]
 pub fn millis_until(deadline: Instant) -> u32 {
     let left = deadline.saturating_duration_since(Instant::now());

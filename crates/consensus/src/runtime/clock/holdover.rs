@@ -1,4 +1,4 @@
-//! A clock that ignores a sudden forward step until it has lasted.
+//! A clock that ignores a sudden forward step until the step has lasted five minutes.
 //!
 //! Comparing nodes cannot find a step that all of them share, as when their time server is briefly
 //! wrong. The monotonic clock can. One entry with such a time would stop all logins until an
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_step_that_is_corrected_is_never_seen() {
+    async fn step_corrected_during_the_hold_never_affects_the_time() {
         let (time, clock) = stepped_by(EIGHT_HOURS);
         tokio::time::advance(Duration::from_secs(3)).await;
         assert_eq!(clock.now(), UnixMs(START + 3_000));
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_step_too_small_to_stop_logins_passes() {
+    async fn step_within_the_tolerance_is_accepted_at_once() {
         let (_, clock) = stepped_by(TOLERANCE_MS);
         assert_eq!(clock.now(), UnixMs(START + TOLERANCE_MS));
     }

@@ -1,4 +1,4 @@
-//! The injectable clock that stamps proposals. Raft's timers always use the monotonic clock.
+//! The injectable clock that timestamps proposals. Raft's timers always use the monotonic clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -13,9 +13,9 @@ pub use holdover::{HOLD, HoldoverClock};
 pub use verdict::{AHEAD_MS_MAX, ClockVerdict, LastGood};
 pub(crate) use verdict::{Reading, signed};
 
-/// Tells the time that the leader writes into an envelope.
+/// The source of the timestamps that the leader writes into envelopes.
 pub trait Clock: Send + Sync + 'static {
-    /// The time now.
+    /// The current time.
     fn now(&self) -> UnixMs;
 
     /// The size of a forward step of the machine's clock that `now` ignores for the time being.
@@ -23,17 +23,17 @@ pub trait Clock: Send + Sync + 'static {
         None
     }
 
-    /// Stops ignoring such a step.
+    /// Accepts the forward step that is being ignored, if any.
     fn accept_step(&self) {}
 }
 
-/// The clock of the machine.
+/// The machine's system clock.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct WallClock;
 
 impl Clock for WallClock {
     fn now(&self) -> UnixMs {
-        // A machine set before 1970 reads as 1970: the skew check then keeps it from leading.
+        // A time before 1970 reads as 1970. The clock check then keeps the node from leading.
         let since = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
@@ -41,15 +41,15 @@ impl Clock for WallClock {
     }
 }
 
-/// The clock of the machine and an offset that can be set: for clusters founded with a simulated
-/// clock, and for tests. Clones share the offset.
+/// The machine's clock plus an adjustable offset, for clusters with a simulated clock and for
+/// tests. Clones share the offset.
 #[derive(Debug, Clone, Default)]
 pub struct OffsetClock {
     offset_ms: Arc<AtomicI64>,
 }
 
 impl OffsetClock {
-    /// A clock that shows `time` now.
+    /// Creates a clock that starts at `time`.
     #[must_use]
     pub fn starting_at(time: UnixMs) -> Self {
         let clock = Self::default();
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_offset_clock_moves_with_its_clones() {
+    fn offset_clock_clones_share_the_offset() {
         let clock = OffsetClock::default();
         let other = clock.clone();
         let saturday = UnixMs(1_686_391_200_000);

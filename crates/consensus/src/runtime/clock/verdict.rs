@@ -8,21 +8,21 @@ use tokio::time::Instant;
 
 use crate::runtime::clock::Clock;
 
-/// How far a clock may be from its peers'.
+/// The largest allowed difference between a clock and its peers'.
 pub const AHEAD_MS_MAX: u64 = 2_000;
 
-/// What comparing clocks found.
+/// The result of comparing this node's clock with its peers'.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ClockVerdict {
-    /// Too few nodes have answered since this one started.
+    /// Too few peers have responded since this node started.
     #[default]
     Unknown,
-    /// This clock is near the others.
+    /// This clock agrees with the peers'.
     Good {
-        /// How far this clock is ahead of them, in milliseconds.
+        /// How far this clock is ahead of the peers', in milliseconds.
         ahead_ms: i64,
     },
-    /// This clock is not to be trusted.
+    /// This clock differs too much, or has stepped.
     Off {
         /// How far this clock is ahead of the others, in milliseconds.
         ahead_ms: i64,
@@ -48,8 +48,8 @@ impl ClockVerdict {
     }
 }
 
-/// The latest reading of this node's clock that a comparison with its peers found good. It shows
-/// at once that the clock has stepped since, before anything is stamped with it.
+/// The latest reading of this node's clock that agreed with its peers'. It reveals a later clock
+/// step immediately, before any entry gets a wrong timestamp.
 #[derive(Clone)]
 pub struct LastGood {
     pub(crate) base: Arc<dyn Clock>,
@@ -69,7 +69,7 @@ impl fmt::Debug for LastGood {
 }
 
 impl LastGood {
-    /// Of this clock, which nothing has been compared with yet.
+    /// Tracks `base`, with no good reading yet.
     #[must_use]
     pub fn none_yet(base: Arc<dyn Clock>) -> Self {
         Self {
@@ -78,8 +78,8 @@ impl LastGood {
         }
     }
 
-    /// Whether the clock goes on from its last good reading: it is not more than `AHEAD_MS_MAX`
-    /// from where that and the monotonic clock say. False as long as there was none.
+    /// Whether the clock is within `AHEAD_MS_MAX` of its last good reading plus the monotonic time
+    /// since. False if there is no good reading yet.
     #[must_use]
     pub fn holds(&self) -> bool {
         self.ahead_ms()

@@ -16,7 +16,7 @@ pub struct File {
     holds_lock: Mutex<bool>,
 }
 
-/// How a file is opened.
+/// The options for opening a file, like `std::fs::OpenOptions`.
 #[derive(Debug, Clone, Default)]
 pub struct OpenOptions {
     write: bool,
@@ -26,39 +26,39 @@ pub struct OpenOptions {
 }
 
 impl OpenOptions {
-    /// Reading is always allowed.
+    /// Has no effect, because reading is always allowed.
     pub fn read(&mut self, _read: bool) -> &mut Self {
         self
     }
 
-    /// As in `std`.
+    /// Sets the write option, which the simulation does not enforce.
     pub fn write(&mut self, write: bool) -> &mut Self {
         self.write = write;
         self
     }
 
-    /// As in `std`.
+    /// Sets whether writes go to the end of the file.
     pub fn append(&mut self, append: bool) -> &mut Self {
         self.append = append;
         self
     }
 
-    /// As in `std`.
+    /// Sets whether a missing file is created.
     pub fn create(&mut self, create: bool) -> &mut Self {
         self.create = create;
         self
     }
 
-    /// As in `std`.
+    /// Sets whether the file is emptied when it is opened.
     pub fn truncate(&mut self, truncate: bool) -> &mut Self {
         self.truncate = truncate;
         self
     }
 
-    /// As in `std`.
+    /// Opens the file or folder with these options.
     ///
     /// # Errors
-    /// When it is not there, or the disk refuses.
+    /// When the path does not exist, or on a simulated disk fault.
     pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
         let path = path.as_ref();
         let mut disks = disks();
@@ -93,14 +93,14 @@ impl OpenOptions {
     }
 }
 
-/// What is known of a file.
+/// A file's metadata, which has only its length.
 #[derive(Debug, Clone, Copy)]
 pub struct Metadata {
     length: u64,
 }
 
 impl Metadata {
-    /// Its length.
+    /// The file's length in bytes.
     #[must_use]
     #[allow(clippy::len_without_is_empty, reason = "as in std")]
     pub fn len(&self) -> u64 {
@@ -109,24 +109,24 @@ impl Metadata {
 }
 
 impl File {
-    /// As in `std`.
+    /// Opens an existing file or folder.
     ///
     /// # Errors
-    /// When it is not there, or the disk refuses.
+    /// When the path does not exist, or on a simulated disk fault.
     pub fn open(path: impl AsRef<Path>) -> io::Result<Self> {
         OpenOptions::default().open(path)
     }
 
-    /// As in `std`.
+    /// Creates or truncates a file.
     ///
     /// # Errors
-    /// The disk's.
+    /// On a simulated disk fault.
     pub fn create(path: impl AsRef<Path>) -> io::Result<Self> {
         let mut options = OpenOptions::default();
         options.write(true).create(true).truncate(true).open(path)
     }
 
-    /// As in `std`.
+    /// Returns the default open options.
     #[must_use]
     pub fn options() -> OpenOptions {
         OpenOptions::default()
@@ -142,26 +142,26 @@ impl File {
         work(&mut disks)
     }
 
-    /// As in `std`.
+    /// Makes the contents survive a simulated power cut.
     ///
     /// # Errors
-    /// The disk's.
+    /// On a simulated disk fault.
     pub fn sync_all(&self) -> io::Result<()> {
         self.on_disk(Change::Sync, |disks| disks.sync(self.inode))
     }
 
-    /// As in `std`.
+    /// The same as `sync_all`.
     ///
     /// # Errors
-    /// The disk's.
+    /// On a simulated disk fault.
     pub fn sync_data(&self) -> io::Result<()> {
         self.sync_all()
     }
 
-    /// As in `std`.
+    /// Truncates the file, or extends it with zeros.
     ///
     /// # Errors
-    /// The disk's.
+    /// On a simulated disk fault.
     pub fn set_len(&self, length: u64) -> io::Result<()> {
         let length = usize::try_from(length).map_err(io::Error::other)?;
         self.on_disk(Change::Write, |disks| {
@@ -170,10 +170,10 @@ impl File {
         })
     }
 
-    /// As in `std`.
+    /// Returns the file's metadata.
     ///
     /// # Errors
-    /// The disk's.
+    /// On a simulated disk fault.
     pub fn metadata(&self) -> io::Result<Metadata> {
         self.on_disk(Change::Nothing, |disks| {
             let length = disks.bytes(self.inode)?.len() as u64;
@@ -181,10 +181,10 @@ impl File {
         })
     }
 
-    /// As in `std`, but with a place of its own.
+    /// Opens another handle to the file. Unlike in `std`, it has its own position.
     ///
     /// # Errors
-    /// None.
+    /// Never.
     pub fn try_clone(&self) -> io::Result<Self> {
         Ok(Self {
             path: self.path.clone(),
@@ -195,10 +195,10 @@ impl File {
         })
     }
 
-    /// As in `std`.
+    /// Takes the file's exclusive lock without waiting.
     ///
     /// # Errors
-    /// `WouldBlock` when another handle has it locked.
+    /// `WouldBlock` when another handle holds the lock.
     pub fn try_lock(&self) -> Result<(), TryLockError> {
         let mut disks = disks();
         match disks.inode(self.inode).map_err(TryLockError::Error)? {
@@ -209,10 +209,10 @@ impl File {
         Ok(())
     }
 
-    /// As in `std`.
+    /// Releases the lock, if this handle holds it.
     ///
     /// # Errors
-    /// None.
+    /// Never.
     pub fn unlock(&self) -> io::Result<()> {
         if std::mem::take(&mut *self.lock_held())
             && let Inode::File { locked, .. } = disks().inode(self.inode)?
@@ -327,24 +327,24 @@ impl Seek for File {
     }
 }
 
-/// As `std::os::unix::fs::FileExt`.
+/// Positioned reads and writes, like `std::os::unix::fs::FileExt`.
 pub trait FileExt {
-    /// As in `std`.
+    /// Reads at an offset, and returns the number of bytes read.
     ///
     /// # Errors
-    /// The disk's.
+    /// On a simulated disk fault.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// As in `std`.
+    /// Fills the whole buffer from an offset.
     ///
     /// # Errors
-    /// `UnexpectedEof`, or the disk's.
+    /// `UnexpectedEof`, or a simulated disk fault.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
 
-    /// As in `std`.
+    /// Writes all bytes at an offset.
     ///
     /// # Errors
-    /// The disk's.
+    /// On a simulated disk fault.
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 }
 

@@ -1,6 +1,7 @@
-//! Files on simulated disks, shaped like `std::fs`. Each file and folder has a copy that programs
-//! see and one that is on the disk: a sync makes them equal, and when the power goes only the
-//! second is certain. What of the rest stands all the same is chance's.
+//! Files on simulated disks, with the API of `std::fs`.
+//!
+//! Each file and folder has a visible copy and a durable copy, and a sync makes them equal. After a
+//! power cut, a random part of the unsynced changes survives.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -15,18 +16,18 @@ mod file;
 pub use file::{File, FileExt, Metadata, OpenOptions};
 pub use std::fs::TryLockError;
 
-/// What is wrong with the disk that a folder is on.
+/// A fault injected into the disk that holds a folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// Nothing can be written or synced.
     Failing,
-    /// Nothing can be written; what was written can be synced.
+    /// Writes fail, but syncs and deletions succeed.
     Full,
-    /// A sync takes up to so many milliseconds.
+    /// A sync takes up to this many extra milliseconds.
     Stalling(u64),
 }
 
-/// What an operation does to a disk.
+/// The kind of disk operation, which decides whether a fault affects it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {
     Nothing,
@@ -83,23 +84,23 @@ fn no_folder() -> io::Error {
     io::Error::from(io::ErrorKind::NotADirectory)
 }
 
-/// The process that uses the disk under this folder is gone: nothing that it still does, while its
-/// parts are torn down, reaches the disk any more.
+/// Simulates the death of the process that uses this folder. Its I/O fails from here on, so that
+/// its teardown cannot reach the disk.
 pub fn turn_off(folder: &Path) {
     disks().off.insert(folder.to_owned());
 }
 
-/// A process may use the disk under this folder again.
+/// Lets a new process use the disk under this folder.
 pub fn turn_on(folder: &Path) {
     let mut disks = disks();
     disks.off.remove(folder);
-    // The locks of a process go with it.
+    // The old process's locks end with it.
     if let Ok(inode) = disks.find(folder) {
         disks.unlock_all(inode);
     }
 }
 
-/// The power of the disk under this folder goes.
+/// Simulates a power cut of the disk under this folder.
 pub fn cut_power(folder: &Path) {
     let mut disks = disks();
     if let Ok(inode) = disks.find(folder) {
@@ -107,7 +108,7 @@ pub fn cut_power(folder: &Path) {
     }
 }
 
-/// The disk under this folder is lost, and an empty one is in its place. Nobody may use it meanwhile.
+/// Replaces the disk under this folder with an empty one. No process may be using it.
 pub fn replace_disk(folder: &Path) {
     let mut disks = disks();
     if let Ok((parent, name)) = disks.parent(folder)
@@ -117,7 +118,7 @@ pub fn replace_disk(folder: &Path) {
     }
 }
 
-/// From now on this is wrong with the disk under this folder; or nothing any more.
+/// Sets the fault of the disk under this folder, or clears it with `None`.
 pub fn set_fault(folder: &Path, fault: Option<Fault>) {
     let mut disks = disks();
     match fault {
@@ -126,7 +127,7 @@ pub fn set_fault(folder: &Path, fault: Option<Fault>) {
     }
 }
 
-/// Waits as long as a sync below this folder takes.
+/// Waits for the simulated duration of a sync under this folder.
 pub(crate) async fn sync_delay(folder: &Path) {
     let fault = disks().fault(folder);
     let stall_ms = match fault {
@@ -186,7 +187,7 @@ impl Disks {
         Ok(at)
     }
 
-    /// The folder that a path is in, and its name there.
+    /// Returns the inode of the path's parent folder, and the path's file name.
     fn parent<'a>(&mut self, path: &'a Path) -> io::Result<(usize, &'a OsStr)> {
         let name = path.file_name().ok_or_else(missing)?;
         let parent = self.find(path.parent().ok_or_else(missing)?)?;
@@ -245,11 +246,11 @@ impl Disks {
     }
 }
 
-/// What a disk writes whole.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
-/// What is left of a file. One that grew ends after any sector of what was added, or with zeros
-/// where nothing of it had arrived; one that was overwritten has any mix of old and new sectors.
+/// A file's contents after a power cut. An appended file ends at any sector of the new data, or is
+/// padded with zeros. An overwritten file has any mix of old and new sectors.
 fn remains(now: &[u8], durable: &[u8]) -> Vec<u8> {
     let all = dice::once_in(2);
     if all || now.len() < durable.len() {
@@ -275,7 +276,7 @@ fn remains(now: &[u8], durable: &[u8]) -> Vec<u8> {
     now.iter().take(end.max(durable.len())).copied().collect()
 }
 
-/// What is in a folder.
+/// An entry of a folder.
 #[derive(Debug)]
 pub struct DirEntry {
     path: PathBuf,
@@ -283,23 +284,23 @@ pub struct DirEntry {
 }
 
 impl DirEntry {
-    /// As in `std`.
+    /// The entry's full path.
     #[must_use]
     pub fn path(&self) -> PathBuf {
         self.path.clone()
     }
 
-    /// As in `std`.
+    /// The entry's name.
     #[must_use]
     pub fn file_name(&self) -> OsString {
         self.name.clone()
     }
 }
 
-/// As in `std`, sorted.
+/// Lists a folder's entries, sorted by name.
 ///
 /// # Errors
-/// When it is not there or no folder, or the disk refuses.
+/// When the path does not exist or is not a folder, or on a simulated disk fault.
 pub fn read_dir(path: impl AsRef<Path>) -> io::Result<std::vec::IntoIter<io::Result<DirEntry>>> {
     let path = path.as_ref();
     let mut disks = disks();
@@ -315,10 +316,10 @@ pub fn read_dir(path: impl AsRef<Path>) -> io::Result<std::vec::IntoIter<io::Res
     Ok(names.map(entry).collect::<Vec<_>>().into_iter())
 }
 
-/// As in `std`.
+/// Creates a folder.
 ///
 /// # Errors
-/// When something is there, or the disk refuses.
+/// When the path already exists, or on a simulated disk fault.
 pub fn create_dir(path: impl AsRef<Path>) -> io::Result<()> {
     let path = path.as_ref();
     let mut disks = disks();
@@ -329,10 +330,10 @@ pub fn create_dir(path: impl AsRef<Path>) -> io::Result<()> {
     disks.put(path, folder()).map(drop)
 }
 
-/// As in `std`.
+/// Creates a folder and any missing parents.
 ///
 /// # Errors
-/// The disk's.
+/// On a simulated disk fault.
 pub fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     let path = path.as_ref();
     if is_dir(path) {
@@ -344,10 +345,10 @@ pub fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     create_dir(path)
 }
 
-/// As in `std`.
+/// Renames a file or folder, replacing `to` if it exists.
 ///
 /// # Errors
-/// When `from` is not there, or the disk refuses.
+/// When `from` does not exist, or on a simulated disk fault.
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     let (from, to) = (from.as_ref(), to.as_ref());
     let mut disks = disks();
@@ -359,32 +360,32 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     Ok(())
 }
 
-/// As in `std`.
+/// Deletes a file.
 ///
 /// # Errors
-/// When it is not there, or the disk refuses.
+/// When the path does not exist, or on a simulated disk fault.
 pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
     let path = path.as_ref();
     let mut disks = disks();
-    // Also on a full disk.
+    // Checked as a sync, so that deleting works on a full disk.
     disks.allow(path, Change::Sync)?;
     let (parent, name) = disks.parent(path)?;
     disks.names(parent)?.remove(name).ok_or_else(missing)?;
     Ok(())
 }
 
-/// As in `std`.
+/// Deletes a folder and its contents.
 ///
 /// # Errors
-/// When it is not there, or the disk refuses.
+/// When the path does not exist, or on a simulated disk fault.
 pub fn remove_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     remove_file(path)
 }
 
-/// As in `std`: there are no links.
+/// Returns the path unchanged, because the simulation has no symbolic links.
 ///
 /// # Errors
-/// When it is not there, or the disk refuses.
+/// When the path does not exist, or on a simulated disk fault.
 pub fn canonicalize(path: impl AsRef<Path>) -> io::Result<PathBuf> {
     let path = path.as_ref();
     let mut disks = disks();
@@ -393,13 +394,13 @@ pub fn canonicalize(path: impl AsRef<Path>) -> io::Result<PathBuf> {
     Ok(path.to_owned())
 }
 
-/// Whether something is at the path.
+/// Whether the path exists.
 #[must_use]
 pub fn exists(path: &Path) -> bool {
     disks().find(path).is_ok()
 }
 
-/// Whether a folder is at the path.
+/// Whether the path is a folder.
 #[must_use]
 pub fn is_dir(path: &Path) -> bool {
     let mut disks = disks();
