@@ -1,7 +1,7 @@
-//! How long nobody can log in while the primary's role moves: 20 switchovers there and back, and a
-//! promotion after the primary's nodes were stopped. Six nodes in this process, one client that
-//! tries one centre and then the other without pause, and its own record of what was answered. It ends
-//! with an error where a gap is longer than is wanted.
+//! Measures login downtime during 20 switchovers, and during a promotion after the primary stops.
+//!
+//! Six nodes run in this process. One client logs in continuously, and tries both centres. The run
+//! fails if the downtime exceeds its target.
 //!
 //! `cargo run --release -p tests --example switchover`
 #![allow(
@@ -29,11 +29,11 @@ use tests::login::By;
 use tidemark::commands::cluster::centre::terms;
 
 const RUNS: usize = 20;
-/// What is wanted of the gaps' median.
+/// The target for the median gap between successful logins.
 const GAP_MEDIAN_MAX: Duration = Duration::from_secs(2);
-/// What is wanted of each gap, and of a promotion up to the first login.
+/// The target for every gap, and for the time from starting a promotion to the first login.
 const GAP_MAX: Duration = Duration::from_secs(10);
-/// How long the client goes on before and after each move.
+/// How long the client keeps logging in before and after each switchover.
 const AROUND: Duration = Duration::from_millis(500);
 
 fn door(cluster: &Cluster, operator: usize, node: u64) -> &Endpoint {
@@ -47,12 +47,12 @@ async fn login_at(cluster: &Cluster, centre: &str) -> bool {
     by.await.is_ok()
 }
 
-/// One login, at whichever centre answers.
+/// Attempts a login at east, and then at west if that fails.
 async fn login(cluster: &Cluster) -> bool {
     login_at(cluster, EAST).await || login_at(cluster, WEST).await
 }
 
-/// Logs in until told to stop; the longest time between two logins that succeeded.
+/// Logs in until `stop` is set. Returns the longest gap between two successful logins.
 async fn longest_gap(cluster: &Cluster, stop: &AtomicBool) -> Duration {
     let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
     while !stop.load(Ordering::SeqCst) {
@@ -131,7 +131,7 @@ async fn promote(cluster: &Cluster) -> Duration {
             .await
             .unwrap();
     }
-    // As a load balancer does, which asks nobody who does not serve.
+    // Try only the new primary, as a load balancer would.
     while !login_at(cluster, WEST).await {}
     began.elapsed()
 }

@@ -39,7 +39,7 @@ impl From<TempDir> for AuditedFolder {
 }
 
 impl AuditedFolder {
-    /// The folder.
+    /// The folder's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.folder.path()
@@ -129,7 +129,8 @@ fn stored_spans(root: &Path) -> Result<Vec<Span>, Error> {
     Ok(spans)
 }
 
-/// The name that the checksums of a trail cover. For two kinds it is not the folder's.
+/// The trail name that its checksums cover. For read and diverged trails, it is not the folder's
+/// name.
 fn checksummed_name(root: &Path, folder: &str) -> Result<String, Error> {
     if folder == layout::READS {
         let node = match root.extension() {
@@ -146,7 +147,7 @@ fn checksummed_name(root: &Path, folder: &str) -> Result<String, Error> {
     Ok(diverged.map_or(folder, |(line, _head)| line).to_owned())
 }
 
-/// The span, after the rows of earlier epochs that lead to it. `all` has the latest epoch first.
+/// Prepends the spans of earlier epochs that lead to `span`. `all` has the latest epoch first.
 fn with_earlier_epochs(span: &Span, all: &[Span]) -> Result<Vec<Span>, Error> {
     let mut chain = vec![span.clone()];
     for earlier in all {

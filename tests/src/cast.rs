@@ -1,4 +1,4 @@
-//! The people of the tests, and what they carry: cards and keys of authenticator apps.
+//! The test accounts, with their software cards and authenticator keys.
 
 use std::collections::BTreeMap;
 
@@ -13,36 +13,36 @@ use tidemark::profile::Profile;
 
 use crate::import::verifier;
 
-/// The password of everybody's card, as it was on Friday (R25).
+/// The initial password of every card (R25).
 pub const CARD: &str = "ferry pier seven";
-/// The password that people choose when they set up 2FA.
+/// The password that users choose when they set up 2FA.
 pub const OTP: &str = "harbour lights at dusk";
-/// A password of session 2.
+/// A new card password, for changes in session 2.
 pub const CARD_S2: &str = "ferry pier eight";
-/// A password of session 2.
+/// A new OTP password, for changes in session 2.
 pub const OTP_S2: &str = "harbour lights at dawn";
-/// The app that people set up first.
+/// The name of the first authenticator app that a user sets up.
 pub const APP: &str = "app";
 
-/// The way in for smartcards to CCMS.
+/// The login option for CCMS with a smartcard.
 pub const CCMS_CARD: &str = "ccms-smartcard-online-and-reports";
-/// The way in for one-time passwords to the online functions.
+/// The login option for CCMS's online functions with an OTP.
 pub const CCMS_OTP: &str = "ccms-otp-online";
-/// The way in for one-time passwords to the reports.
+/// The login option for CCMS's reports with an OTP.
 pub const CCMS_REPORTS: &str = "ccms-otp-reports";
-/// The way in for smartcards to DMS.
+/// The login option for DMS with a smartcard.
 pub const DMS_CARD: &str = "dms-smartcard-security";
-/// The way in for one-time passwords to DMS.
+/// The login option for DMS with an OTP.
 pub const DMS_OTP: &str = "dms-otp-security";
 
-/// Somebody with an account.
+/// A test account.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Person {
     /// The user id.
     pub id: &'static str,
-    /// The firm.
+    /// The id of the account's firm.
     pub participant: &'static str,
-    /// Whose account it is.
+    /// User or delegated administrator.
     pub class: AccountClass,
     /// The registered e-mail address.
     pub email: Option<&'static str>,
@@ -65,48 +65,48 @@ const fn user(
     }
 }
 
-/// Works by smartcard.
+/// A user who logs in with a smartcard.
 pub const CHAN: Person = user(
     "C00001U1",
     "C00001",
     Some("chan@harbour.example"),
     Some("K11"),
 );
-/// Sets up the app, and keeps the card.
+/// A user who sets up an authenticator app, and keeps the card.
 pub const WONG: Person = user(
     "C00001U2",
     "C00001",
     Some("wong@harbour.example"),
     Some("K12"),
 );
-/// Sets up e-mail.
+/// A user who sets up e-mail codes.
 pub const LEE: Person = user(
     "C00001U3",
     "C00001",
     Some("lee@harbour.example"),
     Some("K13"),
 );
-/// Has no registered e-mail.
+/// A user without an e-mail address.
 pub const HO: Person = user("C00001U4", "C00001", None, Some("K14"));
-/// Is there to be suspended.
+/// A user whom tests suspend.
 pub const NG: Person = user(
     "C00001U5",
     "C00001",
     Some("ng@harbour.example"),
     Some("K15"),
 );
-/// Has no card.
+/// A user of the second firm, without a card.
 pub const YIP: Person = user("C00002U2", "C00002", Some("yip@lionrock.example"), None);
-/// Of another firm.
+/// A user of the second firm.
 pub const LAU: Person = user(
     "C00002U1",
     "C00002",
     Some("lau@lionrock.example"),
     Some("K21"),
 );
-/// Of another firm.
+/// A user of the third firm.
 pub const TAM: Person = user("C00003U1", "C00003", Some("tam@peak.example"), Some("K31"));
-/// Delegated administrator, who sets up the app.
+/// A delegated administrator of the first firm, who sets up an authenticator app.
 pub const CHEUNG: Person = Person {
     id: "C00001A1",
     participant: "C00001",
@@ -114,7 +114,7 @@ pub const CHEUNG: Person = Person {
     email: Some("cheung@harbour.example"),
     card: Some("K16"),
 };
-/// Delegated administrator of the same firm, who checks what that one makes.
+/// The first firm's other administrator, who approves `CHEUNG`'s requests.
 pub const SIT: Person = Person {
     id: "C00001A2",
     participant: "C00001",
@@ -122,7 +122,7 @@ pub const SIT: Person = Person {
     email: Some("sit@harbour.example"),
     card: Some("K17"),
 };
-/// Delegated administrator of another firm.
+/// A delegated administrator of the second firm.
 pub const MAK: Person = Person {
     id: "C00002A1",
     participant: "C00002",
@@ -131,7 +131,7 @@ pub const MAK: Person = Person {
     card: Some("K23"),
 };
 
-/// Everybody.
+/// All test accounts.
 pub const ALL: [&Person; 11] = [
     &CHAN, &WONG, &LEE, &HO, &NG, &YIP, &LAU, &TAM, &CHEUNG, &SIT, &MAK,
 ];
@@ -158,7 +158,7 @@ impl Person {
         }
     }
 
-    /// The way in by smartcard.
+    /// The account's smartcard login option.
     #[must_use]
     pub fn card_option(&self) -> &'static str {
         if self.class == AccountClass::DelegatedAdmin {
@@ -168,7 +168,7 @@ impl Person {
         }
     }
 
-    /// The way in by one-time password.
+    /// The account's OTP login option.
     #[must_use]
     pub fn otp_option(&self) -> &'static str {
         if self.class == AccountClass::DelegatedAdmin {
@@ -193,7 +193,7 @@ impl Person {
     }
 }
 
-/// The rows of an import of everybody, with verifiers at this cost.
+/// The import rows for all test firms and accounts, with verifiers hashed using `params`.
 #[must_use]
 pub fn rows(params: Params) -> (Vec<ParticipantRow>, Vec<AccountRow>) {
     let participants = ["C00001", "C00002", "C00003"].map(|id| ParticipantRow {
@@ -208,7 +208,7 @@ pub fn rows(params: Params) -> (Vec<ParticipantRow>, Vec<AccountRow>) {
     (participants.to_vec(), accounts.collect())
 }
 
-/// What people carry.
+/// The test users' second factors: software cards and authenticator apps.
 #[derive(Default)]
 pub struct Pockets {
     cards: BTreeMap<&'static str, SoftwareCard>,
@@ -219,12 +219,12 @@ pub struct Pockets {
 
 struct App {
     seed: Seed,
-    /// The step of the last code that was shown to the service.
+    /// The TOTP step of the last code that was generated.
     shown: Option<u64>,
 }
 
 impl Pockets {
-    /// A software card for everybody who has one, good around `now`.
+    /// Issues a software card to each account with a card number, valid for a year around `now`.
     #[must_use]
     pub fn with_cards(profile: &Profile, now: UnixMs) -> Self {
         let authority = profile.file().cards.as_ref().unwrap();
@@ -255,7 +255,7 @@ impl Pockets {
         &self.cards[person.id]
     }
 
-    /// Keeps the key that an app was given.
+    /// Stores the secret key of a newly enrolled app.
     pub fn keep(&mut self, person: &Person, app: &'static str, base32: &str) {
         let seed = Seed::parse(base32).unwrap();
         self.seeds.push(base32.to_owned());
@@ -269,7 +269,7 @@ impl Pockets {
         &self.seeds
     }
 
-    /// The codes that apps have shown.
+    /// All codes that the apps have generated.
     #[must_use]
     pub fn codes(&self) -> &[String] {
         &self.codes
@@ -280,7 +280,7 @@ impl Pockets {
         self.cards.values()
     }
 
-    /// The first step whose code was not shown to the service yet.
+    /// The first TOTP step after the app's last generated code.
     #[must_use]
     pub fn next_step(&self, person: &Person, app: &'static str) -> u64 {
         self.apps[&(person.id, app)]
@@ -288,7 +288,7 @@ impl Pockets {
             .map_or(0, |shown| shown + 1)
     }
 
-    /// The code that the app shows at a step.
+    /// Generates the app's code for a TOTP step, and marks the step as used.
     pub fn code(&mut self, person: &Person, app: &'static str, step: u64) -> String {
         let app = self.apps.get_mut(&(person.id, app)).unwrap();
         app.shown = Some(step);

@@ -32,33 +32,32 @@ use crate::audit::AuditedFolder;
 use crate::calls::reason_of;
 use crate::cast::{self, Pockets};
 
-/// The centre that is primary.
+/// The initial primary centre.
 pub const EAST: &str = "east";
-/// The other one.
+/// The initial secondary centre.
 pub const WEST: &str = "west";
 /// The session at the primary.
 pub const S1: &str = "S1-2023-06-10";
 /// The session at the secondary.
 pub const S2: &str = "S2-2023-06-10";
-/// The annex's timetable and ordinary days.
+/// The demo timetable: the annex's test sessions and ordinary business days.
 pub const TIMETABLE: &str = include_str!("../../deploy/demo/timetable.toml");
 const HOLIDAYS: &str = include_str!("../../deploy/demo/holidays.txt");
 
-/// How long anything may take that nodes do by themselves.
+/// The deadline for anything that nodes do in the background.
 pub const PATIENCE: Duration = Duration::from_secs(20);
-/// Pause between two looks.
 const LOOK: Duration = Duration::from_millis(20);
-/// How soon a mail that failed is tried again.
+/// The retry delays for failed mail.
 const MAIL_PACE: Pace = Pace {
     first: Duration::from_millis(50),
     most: Duration::from_millis(500),
 };
-/// The first port; below those that the machine hands out by itself.
+/// The first port, below the operating system's ephemeral range.
 const PORT_BASE: u16 = 10_000;
 
 static CLUSTERS: AtomicU16 = AtomicU16::new(0);
 
-/// Six nodes, 1 to 3 in the east and 4 to 6 in the west, and who calls them.
+/// Six nodes, 1 to 3 in the east and 4 to 6 in the west, and their clients.
 pub struct Cluster {
     params: Params,
     profile: Profile,
@@ -68,11 +67,11 @@ pub struct Cluster {
     centre: Mutex<CentreName>,
     pub(crate) mailbox: tokio::sync::Mutex<Mailbox>,
     pub(crate) pockets: Mutex<Pockets>,
-    /// Last, so that its trails are verified after the nodes are dropped.
+    /// Declared last, so that its audit trails are verified after the nodes are dropped.
     pub folder: AuditedFolder,
 }
 
-/// A local time, `2023-06-10 18:00`.
+/// Parses a local time such as `2023-06-10 18:00`.
 #[must_use]
 pub fn local(text: &str) -> UnixMs {
     let (day, time) = text.split_once(' ').unwrap();
@@ -80,15 +79,15 @@ pub fn local(text: &str) -> UnixMs {
     day.at(time.parse().unwrap()).unwrap()
 }
 
-/// A process's own loopback addresses, one a centre, so that its ports are nobody else's, also
-/// while a node is stopped. Both centres have the same ports, as in service (R4).
+/// A loopback address per process and centre, so that no other test takes a stopped node's ports.
+/// Both centres use the same ports, as in production (R4).
 fn loopback(centre: &str) -> IpAddr {
     let [_, high, middle, low] = std::process::id().to_be_bytes();
     let group = if centre == EAST { 64 } else { 128 };
     IpAddr::V4(Ipv4Addr::new(127, group + high % 64, middle, low))
 }
 
-/// Where a load balancer of the centre may listen, beside its nodes.
+/// A free address for the centre's load balancer.
 #[must_use]
 pub fn balancer(centre: &str) -> SocketAddr {
     SocketAddr::new(loopback(centre), PORT_BASE + 99)
@@ -133,20 +132,20 @@ fn plan(timetable: &str) -> Plan {
     }
 }
 
-/// Founds a cluster in a folder, and starts nothing.
+/// Bootstraps a cluster's files in a folder, without starting any node.
 ///
 /// # Panics
-/// If it cannot be founded.
+/// If bootstrapping fails.
 #[must_use]
 pub fn found(folder: &Path, timetable: &str) -> Profile {
     bootstrap::found(&plan(timetable), folder).unwrap();
     Profile::read(&folder.join("profile.toml")).unwrap()
 }
 
-/// What a guess costs in tests that are not about it.
+/// Minimal password-hashing parameters, for tests that are not about hashing cost.
 ///
 /// # Panics
-/// Never: the values are allowed.
+/// Never: the values are valid.
 #[must_use]
 pub fn cheap() -> Params {
     Params::new(64, 1, 1).unwrap()
@@ -164,7 +163,7 @@ async fn node(folder: &Path, id: u64, params: Params) -> Node {
         };
         match Box::pin(Node::start_in(config.clone(), environment)).await {
             Ok(node) => return node,
-            // Its folder may be held for a moment by what the stopped node leaves behind.
+            // The stopped node's remaining tasks may hold the folder's lock for a moment.
             Err(server::Error::Node(_)) if Instant::now() < deadline => {
                 tokio::time::sleep(LOOK).await;
             }
@@ -183,17 +182,17 @@ pub async fn start_all(folder: &Path, params: Params) -> Vec<Node> {
 }
 
 impl Cluster {
-    /// Six nodes with the annex's timetable and everybody's accounts, on Saturday at 17:55.
+    /// Starts six nodes with the demo timetable and all test accounts, on Saturday at 17:55.
     pub async fn start() -> Self {
         Self::with_timetable(TIMETABLE).await
     }
 
-    /// The same with another timetable.
+    /// Like `start`, with another timetable.
     pub async fn with_timetable(timetable: &str) -> Self {
         Self::with_cost(timetable, cheap()).await
     }
 
-    /// The same, with what hashing a password costs.
+    /// Like `with_timetable`, with the given password-hashing parameters.
     pub async fn with_cost(timetable: &str, params: Params) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let profile = found(folder.path(), timetable);
@@ -226,7 +225,7 @@ impl Cluster {
         }
     }
 
-    /// The cluster that was restored into a folder, with cheap guesses and what people carry.
+    /// Starts the cluster in a prepared folder, such as a restored one, with cheap hashing.
     pub(crate) async fn in_folder(folder: tempfile::TempDir, pockets: Pockets) -> Self {
         let profile = Profile::read(&folder.path().join("profile.toml")).unwrap();
         let nodes = start_all(folder.path(), cheap()).await;
@@ -240,11 +239,11 @@ impl Cluster {
         cluster
     }
 
-    /// Six nodes that run as processes elsewhere, as `scripts/cluster` starts them, with
-    /// everybody's accounts. None of them can be stopped from here.
+    /// Attaches to the processes that `scripts/cluster` started, and imports the test accounts.
+    /// This handle cannot stop those nodes.
     ///
     /// # Panics
-    /// If the folder holds no cluster that answers.
+    /// If the folder's cluster does not respond.
     pub async fn elsewhere(folder: &Path) -> Self {
         let cluster = Self::attach(folder).await;
         let (participants, accounts) = cast::rows(Params::STANDARD);
@@ -252,10 +251,10 @@ impl Cluster {
         cluster
     }
 
-    /// Clients of a cluster that is already running. Imports nothing.
+    /// Connects to a cluster that is already running. Imports nothing.
     ///
     /// # Panics
-    /// If the folder holds no cluster that answers.
+    /// If the folder's cluster does not respond.
     pub async fn attach(folder: &Path) -> Self {
         let profile = Profile::read(&folder.join("profile.toml")).unwrap();
         let pockets = Pockets::with_cards(&profile, local("2023-06-10 17:55"));
@@ -265,7 +264,7 @@ impl Cluster {
         cluster
     }
 
-    /// What hashing a password costs here.
+    /// The cluster's password-hashing parameters.
     #[must_use]
     pub fn params(&self) -> Params {
         self.params
@@ -284,21 +283,21 @@ impl Cluster {
         self.folder.path()
     }
 
-    /// What people carry.
+    /// Locks the test users' cards and authenticator apps.
     ///
     /// # Panics
-    /// Never: nobody panics with it in hand.
+    /// If the mutex is poisoned.
     pub fn pockets(&self) -> std::sync::MutexGuard<'_, Pockets> {
         self.pockets.lock().unwrap()
     }
 
-    /// The file that says how it is reached, and as whom.
+    /// The path of the client profile.
     #[must_use]
     pub fn profile_path(&self) -> PathBuf {
         self.profile.path(Path::new("profile.toml"))
     }
 
-    /// How it is reached, and as whom.
+    /// The client profile: node addresses and caller identities.
     #[must_use]
     pub fn profile(&self) -> &Profile {
         &self.profile
@@ -310,10 +309,10 @@ impl Cluster {
         self.clock.request_id()
     }
 
-    /// A running node, from 1.
+    /// The running node with this id, from 1 to 6.
     ///
     /// # Panics
-    /// If it is stopped.
+    /// If the node is stopped.
     #[must_use]
     pub fn node(&self, id: u64) -> &Node {
         self.nodes[usize::try_from(id - 1).unwrap()]
@@ -321,7 +320,7 @@ impl Cluster {
             .unwrap()
     }
 
-    /// The numbers of the nodes that run: all of them, if they are elsewhere.
+    /// The ids of the running nodes. For an attached cluster, returns all ids.
     pub fn running(&self) -> impl Iterator<Item = u64> {
         let here = (1..).zip(&self.nodes).filter_map(|(id, node)| {
             let _running = node.as_ref()?;
@@ -331,21 +330,21 @@ impl Cluster {
         here.chain(elsewhere.filter(|_| self.nodes.is_empty()))
     }
 
-    /// Stops a node. Its disk stays.
+    /// Stops a node, and keeps its data folder.
     pub async fn stop(&mut self, id: u64) {
         let index = usize::try_from(id - 1).unwrap();
         self.nodes[index].take().unwrap().stop().await;
         self.look_again().await;
     }
 
-    /// Stops these nodes at once. One by one, the last ones would lead for some seconds.
+    /// Stops these nodes together. If stopped one by one, the last would lead for a few seconds.
     pub async fn stop_together(&mut self, ids: &[u64]) {
         let take = |id: &u64| self.nodes[usize::try_from(id - 1).unwrap()].take().unwrap();
         Node::stop_cluster(ids.iter().map(take).collect()).await;
         self.look_again().await;
     }
 
-    /// Starts a stopped node on its own disk.
+    /// Starts a stopped node from its data folder.
     pub async fn restart(&mut self, id: u64) {
         let started = node(self.folder.path(), id, self.params).await;
         let index = usize::try_from(id - 1).unwrap();
@@ -353,7 +352,7 @@ impl Cluster {
         self.look_again().await;
     }
 
-    /// Stops every node before it starts these, so that the two groups never meet.
+    /// Stops every node and then starts these, so that old and new nodes never communicate.
     pub async fn stop_all_and_start(&mut self, ids: &[u64]) {
         let known = self.clock.now().await.unwrap();
         for running in self.nodes.iter_mut().filter_map(Option::take) {
@@ -366,8 +365,7 @@ impl Cluster {
         self.follow_clock_from(known).await;
     }
 
-    /// The clock asks the running nodes alone. One that has just started may have yet to follow,
-    /// so its time is taken only once it is not behind what was known.
+    /// Points the clock client at the running nodes, and waits until their time has caught up.
     async fn look_again(&mut self) {
         let known = self.clock.now().await.unwrap();
         self.follow_clock_from(known).await;
@@ -386,7 +384,7 @@ impl Cluster {
         self.clock = clock;
     }
 
-    /// The node that leads the main line.
+    /// Waits for the main line to have a leader, and returns its id.
     pub async fn main_leader(&self) -> u64 {
         until("the main line has a leader", async || {
             let mut running = self.running();
@@ -395,7 +393,7 @@ impl Cluster {
         .await
     }
 
-    /// The node that leads the branch.
+    /// Waits for the branch to have a leader, and returns its id.
     pub async fn branch_leader(&self) -> u64 {
         until("the branch has a leader", async || {
             let leads = |id: &u64| {
@@ -407,16 +405,16 @@ impl Cluster {
         .await
     }
 
-    /// The doors of an operator, 1 to 3, at every node.
+    /// The endpoints of every node, for operator 1, 2 or 3.
     #[must_use]
     pub fn operators(&self, number: usize) -> &[Endpoint] {
         self.connections.operator_number(number).unwrap()
     }
 
-    /// What an operator, 1 to 3, signs for an act, of the main line as it is now.
+    /// Signs an approval of `act` as operator 1, 2 or 3, at the main line's current position.
     ///
     /// # Panics
-    /// If no node answers.
+    /// If no node responds.
     pub async fn signed(&self, operator: usize, act: &Act) -> Approval {
         let seen = seen(self.operators(operator)).await.unwrap();
         self.connections
@@ -426,7 +424,7 @@ impl Cluster {
             .unwrap()
     }
 
-    /// What an operator, 1 to 3, signs with.
+    /// The approval signer of operator 1, 2 or 3.
     ///
     /// # Panics
     /// If there is no such operator.
@@ -435,25 +433,25 @@ impl Cluster {
         self.connections.pen(operator).unwrap()
     }
 
-    /// The operator doors at one centre.
+    /// Operator 1's endpoints at one centre.
     #[must_use]
     pub fn operators_at(&self, centre: &str) -> Vec<Endpoint> {
         at(self.operators(1), &CentreName::parse(centre).unwrap())
     }
 
-    /// The front-end doors of the centre that people are sent to.
+    /// The front-end endpoints of the centre that user calls go to.
     #[must_use]
     pub fn front(&self) -> Vec<Endpoint> {
         self.connections.front(&self.centre())
     }
 
-    /// The front-end doors of a centre.
+    /// The front-end endpoints of a centre.
     #[must_use]
     pub fn front_at(&self, centre: &str) -> Vec<Endpoint> {
         self.connections.front(&CentreName::parse(centre).unwrap())
     }
 
-    /// Another connection to one node's front-end listener, as the front end of this id.
+    /// Opens a new connection to a node's front-end listener, as the given front end.
     ///
     /// # Panics
     /// If there is no such front end or node.
@@ -466,20 +464,20 @@ impl Cluster {
         tidemark::operator::dial(&self.profile, identity, &node.front).unwrap()
     }
 
-    /// The back-end doors of every node.
+    /// The back-end endpoints of every node.
     #[must_use]
     pub fn back(&self) -> &[Endpoint] {
         self.connections.back()
     }
 
-    /// The centre that people are sent to.
+    /// The centre that user calls go to.
     #[must_use]
     pub fn centre(&self) -> CentreName {
         let centre = self.centre.lock();
         centre.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Sends people to a centre.
+    /// Directs later user calls to this centre.
     pub fn send_to(&self, centre: &str) {
         let mut place = self.centre.lock().unwrap();
         *place = CentreName::parse(centre).unwrap();
@@ -495,7 +493,7 @@ impl Cluster {
         self.clock.now().await.unwrap()
     }
 
-    /// Moves the clock.
+    /// Advances the simulated clock to `time`.
     pub async fn until(&self, time: UnixMs) {
         self.clock.until(time).await.unwrap();
     }
@@ -512,8 +510,8 @@ impl Cluster {
         self.look(false).await;
     }
 
-    /// By what load balancers go by: what a landing page says of a session is the same for every
-    /// node, whether it serves already or not.
+    /// Polls the health check, as a load balancer does. The landing page would not do: it shows the
+    /// same session at every node, even at one that is not serving yet.
     async fn look(&self, serves: bool) {
         let running: Vec<u64> = self.running().collect();
         let doors = self.front().into_iter();
@@ -539,18 +537,18 @@ impl Cluster {
     }
 }
 
-/// Looks until there is something, with a deadline.
+/// Polls until the closure returns a value.
 ///
 /// # Panics
-/// At the deadline, naming `what` was waited for.
+/// At the deadline, with `what` in the message.
 pub async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     until_said(what, async || look().await.ok_or_else(String::new)).await
 }
 
-/// As `until`, and tells what was there instead.
+/// Like `until`, but a timeout also reports the closure's last error.
 ///
 /// # Panics
-/// At the deadline, naming `what` was waited for.
+/// At the deadline, with `what` in the message.
 pub async fn until_said<T>(what: &str, mut look: impl AsyncFnMut() -> Result<T, String>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -562,10 +560,10 @@ pub async fn until_said<T>(what: &str, mut look: impl AsyncFnMut() -> Result<T, 
     }
 }
 
-/// Does something again while nodes refuse it only because they have yet to follow the plan.
+/// Retries an operation while it fails only because nodes have not caught up with the plan.
 ///
 /// # Errors
-/// The first refusal that does not go by itself, or the last one at the deadline.
+/// The first permanent error, or the last error at the deadline.
 pub async fn settled<T, F>(mut act: impl FnMut() -> F) -> Result<T, Status>
 where
     F: Future<Output = Result<T, Status>>,
@@ -586,10 +584,10 @@ fn settles(status: &Status) -> bool {
     SETTLING_REASONS.iter().any(|reason| error.is(reason))
 }
 
-/// The reason of a refusal.
+/// Returns the error reason of a rejected call.
 ///
 /// # Panics
-/// If it was done, or the refusal has no reason.
+/// If the call succeeded, or its error has no reason.
 pub fn refused<T>(done: Result<T, Status>) -> String {
     match done {
         Ok(_) => panic!("it was done, not refused"),

@@ -11,29 +11,28 @@ use tonic::transport::{Channel, Uri};
 
 use crate::Cluster;
 
-/// All that a front end is configured with. The address is not part of it: it is what the name
-/// stands for when the client dials.
+/// A front end's fixed configuration. It has no IP address: the name is resolved on each connect.
 #[derive(Debug, Clone)]
 pub struct Client {
     port: u16,
     tls: Tls,
 }
 
-/// What the name stands for, as one client believes. Others may have heard something newer.
+/// One client's view of the service's DNS record. Other clients may have a newer address.
 #[derive(Debug, Clone)]
 pub struct Resolver(Arc<Mutex<IpAddr>>);
 
 impl Resolver {
-    /// The name stands for this address.
+    /// Resolves the name to this address.
     #[must_use]
     pub fn of(address: IpAddr) -> Self {
         Self(Arc::new(Mutex::new(address)))
     }
 
-    /// From now on it stands for another one. Connections stay where they are.
+    /// Changes the address for new connections. Existing connections are unaffected.
     ///
     /// # Panics
-    /// Never: nobody panics with it in hand.
+    /// If the mutex is poisoned.
     pub fn set(&self, address: IpAddr) {
         *self.0.lock().unwrap() = address;
     }
@@ -44,10 +43,10 @@ impl Resolver {
 }
 
 impl Client {
-    /// Configured once, from what `tidemark init` wrote.
+    /// Loads the first front end's identity from the files that `tidemark init` wrote.
     ///
     /// # Panics
-    /// If there is no front end, or a file of it is missing.
+    /// If there is no front end, or one of its files is missing.
     #[must_use]
     pub fn configured(cluster: &Cluster, name: &str, port: u16) -> Self {
         let profile = cluster.profile();
@@ -74,8 +73,7 @@ impl Client {
         self.endpoint(address).connect_lazy()
     }
 
-    /// A channel that asks for the address whenever it dials, as a client does that was given a
-    /// name.
+    /// A channel that resolves the name on every connect, like a client configured with a DNS name.
     #[must_use]
     pub fn call(&self, name: &Resolver) -> Channel {
         let (name, port) = (name.clone(), self.port);

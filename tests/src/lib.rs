@@ -1,6 +1,7 @@
-//! Clusters for tests: six whole nodes in this process, on real sockets and real disks, with a
-//! simulated clock and cheap passwords, and the people who call them. Everything goes through the
-//! gRPC API; nothing here reaches into a node but to ask who leads.
+//! The cluster test harness: six complete nodes in this process, and helpers that call them.
+//!
+//! Nodes use real sockets and disks, a simulated clock and cheap password hashing. The helpers use
+//! the gRPC API, except to read a node's status, such as whether it leads.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

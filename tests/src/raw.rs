@@ -1,4 +1,4 @@
-//! Messages as bytes, so that a test can send what no client of ours would.
+//! Sends raw bytes to an RPC, so that a test can send malformed messages.
 
 use bytes::{Buf, BufMut, Bytes};
 use client::Endpoint;
@@ -8,7 +8,7 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-/// Sends and takes bytes as they are.
+/// A codec that passes bytes through unchanged.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RawCodec;
 
@@ -46,24 +46,24 @@ impl Decoder for RawCodec {
     }
 }
 
-/// Sends bytes as they are to an rpc; a refusal comes before anything else of the answer.
+/// Sends raw bytes to an RPC, without reading the response body.
 ///
 /// # Errors
-/// The refusal.
+/// If the request is rejected before the response begins.
 ///
 /// # Panics
-/// If the connection is gone.
+/// If the connection is closed.
 pub async fn send(door: &Endpoint, path: &str, bytes: Vec<u8>) -> Result<(), Status> {
     send_request(door, path, Request::new(bytes)).await
 }
 
-/// As `send`, to the end of the answer: refusals that come after its beginning are told too.
+/// Like `send`, but reads the whole response.
 ///
 /// # Errors
-/// The refusal.
+/// If the request is rejected, or the response stream ends with an error.
 ///
 /// # Panics
-/// If the connection is gone.
+/// If the connection is closed.
 pub async fn send_whole(channel: &Channel, path: &str, bytes: Vec<u8>) -> Result<(), Status> {
     let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await.unwrap();
@@ -75,13 +75,13 @@ pub async fn send_whole(channel: &Channel, path: &str, bytes: Vec<u8>) -> Result
     Ok(())
 }
 
-/// The same with what goes beside the message, such as a token.
+/// Like `send`, for a request with metadata such as a token.
 ///
 /// # Errors
-/// The refusal.
+/// If the request is rejected.
 ///
 /// # Panics
-/// If the connection is gone.
+/// If the connection is closed.
 pub async fn send_request(
     door: &Endpoint,
     path: &str,

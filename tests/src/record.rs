@@ -1,5 +1,5 @@
-//! What clients were answered, and what it shows: that nothing acknowledged is lost (I11), and that
-//! one main line answered at a time (I12).
+//! The history of client calls, and checks on it: no acknowledged write is lost (I11), and only one
+//! main line serves at a time (I12).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,26 +17,26 @@ use crate::cast::{self, CARD};
 use crate::cluster::{Cluster, settled};
 use crate::login::By;
 
-/// How long somebody is to wait who has tried too often.
+/// Returns the retry delay, if the status is a rate limit.
 fn rate_limited(status: &Status) -> Option<Duration> {
     let is_limited = reason_of(status).as_deref() == Some("RATE_LIMITED");
     let told = status.get_details_retry_info().filter(|_| is_limited);
     told.and_then(|told| told.retry_delay)
 }
 
-/// What a client asked for.
+/// An operation that a client requested.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Asked {
-    /// To log this person in.
+    /// A login of this user.
     Login(&'static str),
-    /// To change this person's password to that one.
+    /// A change of this user's password to the given one.
     Password(&'static str, String),
-    /// To enter this firm.
+    /// The creation of this firm.
     Firm(String),
 }
 
 impl Asked {
-    /// The kind and the subject of the audit record of it.
+    /// The kind and the subject of the operation's audit record.
     #[must_use]
     pub fn row(&self) -> (&'static str, &str) {
         match self {
@@ -47,40 +47,40 @@ impl Asked {
     }
 }
 
-/// What was said of an acknowledged answer.
+/// The durability that a successful response reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kept {
-    /// Nothing: the other centre has what it tells of.
+    /// No degradation flag: the secondary has the write too.
     Protected,
-    /// That the other centre may not have it.
+    /// The secondary may not have the write.
     Alone,
 }
 
-/// How a try ended.
+/// The outcome of one attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Came {
-    /// It is done.
+    /// The operation succeeded.
     Acknowledged(Kept),
-    /// This try did nothing.
+    /// The attempt was rejected and had no effect.
     Refused(String),
-    /// Nobody knows.
+    /// The operation may or may not have taken effect.
     Unknown(String),
 }
 
-/// One try of a client.
+/// One attempt by a client.
 #[derive(Debug, Clone)]
 pub struct Answer {
-    /// What for.
+    /// The requested operation.
     pub asked: Asked,
-    /// The node that was asked.
+    /// The node that was called.
     pub node: u64,
-    /// Its centre.
+    /// The node's centre.
     pub centre: CentreName,
-    /// When it was asked.
+    /// The time at which the request was sent.
     pub began: Instant,
-    /// When the answer came.
+    /// The time at which the response arrived.
     pub ended: Instant,
-    /// The answer.
+    /// The attempt's outcome.
     pub came: Came,
 }
 
@@ -96,7 +96,7 @@ impl fmt::Display for Answer {
 }
 
 impl Answer {
-    /// What was said of it, if it was acknowledged.
+    /// The reported durability, if the operation was acknowledged.
     #[must_use]
     pub fn kept(&self) -> Option<Kept> {
         match self.came {
@@ -105,51 +105,51 @@ impl Answer {
         }
     }
 
-    /// Whether a node of this centre was asked.
+    /// Whether the call went to a node of this centre.
     #[must_use]
     pub fn is_of(&self, centre: &str) -> bool {
         self.centre.as_str() == centre
     }
 
-    /// Whether it was to log somebody in.
+    /// Whether the operation is a login.
     #[must_use]
     pub fn is_login(&self) -> bool {
         matches!(self.asked, Asked::Login(_))
     }
 
-    /// Whether a password was to be changed.
+    /// Whether the operation is a password change.
     #[must_use]
     pub fn is_password(&self) -> bool {
         matches!(self.asked, Asked::Password(..))
     }
 
-    /// Whether a firm was to be entered.
+    /// Whether the operation creates a firm.
     #[must_use]
     pub fn is_firm(&self) -> bool {
         matches!(self.asked, Asked::Firm(_))
     }
 }
 
-/// What all clients were answered: each try, in the order of the answers.
+/// All attempts of all clients, in the order in which they ended.
 #[derive(Debug, Clone)]
 pub struct Record(pub Vec<Answer>);
 
 impl Record {
-    /// The acknowledged answers.
+    /// The acknowledged attempts.
     pub fn acknowledged(&self) -> impl Iterator<Item = &Answer> {
         self.0.iter().filter(|one| one.kept().is_some())
     }
 
-    /// How often the centre that answers people must have changed, at least, to explain what they
-    /// were answered, when this one began. Each answer was given at some moment between its asking
-    /// and its end; an operator's call says nothing here, since nodes pass it on.
+    /// The minimum number of changes of the serving centre that explains the history, starting at
+    /// `first`. Each operation took effect between its request and its response. Operator calls are
+    /// ignored, because nodes forward them.
     #[must_use]
     pub fn turns(&self, first: &str) -> usize {
         let of_people = self.acknowledged().filter(|one| !one.is_firm());
         let mut left: Vec<&Answer> = of_people.collect();
         let (mut is_first, mut turns) = (true, 0);
         loop {
-            // The one that answers may have gone on until the other one must have answered.
+            // The current centre may have served until the other centre's earliest response.
             let others = left.iter().filter(|one| one.is_of(first) != is_first);
             let Some(end) = others.map(|one| one.ended).min() else {
                 return turns;
@@ -160,7 +160,7 @@ impl Record {
         }
     }
 
-    /// The longest time between two logins that succeeded, of those that reach into this stretch.
+    /// The longest gap between two successful logins that overlaps the given period.
     #[must_use]
     pub fn longest_gap(&self, from: Instant, until: Instant) -> Duration {
         let logins = self.acknowledged().filter(|one| one.is_login());
@@ -171,7 +171,7 @@ impl Record {
         gaps.max().unwrap_or_default()
     }
 
-    /// The firms that these answers say were entered, and that are not there.
+    /// The acknowledged firm creations that match `which`, but whose firm does not exist.
     #[must_use]
     pub fn lost_firms<'a>(
         &'a self,
@@ -186,7 +186,8 @@ impl Record {
             .collect()
     }
 
-    /// How many of these answers are on no list, by kind and subject.
+    /// Counts the acknowledged attempts that match `which` but are not in `listed`, by kind and
+    /// subject.
     #[must_use]
     pub fn unlisted(
         &self,
@@ -208,11 +209,11 @@ impl Record {
         answered
     }
 
-    /// Everybody who changed passwords logs in with the last one that counts, or with a later one:
-    /// of those that do not count, and of those that were not acknowledged, either may hold (I11).
+    /// Asserts that no acknowledged password change is lost (I11). Each user must be able to log in
+    /// with the last acknowledged password that matches `counts`, or with one attempted later.
     ///
     /// # Panics
-    /// If somebody does not.
+    /// If a user cannot log in with any of them.
     pub async fn passwords_hold(
         &self,
         cluster: &Cluster,
@@ -240,7 +241,7 @@ impl Record {
                 let log_in =
                     || settled(|| cluster.log_in_at(doors, person, option, password, By::Card));
                 let mut login = log_in().await;
-                // Who has tried often of late is told when to come again.
+                // If the user is rate limited, wait and retry.
                 if let Some(pause) = login.as_ref().err().and_then(rate_limited) {
                     tokio::time::sleep(pause).await;
                     login = log_in().await;
@@ -258,19 +259,20 @@ impl Record {
     }
 }
 
-/// A record of a list of what an old primary alone answered.
+/// A summary of an audit record, such as one of a write that only an old primary had.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Listed {
-    /// What was done.
+    /// The record's kind.
     pub kind: String,
-    /// The account or the firm that it is about.
+    /// The account or firm that the record concerns.
     pub about: String,
 }
 
-/// The list that `tidemark centre reinstate --out` wrote: what was done.
+/// Parses the file that `tidemark centre reinstate --out` wrote, and returns its successful
+/// operations.
 ///
 /// # Panics
-/// If it is not such a list, or says another number of records than it has.
+/// If the file is malformed, or its record count is wrong.
 #[must_use]
 pub fn listed(text: &str) -> Vec<Listed> {
     let document: serde_json::Value = serde_json::from_str(text).unwrap();
@@ -289,7 +291,7 @@ pub fn listed(text: &str) -> Vec<Listed> {
 }
 
 impl Cluster {
-    /// What was done on the main line, as its audit trail tells.
+    /// The kind and subject of each record in the main line's audit trail.
     pub async fn trail(&self) -> Vec<Listed> {
         let events = self.audit(self.operators(1), "main").await.into_iter();
         let rows = events.map(|event| Listed {
@@ -302,10 +304,10 @@ impl Cluster {
         rows.collect()
     }
 
-    /// The firms that there are, as these doors tell.
+    /// Lists the ids of all firms, from these endpoints.
     ///
     /// # Panics
-    /// If they tell nothing.
+    /// If a call fails.
     pub async fn firms_at(&self, doors: &[Endpoint]) -> BTreeSet<String> {
         let (mut firms, mut page_token) = (BTreeSet::new(), String::new());
         loop {
@@ -350,13 +352,13 @@ mod tests {
     }
 
     #[test]
-    fn two_that_answer_at_the_same_time_take_more_turns_than_there_were_i12() {
+    fn interleaved_responses_from_both_centres_count_as_extra_centre_changes_i12() {
         assert_eq!(turns(&[]), 0);
         assert_eq!(turns(&[("east", 0, 1), ("east", 2, 3)]), 0);
-        // The last of the one may have been given before the first of the other.
+        // East's operation may have taken effect before west's.
         assert_eq!(turns(&[("east", 0, 9), ("west", 5, 10)]), 1);
         assert_eq!(turns(&[("west", 0, 1), ("east", 2, 3)]), 2);
-        // It was asked after the other one had answered.
+        // East's second request was sent after west had responded.
         assert_eq!(turns(&[("east", 0, 1), ("west", 2, 3), ("east", 4, 5)]), 2);
         let together = [
             ("east", 0, 1),
@@ -369,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_neither_there_nor_listed_is_seen_i11() {
+    fn acknowledged_write_that_is_missing_and_unlisted_is_detected_i11() {
         let now = Instant::now();
         let entered = |firm: &str, came| Answer {
             asked: Asked::Firm(firm.to_owned()),

@@ -1,8 +1,7 @@
-//! Clients that call the service all the while, each in its own task, and one record of what they
-//! were answered: what was asked, when, of which node, and whether it was acknowledged. They try
-//! again as front ends may: the same request with the same id, at another node.
+//! Background clients that call the service continuously, and record every attempt and its outcome.
 //!
-//! Nothing here asks the service what it has; `record` judges.
+//! Like a front end, a client retries a request with the same id at another node. The checks on the
+//! resulting history are in `record`.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -28,21 +27,21 @@ use crate::cluster::{Cluster, until_said};
 use crate::record::{Answer, Asked, Came, Kept, Record};
 use crate::token::ADDRESS;
 
-/// How long a client waits after an answer that does not help it.
+/// The delay after a failed attempt.
 const PAUSE: Duration = Duration::from_millis(10);
-/// How long a client waits for a login or a change. A machine that takes connections and says
-/// nothing is bound by no limit of the request's.
+/// The client-side timeout of an attempt. A request's own deadline does not help if a machine
+/// accepts connections but never responds.
 const ANSWER_MAX: Duration = Duration::from_secs(8);
-/// Most tries of one request; the outcome is unknown after them.
+/// The maximum number of attempts per request. After that, its outcome is unknown.
 const TRIES_MAX: usize = 200;
-/// How many of the last answers are shown where one is waited for in vain.
+/// The number of recent attempts to print when a wait times out.
 const SHOWN: usize = 30;
-/// Most answers that a record holds.
+/// The maximum number of attempts in a history.
 const ANSWERS_MAX: usize = 1_000_000;
 
 static RECORDERS: AtomicU64 = AtomicU64::new(1);
 
-/// Clients at work.
+/// A set of background clients with a shared history.
 pub struct Recorder {
     round: u64,
     answers: Arc<Mutex<Vec<Answer>>>,
@@ -54,10 +53,10 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// No client yet.
+    /// Creates a recorder without clients.
     ///
     /// # Panics
-    /// If no node tells the time.
+    /// If no node reports the time.
     pub async fn start(cluster: &Cluster) -> Self {
         let clock = Clock::new(cluster.operators(1).to_vec());
         let pockets = Pockets::with_cards(cluster.profile(), clock.now().await.unwrap());
@@ -72,14 +71,14 @@ impl Recorder {
         }
     }
 
-    /// Lets clients that come from now on wait so long before each login and change.
+    /// Sets the delay before each operation, for clients that are added later.
     #[must_use]
     pub const fn pausing(mut self, pause: Duration) -> Self {
         self.pause = pause;
         self
     }
 
-    /// Somebody logs in by card again and again, with Friday's password.
+    /// Adds a client that logs in repeatedly, with the card and its initial password.
     pub fn logs_in(&mut self, person: &'static Person, doors: Vec<Endpoint>) {
         let mut client = self.client(doors);
         self.tasks.push(tokio::spawn(async move {
@@ -91,7 +90,7 @@ impl Recorder {
         }));
     }
 
-    /// Somebody changes the card's password again and again, and logs in with each.
+    /// Adds a client that repeatedly logs in by card and changes the password.
     pub fn changes_password(&mut self, person: &'static Person, doors: Vec<Endpoint>) {
         let mut client = self.client(doors);
         self.tasks.push(tokio::spawn(async move {
@@ -109,8 +108,8 @@ impl Recorder {
         }));
     }
 
-    /// An operator enters one firm after another, whose names begin with this letter; no other
-    /// recorder has names like these.
+    /// Adds an operator client that keeps creating firms. Their ids start with `letter`, and are
+    /// unique to this recorder.
     pub fn enters_firms(&mut self, letter: char, doors: Vec<Endpoint>) {
         let mut client = self.client(doors);
         let round = self.round;
@@ -138,11 +137,10 @@ impl Recorder {
         }
     }
 
-    /// Returns once so many more answers of this kind were acknowledged, to what was asked from now
-    /// on.
+    /// Waits until `count` attempts that match `kind`, and began after this call, are acknowledged.
     ///
     /// # Panics
-    /// If they do not come.
+    /// At the deadline.
     pub async fn acknowledged(&self, what: &str, count: usize, kind: impl Fn(&Answer) -> bool) {
         let now = Instant::now();
         until_said(what, async || {
@@ -156,7 +154,7 @@ impl Recorder {
         .await;
     }
 
-    /// What they were answered so far; they go on.
+    /// Returns the history so far, without stopping the clients.
     ///
     /// # Panics
     /// If a client has panicked.
@@ -165,7 +163,7 @@ impl Recorder {
         Record(self.answers.lock().unwrap().clone())
     }
 
-    /// Stops the clients once each has its last answer; what they were answered.
+    /// Stops the clients after their current operations, and returns the history.
     ///
     /// # Panics
     /// If a client has panicked.
@@ -178,14 +176,14 @@ impl Recorder {
     }
 }
 
-/// The password that a client believes that a person has, and those that the person may have.
+/// A user's presumed password, and others that changes with an unknown outcome may have set.
 struct Held {
     person: &'static Person,
     password: String,
     others: Vec<String>,
 }
 
-/// One client, which knows some nodes and stays with the one that helped it last.
+/// One client. It keeps using a node until an attempt there fails.
 struct Client {
     answers: Arc<Mutex<Vec<Answer>>>,
     stop: Arc<AtomicBool>,
@@ -197,7 +195,7 @@ struct Client {
 }
 
 impl Client {
-    /// Whether there is more to ask, after a pause.
+    /// Pauses, and then returns whether the client should continue.
     async fn goes_on(&self) -> bool {
         tokio::time::sleep(self.pause).await;
         !self.stop.load(Ordering::SeqCst)
@@ -221,7 +219,7 @@ impl Client {
         });
     }
 
-    /// Asks once, at the door where this client is, and notes what came.
+    /// Makes one attempt at the current endpoint, and records its outcome.
     async fn ask<T, Fut>(
         &self,
         asked: &Asked,
@@ -242,8 +240,8 @@ impl Client {
         answer.map(Response::into_inner)
     }
 
-    /// Asks for a change until it is acknowledged, or refused for good: the same request every
-    /// time. Whether it was acknowledged; nothing if nobody knows.
+    /// Retries the same request until it is acknowledged or permanently rejected. Returns whether
+    /// it was acknowledged, or `None` if the outcome is unknown.
     async fn change<T, Fut>(&mut self, asked: Asked, call: impl Fn(Channel) -> Fut) -> Option<bool>
     where
         Fut: Future<Output = Result<Response<T>, Status>>,
@@ -296,7 +294,7 @@ impl Client {
         Ok(verified.await?.access_token)
     }
 
-    /// Logs in with the password that the person has, or with one that it may have, and changes it.
+    /// Logs in and changes the password. If the login fails, tries the other possible passwords.
     async fn change_password(&mut self, held: &mut Held, number: u64) {
         let Ok(token) = self.log_in(held.person, &held.password).await else {
             let others = held.others.clone();
@@ -309,7 +307,7 @@ impl Client {
             }
             return self.next().await;
         };
-        // Nothing that is known of the person may stand in it (S18).
+        // The password must not contain the user's own details (S18).
         let new = format!("ferry at low water {number}");
         let message = ChangePasswordRequest {
             request_id: self.clock.request_id(),
@@ -355,12 +353,12 @@ impl Client {
             }
         });
         entered.await;
-        // The next one is asked of another node.
+        // Send the next request to another node.
         self.at = (self.at + 1) % self.doors.len();
     }
 }
 
-/// Whether an answer said that the other centre has what it tells of.
+/// Reads from the response's metadata whether the secondary has the write.
 fn kept<T>(answer: &Response<T>) -> Kept {
     match answer.metadata().get(PROTECTION) {
         None => Kept::Protected,
@@ -368,10 +366,10 @@ fn kept<T>(answer: &Response<T>) -> Kept {
     }
 }
 
-/// What a refusal says of the request: done before, surely not done by this try, or unknown.
+/// Classifies an error: already applied, certainly not applied by this attempt, or unknown.
 fn read(status: &Status) -> Came {
     match reason_of(status) {
-        // Without an answer of its own: nothing is known of what else it said.
+        // The original response is lost, so assume the weaker durability.
         Some(reason) if reason == "ALREADY_DONE" => Came::Acknowledged(Kept::Alone),
         Some(reason) if reason == "OUTCOME_UNKNOWN" => Came::Unknown(reason),
         Some(reason) => Came::Refused(reason),
@@ -379,7 +377,7 @@ fn read(status: &Status) -> Came {
     }
 }
 
-/// Whether another node, or the same one later, may do what this one refused.
+/// Whether a retry, at another node or later, may succeed.
 fn passes(status: &Status) -> bool {
     let elsewhere = ["CENTRE_NOT_SERVING", "SESSION_CLOSED", "BRANCH_OPEN"];
     let reason = reason_of(status).unwrap_or_default();

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::cast::{self, Pockets};
 use crate::cluster::{Cluster, TIMETABLE, cheap, found, local};
 
-/// The most reads that one direction of a connection holds back.
+/// The maximum number of chunks that one direction of a connection buffers.
 const CHUNKS_MAX: usize = 4_096;
 
 /// The link between the centres. It has no delay at first, and lasts as long as the runtime.
@@ -27,7 +27,7 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Delays all later bytes by half of this in each direction.
+    /// Sets the round-trip delay for later bytes. Each direction gets half of it.
     pub fn set_round_trip(&self, round_trip: Duration) {
         *self.round_trip.lock().unwrap() = round_trip;
     }

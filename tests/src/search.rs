@@ -1,15 +1,15 @@
-//! The search for secrets in files (R52): for what must be nowhere, neither as it is, nor in
-//! hexadecimal, base32, base64 or as numbers.
+//! Searches files for leaked secrets (R52): raw, or as hexadecimal, base32, base64 or a MessagePack
+//! array of numbers.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use data_encoding::{BASE32_NOPAD, BASE64, BASE64URL_NOPAD, HEXLOWER, HEXUPPER};
 
-/// The shortest value that is searched for by itself; shorter ones must stand alone.
+/// Values shorter than this match only as whole words, and not in text encodings.
 const ALONE_BELOW: usize = 12;
 
-/// What must be nowhere, by what it is.
+/// The secrets to search for, each with a description.
 #[derive(Default)]
 pub struct Secrets(pub Vec<(String, Vec<u8>)>);
 
@@ -21,15 +21,15 @@ impl std::fmt::Debug for Secrets {
 }
 
 impl Secrets {
-    /// One more.
+    /// Adds a secret.
     pub fn add(&mut self, what: &str, value: impl AsRef<[u8]>) {
         self.0.push((what.to_owned(), value.as_ref().to_vec()));
     }
 
-    /// Each key of a key file.
+    /// Adds every key of a key file.
     ///
     /// # Panics
-    /// If it is none.
+    /// If a key is not valid base64.
     pub fn add_keys(&mut self, text: &str) {
         for line in text.lines() {
             if let Some(secret) = line.strip_prefix("secret = ") {
@@ -40,7 +40,7 @@ impl Secrets {
     }
 }
 
-/// A value in every form that somebody might have written it in.
+/// Returns the value in every encoding in which it might have been written.
 #[must_use]
 pub fn forms(value: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     let mut numbers = Vec::new();
@@ -51,7 +51,7 @@ pub fn forms(value: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
         numbers.push(*byte);
     }
     let mut forms = vec![("as it is", value.to_vec()), ("as numbers", numbers)];
-    // What is short is not long enough in another form to be told from chance.
+    // An encoded short value would match by chance.
     if value.len() >= ALONE_BELOW {
         for (name, text) in [
             ("in hexadecimal", HEXLOWER.encode(value)),
@@ -60,7 +60,7 @@ pub fn forms(value: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
             ("in base64", BASE64.encode(value)),
             ("in base64 for addresses", BASE64URL_NOPAD.encode(value)),
         ] {
-            // The last letters depend on what follows.
+            // Drop the last characters, which depend on the bytes that follow the value.
             let sure = text.trim_end_matches('=').len() - 2;
             forms.push((name, text.as_bytes()[..sure].to_vec()));
         }
@@ -68,7 +68,7 @@ pub fn forms(value: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     forms
 }
 
-/// Looks for many values at once.
+/// A search for many secrets in one pass.
 #[derive(Debug)]
 pub struct Search {
     needles: BTreeMap<[u8; 2], Vec<(String, Vec<u8>)>>,
@@ -76,10 +76,10 @@ pub struct Search {
 }
 
 impl Search {
-    /// A search for each of them in each form.
+    /// Builds a search for every secret in every encoding.
     ///
     /// # Panics
-    /// If a value is too short to be searched for.
+    /// If a value is shorter than two bytes.
     #[must_use]
     pub fn of(secrets: &Secrets) -> Self {
         let mut needles: BTreeMap<[u8; 2], Vec<_>> = BTreeMap::new();
@@ -95,7 +95,7 @@ impl Search {
         Self { needles, begins }
     }
 
-    /// What of it is in these bytes, with what stands around it.
+    /// Returns each match in `bytes`, with its description and context.
     #[must_use]
     pub fn find(&self, bytes: &[u8]) -> Vec<String> {
         let mut found = Vec::new();
@@ -110,7 +110,7 @@ impl Search {
             }
             for (what, needle) in &self.needles[&start] {
                 let fits = bytes[at..].starts_with(needle);
-                // Six digits are in every longer number.
+                // A six-digit code could match inside any longer number.
                 let part = needle.len() < ALONE_BELOW
                     && (word(at.checked_sub(1)) || word(Some(at + needle.len())));
                 if fits && !part {
@@ -124,10 +124,10 @@ impl Search {
     }
 }
 
-/// Every file below a folder that a node wrote: not its own key files, and not its mail.
+/// Lists all files below a folder, except key files, PEM files and mail.
 ///
 /// # Panics
-/// If one cannot be listed.
+/// If a folder cannot be read.
 #[must_use]
 pub fn files(folder: &Path) -> Vec<PathBuf> {
     let mut folders = vec![folder.to_owned()];
@@ -148,10 +148,10 @@ pub fn files(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The bytes that are secret in a PEM private key: what stands in the middle of it.
+/// Extracts the 32 secret bytes from a PEM private key.
 ///
 /// # Panics
-/// If it is none.
+/// If the text is not such a key.
 #[must_use]
 pub fn private(pem: &str) -> Vec<u8> {
     let begin = pem.find("PRIVATE KEY-----").unwrap() + "PRIVATE KEY-----".len();

@@ -1,4 +1,4 @@
-//! The back end: it checks the tokens that people show it, and follows those that end.
+//! A back end: it validates users' tokens, and watches for revocations.
 
 use proto::account::v1::Portal;
 use proto::token::v1::token_service_client::TokenServiceClient;
@@ -9,13 +9,13 @@ use tonic::transport::Channel;
 
 use super::FrontEnd;
 
-/// Whether a token is good for what the back end is about to do.
+/// Checks whether the token is valid for the scope that the back end needs.
 async fn introspect(service: &TokenServiceClient<Channel>, token: &str) -> Introspection {
     let message = IntrospectTokenRequest {
         access_token: token.to_owned(),
         portal: Portal::Ccms.into(),
         scope: "online-functions".to_owned(),
-        // The person did something: idleness begins anew.
+        // The user was active, so reset the token's idle timeout.
         activity: true,
         ..IntrospectTokenRequest::default()
     };
@@ -24,11 +24,12 @@ async fn introspect(service: &TokenServiceClient<Channel>, token: &str) -> Intro
     answer.unwrap().into_inner().introspection.unwrap()
 }
 
-/// Checks a token, follows revocations, and sees the token end when the person logs out.
+/// Validates a token, logs its user out, and receives the revocation from the stream.
 pub(super) async fn checks_and_follows(web: &FrontEnd<'_>) {
     let doors = tidemark::drill::at(web.cluster.back(), &web.cluster.centre());
     let service = TokenServiceClient::new(doors.first().unwrap().channel.clone());
-    // From now on; a stream has no deadline. After a break: the last position seen, at any node.
+    // Watch from now on, with no deadline. After a disconnect, resume at any node from the last
+    // position received.
     let now = WatchRevocationsRequest::default();
     let mut ended = service.clone().watch_revocations(now).await;
     let ended = ended.as_mut().unwrap().get_mut();
@@ -38,8 +39,8 @@ pub(super) async fn checks_and_follows(web: &FrontEnd<'_>) {
     println!("back end: active {}, {}", found.active, found.account);
     assert!(found.active);
     web.log_out(&token).await;
-    // A message without an event comes each second: nothing else ended. After two seconds of
-    // silence, or a status, nothing that is cached counts until another node goes on.
+    // A heartbeat without an event arrives each second. After two seconds of silence or an error,
+    // do not trust cached results until the stream resumes at another node.
     let event = loop {
         let told = ended.message().await.unwrap().unwrap();
         if let Some(event) = told.event {

@@ -1,5 +1,5 @@
-//! What delegated administrators see of their firm: its people, who is ready for 2FA, and what was
-//! done. Another firm's people are not there for them.
+//! A delegated administrator's view of the firm: accounts, 2FA readiness and the audit trail. Other
+//! firms are not visible.
 
 use client::rpc;
 use prost_types::FieldMask;
@@ -16,7 +16,7 @@ use proto::audit::v1::{AuditFilter, ListAuditEventsRequest};
 use super::{FIRM, FrontEnd, PERSON_AT};
 
 impl FrontEnd<'_> {
-    /// The firm's users, page by page. A filter leaves others out.
+    /// Lists the firm's active users, page by page.
     pub(super) async fn list_accounts(&self, token: &str) {
         let mut message = ListAccountsRequest {
             parent: FIRM.to_owned(),
@@ -44,7 +44,7 @@ impl FrontEnd<'_> {
         }
     }
 
-    /// One account. Its etag says which version was seen: a request can be about that one alone.
+    /// Reads one account. A later request can pass its etag, to apply only to this version.
     pub(super) async fn show_account(&self, token: &str, name: &str) -> Account {
         let message = GetAccountRequest {
             name: name.to_owned(),
@@ -59,7 +59,7 @@ impl FrontEnd<'_> {
         account
     }
 
-    /// Another name for somebody, at once. Nothing else of an account is changed so.
+    /// Changes an account's title immediately. No other field can be updated this way.
     pub(super) async fn rename(&self, token: &str, seen: &Account, title: &str) {
         let message = UpdateAccountRequest {
             request_id: self.request_id(),
@@ -83,7 +83,7 @@ impl FrontEnd<'_> {
         println!("  renamed: {}", done.unwrap().notice);
     }
 
-    /// How far the firm's people have come, and who cannot set up 2FA yet. The list has pages, too.
+    /// Prints the firm's 2FA progress, and returns the first page of accounts that are not ready.
     pub(super) async fn readiness(&self, token: &str) -> Vec<Account> {
         let message = GetReadinessReportRequest {
             parent: FIRM.to_owned(),
@@ -115,7 +115,7 @@ impl FrontEnd<'_> {
         unready.into_iter().filter_map(|row| row.account).collect()
     }
 
-    /// What was done in the firm: an administrator reads its own participant's records alone.
+    /// Lists audit records. An administrator sees only those of their own firm.
     pub(super) async fn read_the_audit(&self, token: &str) {
         let message = ListAuditEventsRequest {
             line: "main".to_owned(),

@@ -13,7 +13,7 @@ use tests::cast::{CARD, OTP};
 use super::{FrontEnd, PERSON_AT};
 
 impl FrontEnd<'_> {
-    /// What the landing page shows: the ways in, the session, the rules for passwords.
+    /// Fetches the landing page's data: login options, the session and the password rules.
     pub(super) async fn landing_page(&self) {
         let page = self
             .pool
@@ -31,8 +31,8 @@ impl FrontEnd<'_> {
         );
     }
 
-    /// A login: the password first, then the second factor. The first call is answered alike
-    /// for everybody; every refusal comes from the second.
+    /// Logs in with the password and then the second factor. The first response is the same for
+    /// everyone; wrong credentials are reported only by the second.
     pub(super) async fn log_in(
         &self,
         user_id: &str,
@@ -65,7 +65,7 @@ impl FrontEnd<'_> {
             .await
     }
 
-    /// By smartcard: the card signs the challenge.
+    /// Logs in with a smartcard, which signs the challenge.
     pub(super) async fn log_in_by_card(&self, person: &Person) -> String {
         let token = self.log_in(person.id, person.card_option(), CARD, async |begun| {
             Factor::Card(self.cluster.sign(person, begun.card_challenge.as_ref()))
@@ -78,7 +78,7 @@ impl FrontEnd<'_> {
         token.access_token
     }
 
-    /// By a code that is mailed; the first one does not come, and another is asked for.
+    /// Logs in with a mailed code. The first mail is treated as lost, so the code is resent.
     pub(super) async fn log_in_by_mail(&self, person: &Person) {
         self.cluster.mailbox_is_read().await;
         let token = self.log_in(person.id, person.otp_option(), OTP, async |begun| {
@@ -90,7 +90,7 @@ impl FrontEnd<'_> {
         println!("login by mailed code: {:?}", token.scopes);
     }
 
-    /// Another code for the login that is open; failures stay counted.
+    /// Requests another code for a pending login. This does not reset the failure count.
     async fn resend(&self, login_id: &str) {
         self.cluster.mailbox_is_read().await;
         let message = ResendCodeRequest {
@@ -106,7 +106,7 @@ impl FrontEnd<'_> {
         println!("another code was sent");
     }
 
-    /// Logging out: the token is dead at every node within a second.
+    /// Logs out. Every node rejects the token within a second.
     pub(super) async fn log_out(&self, token: &str) {
         let message = LogoutRequest {
             request_id: self.request_id(),

@@ -22,12 +22,12 @@ use tests::Cluster;
 use tests::cast::{APP, CHAN, CHEUNG, LEE, MAK, NG, OTP, OTP_S2, SIT, WONG, YIP};
 use tests::cluster::{EAST, WEST};
 
-/// The person's own address, as the web server saw it: throttling is by it.
+/// The user's IP address, as seen by the web server. Rate limits apply per address.
 const PERSON_AT: &str = "198.51.100.20";
-/// The participant whose delegated administrators act.
+/// The participant that the example's delegated administrators belong to.
 const FIRM: &str = "participants/C00001";
 
-/// A front end: connections with its own certificate, and the cluster that stands in for people.
+/// A front end's connections, and the test cluster that simulates users' cards, apps and mail.
 struct FrontEnd<'a> {
     /// Retries calls and follows the serving centre. The `client` crate documents the rules.
     pool: Pool,
@@ -57,7 +57,7 @@ async fn main() {
     cluster.end().await;
 }
 
-/// What people do for themselves.
+/// Self-service flows.
 async fn people(web: &FrontEnd<'_>) {
     let cluster = web.cluster;
     let token = web.log_in_by_card(&CHAN).await;
@@ -82,7 +82,7 @@ async fn people(web: &FrontEnd<'_>) {
     web.initiate_by_mail(&LEE).await;
     web.log_in_by_mail(&LEE).await;
 
-    // A wrong password and an unknown user are told apart by nobody.
+    // A wrong password and an unknown user get the same error.
     for (who, password) in [(WONG.id, OTP), ("NOBODY", OTP)] {
         let refused = web.log_in(who, WONG.otp_option(), password, async |_| {
             Factor::Code("12345678".to_owned())
@@ -97,7 +97,7 @@ async fn people(web: &FrontEnd<'_>) {
     }
 }
 
-/// What delegated administrators do for their firm's people, and what those do then.
+/// Delegated administrators' flows, and the set-ups that follow from them.
 async fn administrators(web: &FrontEnd<'_>) {
     let cheung = web.log_in_by_card(&CHEUNG).await;
     let sit = web.log_in_by_card(&SIT).await;
@@ -110,10 +110,10 @@ async fn administrators(web: &FrontEnd<'_>) {
     web.initiate_by_half(&YIP, half).await;
 }
 
-/// One administrator asks, and the other approves.
+/// Granting access: one administrator makes a request, and the other approves it.
 async fn give(web: &FrontEnd<'_>, cheung: &str, sit: &str) {
     web.list_accounts(cheung).await;
-    // Who has no registered e-mail address cannot set up 2FA.
+    // A user without an e-mail address cannot set up 2FA.
     let unready = web.readiness(cheung).await;
     let first = unready.first().unwrap();
     let seen = web.show_account(cheung, &first.name).await;
@@ -144,8 +144,8 @@ async fn give(web: &FrontEnd<'_>, cheung: &str, sit: &str) {
     web.withdraw(cheung, &asked).await;
 }
 
-/// One administrator does it at once, and the other looks at it afterwards. What is given back is
-/// asked for.
+/// Removing access: one administrator acts immediately, and the other reviews it afterwards.
+/// Restoring access needs a change request.
 async fn take_away(web: &FrontEnd<'_>, cheung: &str, sit: &str) {
     web.suspend(cheung, &NG).await;
     web.revoke_card(cheung, &LEE).await;

@@ -1,4 +1,4 @@
-//! Setting up password and channel, the first time and after a reset, and changing either.
+//! Setting up the password and OTP channel, initially or after a reset, and changing them.
 
 use client::rpc;
 use proto::account::v1::{ChangeReason, Channel as OtpChannel};
@@ -16,14 +16,15 @@ use tests::cast::{APP, CARD, OTP, OTP_S2};
 use super::{FrontEnd, PERSON_AT};
 
 impl FrontEnd<'_> {
-    /// The first time, with an app; the card's password proves the person beside the mailed code.
+    /// Initiation with an authenticator app. The proofs are the mailed code and the card's
+    /// password.
     pub(super) async fn initiate_by_app(&self, person: &Person) {
         let prove = |_: &_| Proof::CardPassword(CARD.to_owned());
         self.set_up(person, prove, OtpChannel::Authenticator, OTP)
             .await;
     }
 
-    /// The first time, with mailed codes; here the card signs in place of its password.
+    /// Initiation with e-mail as the channel. The second proof is the card's signature.
     pub(super) async fn initiate_by_mail(&self, person: &Person) {
         let prove = |asked: &RequestActivationResponse| {
             Proof::Card(self.cluster.sign(person, asked.card_challenge.as_ref()))
@@ -31,22 +32,21 @@ impl FrontEnd<'_> {
         self.set_up(person, prove, OtpChannel::Email, OTP).await;
     }
 
-    /// The first time without a card: the half of the code that an administrator passed on by
-    /// voice proves the person.
+    /// Initiation without a card. The second proof is the half of the activation code that an
+    /// administrator passed on by voice.
     pub(super) async fn initiate_by_half(&self, person: &Person, half: String) {
         let prove = |_: &_| Proof::SecondHalf(half);
         self.set_up(person, prove, OtpChannel::Email, OTP).await;
     }
 
-    /// After the channel was reset the password that is there proves the person, and stays: a new
-    /// channel is all that is set up.
+    /// Sets up only a new channel, after a reset. The unchanged password is the second proof.
     pub(super) async fn set_up_after_a_reset(&self, person: &Person, password: &str) {
         let prove = |_: &_| Proof::CurrentPassword(password.to_owned());
         self.set_up(person, prove, OtpChannel::Authenticator, "")
             .await;
     }
 
-    /// The calls are the same each time; `set_up` says what they set.
+    /// The calls that all set-ups share. The response's `set_up` field tells what is being set up.
     async fn set_up(
         &self,
         person: &Person,
@@ -84,15 +84,15 @@ impl FrontEnd<'_> {
             .send(message, rpc!(AuthServiceClient::begin_initiation))
             .await;
         let begun = begun.unwrap();
-        // Show `notice` first: at the secondary, what is set up now is forgotten. The QR code is
-        // an SVG image to put into the page as it is; it is told this once, and cached nowhere.
+        // Show `notice` first: a set-up at the secondary is discarded afterwards. The QR code is an
+        // SVG image to embed unchanged. It is returned only once, and must not be cached.
         println!("  notice: {}", begun.notice);
         let enrolment = begun.authenticator.as_ref();
         if let Some(app) = enrolment {
             println!("  QR code: an image of {} bytes", app.qr_code_svg.len());
         }
         let code = self.cluster.channel_code(person, APP, enrolment).await;
-        // Of a channel alone no password is asked.
+        // A set-up of only the channel takes no new password.
         let is_channel_alone = begun.set_up() == SetUp::Channel;
         assert_eq!(is_channel_alone, password.is_empty());
 
@@ -128,8 +128,8 @@ impl FrontEnd<'_> {
         println!("password changed: {}", done.unwrap().notice);
     }
 
-    /// A step-up: who has the token proves its card, or a code of its channel, once more. It is for
-    /// this token and one act, once.
+    /// Performs a step-up: proves the card or an OTP again. It is valid once, for this token and
+    /// this operation.
     pub(super) async fn step_up(
         &self,
         token: &str,
@@ -164,7 +164,7 @@ impl FrontEnd<'_> {
         begun.step_up_id
     }
 
-    /// Another channel: the current one is proved again, then a code proves the new one.
+    /// Replaces the OTP channel: a step-up with the current one, then a code from the new one.
     pub(super) async fn another_channel(&self, person: &Person, token: &str) {
         let act = (StepUpAct::ReplaceChannel, "");
         let prove = async |_: &_| Factor::Code(self.cluster.app_code(person, APP).await);
@@ -175,7 +175,7 @@ impl FrontEnd<'_> {
             request_id: self.request_id(),
             step_up_id,
             channel: OtpChannel::Email.into(),
-            // What was lost must be replaced again after a drill.
+            // During a drill, this reason puts the change on the must-repeat list.
             reason: ChangeReason::LostOrCompromised.into(),
             client_address: PERSON_AT.to_owned(),
             current_password: OTP_S2.to_owned(),

@@ -1,5 +1,5 @@
-//! What delegated administrators take away, at DMS with their own tokens: at once, by one of them.
-//! Another looks at it afterwards.
+//! Removal of access by a delegated administrator at DMS. It takes effect immediately, and a second
+//! administrator reviews it afterwards.
 
 use client::rpc;
 use proto::account::v1::Method;
@@ -14,7 +14,7 @@ use tests::Person;
 use super::{FIRM, FrontEnd, PERSON_AT};
 
 impl FrontEnd<'_> {
-    /// Shuts an account at once, and ends its tokens. `validate_only` says what would come of it.
+    /// Suspends an account and ends its tokens, after a dry run with `validate_only`.
     pub(super) async fn suspend(&self, token: &str, person: &Person) {
         for validate_only in [true, false] {
             let message = SuspendAccountRequest {
@@ -37,8 +37,8 @@ impl FrontEnd<'_> {
         }
     }
 
-    /// Takes a lost card away, and ends the account's tokens. A new card is the clearing house's to
-    /// register.
+    /// Revokes a lost card, and ends the account's tokens. Only the clearing house registers a new
+    /// card.
     pub(super) async fn revoke_card(&self, token: &str, person: &Person) {
         let message = RevokeCardRequest {
             request_id: self.request_id(),
@@ -56,7 +56,7 @@ impl FrontEnd<'_> {
         println!("revoked the card of {}: {notice}", person.id);
     }
 
-    /// Shows where somebody is logged in, and ends all of it. `token_id` would end one alone.
+    /// Lists a user's tokens, and ends them all. Set `token_id` to end only one.
     pub(super) async fn end_tokens(&self, token: &str, person: &Person) {
         let message = ListAccountTokensRequest {
             name: person.resource(),
@@ -85,7 +85,7 @@ impl FrontEnd<'_> {
         println!("ended {count} tokens of {}", person.id);
     }
 
-    /// Switches one way in off, at once or from a time on. Tokens go on until they end.
+    /// Disables a login method, now or from a given time. Existing tokens stay valid.
     pub(super) async fn disable_method(&self, token: &str, person: &Person) {
         let message = DisableMethodRequest {
             request_id: self.request_id(),
@@ -104,8 +104,7 @@ impl FrontEnd<'_> {
         println!("switched the smartcard of {} off: {notice}", person.id);
     }
 
-    /// Another administrator of the firm looks at what one took away, and says so. It undoes
-    /// nothing.
+    /// Marks the pending removals as reviewed, as a second administrator. This undoes nothing.
     pub(super) async fn review(&self, token: &str) {
         let message = ListActReviewsRequest {
             parent: FIRM.to_owned(),

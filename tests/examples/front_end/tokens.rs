@@ -1,4 +1,4 @@
-//! A person's own tokens.
+//! Listing and ending a user's own tokens.
 
 use client::rpc;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
@@ -7,8 +7,8 @@ use proto::auth::v1::{EndOwnTokensRequest, ListOwnTokensRequest};
 use super::{FrontEnd, PERSON_AT};
 
 impl FrontEnd<'_> {
-    /// Where somebody is logged in, and ending what was left open elsewhere. The ids name tokens
-    /// and cannot be used as such.
+    /// Lists the user's tokens, and ends all but the current one. A token id cannot be used as a
+    /// token.
     pub(super) async fn own_tokens(&self, token: &str) {
         let listed = self
             .pool

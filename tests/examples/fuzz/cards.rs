@@ -1,4 +1,5 @@
-//! Certificates, cards and revocation lists: an altered one is refused, or says what was signed.
+//! Fuzzes certificates, card signatures and revocation lists. A mutated one must be rejected, or
+//! parse to the signed content.
 
 use credential::pki::authority::{Authority, Validity};
 use credential::pki::card::{self, Anchors};
@@ -35,7 +36,7 @@ pub(crate) fn throw(run: &mut Run) {
 
     while run.goes_on() {
         let altered = run.dice.altered(&caller.certificate);
-        // Its signature is the TLS library's to check: here it only must not be misread.
+        // The TLS library checks the signature. This checks only that parsing does not panic.
         run.count(certificate::peer(&altered).is_ok());
 
         let mut altered = chain.clone();

@@ -1,4 +1,4 @@
-//! Files of accounts: every bad row is told, or the file is read; nothing else happens.
+//! Fuzzes the CSV import. A mutated file must either parse, or fail with an error message.
 
 use std::path::Path;
 

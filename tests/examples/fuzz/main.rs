@@ -1,6 +1,7 @@
-//! Feeds the service what nobody should send: messages, CSV files, certificates and stored records,
-//! altered at random. `cargo run -p tests --example fuzz -- SECONDS [SEED] [TARGET]`; each target
-//! runs for that long, and the seed that is printed gives the same inputs again.
+//! Fuzzes the service with randomly mutated messages, CSV files, certificates and stored records.
+//!
+//! `cargo run -p tests --example fuzz -- SECONDS [SEED] [TARGET]` runs each target for `SECONDS`.
+//! The printed seed reproduces the inputs.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -19,16 +20,16 @@ use std::time::{Duration, Instant};
 
 use fuzz::{Dice, TARGETS};
 
-/// How many accepted inputs a run needs, however short it is.
+/// The number of accepted inputs that a run needs, however short it is.
 const TAKEN_MIN: u64 = 20;
-/// After this many inputs a run stops waiting for them.
+/// After this many inputs, a run stops waiting for `ACCEPTED_MIN`.
 const TRIED_MAX: u64 = 10_000;
 
-/// For how long a target goes on, and what it throws.
+/// One target's run: its deadline, random generator and counters.
 struct Run {
     until: Instant,
     dice: Dice,
-    /// Inputs tried, and how many of them were taken rather than refused.
+    /// The number of inputs tried, and the number accepted.
     tried: u64,
     taken: u64,
 }
@@ -45,7 +46,7 @@ impl Run {
     }
 }
 
-/// What the tree keeps for a target, as it is and then altered.
+/// Runs a target on its stored corpus, and then on mutations of the corpus.
 fn altered(target: &str, run: &mut Run) {
     let target = TARGETS.iter().find(|one| one.name == target).unwrap();
     let kept = target.corpus();

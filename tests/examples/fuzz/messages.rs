@@ -1,5 +1,5 @@
-//! Bodies of every rpc that somebody outside may call, with and without a person's token: each is
-//! answered or refused with a reason, and the nodes stay of one mind.
+//! Fuzzes the public RPCs, with and without a user's token. Each call must succeed or fail with a
+//! reason, and the nodes' digests must stay equal.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use tonic::{Code, Request};
 use crate::Run;
 use tests::calls::reason_of;
 
-/// Texts that mean something somewhere.
+/// Strings that are meaningful in some field, and a few edge cases.
 const TEXTS: &[&str] = &[
     "",
     "-",
@@ -44,17 +44,17 @@ const TEXTS: &[&str] = &[
     "harbour lights at dusk",
     "\u{1F30A}\u{200B}ﬁ",
 ];
-/// How deep messages within messages go.
+/// The maximum nesting depth of generated messages.
 const DEPTH_MAX: usize = 4;
-/// Every call is answered within this.
+/// The deadline for every call.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often people log in anew: what is thrown ends tokens, and suspends people.
+/// Inputs between fresh logins, which are needed because inputs end tokens and suspend accounts.
 const LOGGED_IN_EVERY: u64 = 250;
-/// Whose tokens are shown.
+/// The accounts whose tokens are sent.
 const PEOPLE: [&Person; 5] = [&CHEUNG, &SIT, &MAK, &CHAN, &LAU];
-/// How often the nodes are compared.
+/// Inputs between comparisons of the nodes' digests.
 pub(crate) const COMPARED_EVERY: u64 = 500;
-/// Moves the cluster's clock for good, by whatever it is told: an operator's right.
+/// Not fuzzed: an operator may use it to move the cluster's clock irreversibly.
 const LEFT_OUT: &str = "/tidemark.operator.v1.ClockService/AdvanceClock";
 
 pub(crate) async fn throw(cluster: &Cluster, run: &mut Run) {
@@ -103,8 +103,8 @@ pub(crate) async fn throw(cluster: &Cluster, run: &mut Run) {
     assert!(taken_with_token > 0, "no token was good for anything");
 }
 
-/// An assessment seals the secondary's nodes, which follow the primary no more until they are
-/// released; then all are where it is.
+/// Asserts that all nodes have equal digests. First unfreezes the secondary's nodes, which stop
+/// replicating after a promotion assessment.
 pub(crate) async fn of_one_mind(cluster: &Cluster) {
     let doors = cluster.operators_at(WEST);
     let released = call(&doors, |channel| async move {
@@ -116,7 +116,7 @@ pub(crate) async fn of_one_mind(cluster: &Cluster) {
     cluster.agreed_digests().await;
 }
 
-/// The tokens of whoever can still log in; those that were there, if nobody can.
+/// Logs in every account that still can. If none can, returns the previous tokens.
 async fn logged_in(cluster: &Cluster, before: Vec<String>) -> Vec<String> {
     let mut tokens = Vec::new();
     for person in PEOPLE {
@@ -135,7 +135,7 @@ fn input_of(pool: &DescriptorPool, rpc: &Rpc) -> MessageDescriptor {
     found.unwrap().input()
 }
 
-/// Administrators ask for what operators do, at the front ends' listener.
+/// Picks an endpoint for the RPC. With a token, admin RPCs go to the front-end listener.
 fn door(cluster: &Cluster, dice: &Dice, rpc: &Rpc, by_person: bool) -> Endpoint {
     let doors = match rpc.service.as_str() {
         admin if by_person && admin.starts_with("tidemark.admin.") => cluster.front(),
@@ -146,7 +146,7 @@ fn door(cluster: &Cluster, dice: &Dice, rpc: &Rpc, by_person: bool) -> Endpoint 
     dice.one(&doors).clone()
 }
 
-/// A message of this type with whatever comes in its fields.
+/// Generates a message of this type with random field values.
 pub(crate) fn message(
     cluster: &Cluster,
     dice: &Dice,
@@ -198,7 +198,7 @@ fn single(cluster: &Cluster, dice: &Dice, kind: &Kind, depth: usize) -> Value {
         i64::MAX.unsigned_abs(),
         dice.number(),
     ]);
-    // Every cut of a number is one to try.
+    // Truncated values are useful inputs too.
     #[allow(
         clippy::cast_possible_truncation,
         clippy::cast_possible_wrap,

@@ -1,8 +1,8 @@
-//! Bodies of every rpc between nodes, from somebody who has a node's certificate and knows what the
-//! lines are called: each is answered or refused, no node stops, and all stay of one mind.
+//! Fuzzes the peer RPCs, with a valid node certificate and valid line names. Each call must get a
+//! response, no node may stop, and the nodes' digests must stay equal.
 //!
-//! A node is believed in what it rightly says. So what the engine would act on is thrown as bytes
-//! that say nothing, and a promise that was given is taken back.
+//! Nodes trust well-formed peer messages. So Raft payloads are sent only as meaningless bytes, and
+//! a node that an input has frozen is released again.
 
 use std::fs;
 
@@ -24,14 +24,14 @@ use crate::Run;
 use crate::messages::{ANSWER_TIMEOUT, COMPARED_EVERY, message, of_one_mind};
 
 const SERVICE: &str = "tidemark.peer.v1.PeerService";
-/// The node whose certificate is shown.
+/// The node whose certificate the fuzzer uses.
 const CALLER: u64 = 1;
-/// How the transport begins to say that the bytes are no message of the rpc's.
+/// The start of the transport's error for bytes that are not a valid message.
 const UNREAD: &str = "failed to decode Protobuf message";
-/// How long a proposal may look for a leader.
+/// The upper limit for a proposal's deadline, within which it waits for a leader.
 const PATIENCE_MS: usize = 500;
 
-/// A connection to a node's listener for its peers, as another node makes it.
+/// Connects to a node's peer listener, as node `CALLER`.
 fn dial(cluster: &Cluster, node: u64) -> Channel {
     let file = |path: &str| fs::read_to_string(cluster.folder().join(path)).unwrap();
     let own = |kind: &str| file(&format!("nodes/{CALLER}/node.{kind}"));
@@ -41,7 +41,7 @@ fn dial(cluster: &Cluster, node: u64) -> Channel {
         .unwrap()
 }
 
-/// What a message must name rightly to be looked into.
+/// The cluster and line ids that a message needs to pass the first checks.
 struct Names {
     line: Vec<u8>,
     cluster: Vec<u8>,
@@ -91,7 +91,7 @@ impl Names {
     }
 }
 
-/// A proposal that does no harm, in two parts.
+/// Encodes the `actor` or the `command` of a harmless proposal.
 fn said(part: &str) -> Vec<u8> {
     if part == "actor" {
         return encoding::encode(&Actor::Operator("alice".parse().unwrap()));
@@ -151,7 +151,7 @@ pub(crate) async fn throw(cluster: &Cluster, run: &mut Run) {
     of_one_mind(cluster).await;
 }
 
-/// No node is held by a promise.
+/// Unfreezes every node.
 async fn released(cluster: &Cluster) {
     for node in 1..=6 {
         let lines = cluster.node(CALLER).lines();

@@ -1,6 +1,5 @@
-//! What stands on a node's disk, and what is taken from it: an exported log, a genesis, a snapshot,
-//! a segment of the audit trail, a promise, a backup, the log itself. An altered one is refused, or
-//! gives what the whole one gave.
+//! Fuzzes stored files: the log and its export, a genesis, a snapshot, an audit segment, the
+//! `standing` file and a backup. A mutated file must be rejected, or read the same as the original.
 
 use std::fs;
 use std::io::Read as _;
@@ -19,17 +18,17 @@ use tests::cluster::{S2, until};
 
 use crate::Run;
 
-/// The log is opened once in so many inputs: it takes a while.
+/// Opening the log is slow, so it is fuzzed only once per this many inputs, on average.
 const LOG_EVERY: usize = 40;
 
-/// What came of reading an altered record: nothing where it was refused, else whether it gave what
-/// the whole one gave.
+/// The result of reading a mutated file: `None` if it was rejected, or else whether it read the
+/// same as the original.
 type Same = Option<bool>;
 
-/// A record that is altered.
+/// A file to mutate, with its original bytes and its reader.
 struct Kept {
     what: &'static str,
-    /// Where the altered one is put.
+    /// The path to which mutated versions are written.
     path: PathBuf,
     whole: Vec<u8>,
     read: Box<dyn Fn(&Path) -> Same>,
@@ -55,7 +54,7 @@ pub(crate) async fn throw(cluster: &mut Cluster, run: &mut Run) {
     let session = SessionId::parse(S2).unwrap();
     let kept = layout::genesis(&cluster.folder().join("nodes/4/data"), &session);
     let genesis = until("the genesis file is written", async || fs::read(&kept).ok()).await;
-    // What it reads is not written meanwhile.
+    // Stop the node, so that its files do not change while they are read.
     cluster.stop(1).await;
 
     let folder = cluster.folder().join("altered");
@@ -141,7 +140,7 @@ fn snapshot_file(folder: &Path, whole: Vec<u8>) -> Kept {
     }
 }
 
-/// Of a trail whose last row was torn, the rows before it are good.
+/// A prefix of the rows is acceptable, because a torn last row is dropped.
 fn segment(folder: &Path, trail: &Path, reference: &LineRef) -> Kept {
     let name = layout::line_name(reference);
     let folder = folder.join("trail");
@@ -214,7 +213,7 @@ fn sealed_backup(folder: &Path, whole: Vec<u8>, keys: &Path) -> Kept {
     }
 }
 
-/// The files of a node's log, with what its main line's entries are.
+/// The files of a node's log, and the main line's original entries.
 struct Store {
     files: Vec<(PathBuf, Vec<u8>)>,
     copy: PathBuf,
@@ -242,7 +241,7 @@ impl Store {
         store
     }
 
-    /// A copy of all files, with one of them as it is given.
+    /// Writes a copy of all files. `other` replaces the content of the file at that index.
     fn write(&self, other: Option<(usize, Vec<u8>)>) {
         if self.copy.exists() {
             fs::remove_dir_all(&self.copy).unwrap();

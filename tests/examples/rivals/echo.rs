@@ -1,5 +1,5 @@
-//! A bare tonic service behind the same TLS, which answers every question about a token with the
-//! same message: what is left of an introspection when nothing is looked up.
+//! A minimal tonic service with the same TLS, which returns a constant introspection response. It
+//! measures the cost of a call without any look-up.
 
 use std::path::Path;
 
@@ -65,7 +65,7 @@ impl TokenService for Echo {
     }
 }
 
-/// Answers until it is killed.
+/// Serves until the process is killed.
 pub(crate) async fn serve(node: &Path, address: &str) {
     let read = |name: &str| std::fs::read(node.join(name)).unwrap();
     let tls = ServerTlsConfig::new()
@@ -76,7 +76,7 @@ pub(crate) async fn serve(node: &Path, address: &str) {
     router.serve(address.parse().unwrap()).await.unwrap();
 }
 
-/// Asks it.
+/// The workload that calls the echo service.
 pub(crate) struct Ask(pub(crate) Vec<Channel>);
 
 impl Workload for Ask {

@@ -1,4 +1,4 @@
-//! Puts into etcd, by the part of its version 3 API that they take.
+//! A workload of etcd puts, with the few messages of its version 3 API that it needs.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,7 +9,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
-/// Keys that are written again and again: as many accounts.
+/// The number of keys that are overwritten in turn. Each represents one account.
 const KEYS: u64 = 10_000;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -20,7 +20,7 @@ struct PutRequest {
     value: Vec<u8>,
 }
 
-/// What it answers is not looked at.
+/// The response's fields are ignored.
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutResponse {}
 
@@ -44,7 +44,7 @@ impl Put {
         let drawn = Digest::of("put", &[&number.to_le_bytes()]);
         let message = PutRequest {
             key: format!("account/{:06}", number % KEYS).into_bytes(),
-            // Nothing that could be made smaller.
+            // A 32-byte hash, repeated to the requested size.
             value: drawn.0.iter().copied().cycle().take(self.bytes).collect(),
         };
         let channel = self.channels[client % self.channels.len()].clone();

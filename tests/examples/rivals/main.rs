@@ -1,5 +1,5 @@
-//! What `tidemark bench` is compared with, under the same load from the same engine: etcd's puts,
-//! and a bare tonic service that answers a message of the same size. `scripts/bench` runs it.
+//! Baselines for `tidemark bench`, driven by the same load generator: etcd puts, and a minimal
+//! tonic service whose responses have the same size. `scripts/bench` runs them.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -33,18 +33,18 @@ struct Flags {
 
 #[derive(Subcommand)]
 enum Rival {
-    /// Puts of this many bytes under random keys.
+    /// Measures etcd puts with values of `--bytes` bytes.
     Etcd {
         #[arg(long, default_value_t = 256)]
         bytes: usize,
         #[command(flatten)]
         load: Load,
     },
-    /// The answer of an introspection, from a service that looks nothing up.
+    /// Measures introspection calls to the echo service, which does no look-up.
     Echo(Load),
-    /// That service.
+    /// Runs the echo service.
     ServeEcho {
-        /// The folder of a node, whose certificate it shows.
+        /// The folder of the node whose certificate the service uses.
         #[arg(long)]
         node: PathBuf,
         #[arg(long)]
@@ -52,31 +52,32 @@ enum Rival {
     },
     /// Adds generated records to the audit trail of a stopped single node.
     GrowTrail(trail::Growth),
-    /// Measurements side by side, compared with the first.
+    /// Prints measurements side by side, with their ratio to the first.
     Table {
         #[arg(long)]
         title: String,
         files: Vec<PathBuf>,
     },
-    /// The median ratio and the range of each `.rounds` file.
+    /// Prints the median ratio and the range of each `.rounds` file.
     Summary { files: Vec<PathBuf> },
-    /// The same as an SVG plot.
+    /// Prints the summary as an SVG plot.
     Plot { files: Vec<PathBuf> },
-    /// A number of a measurement, by its place in the JSON.
+    /// Prints one number of a measurement, selected by a JSON pointer.
     Number { file: PathBuf, place: String },
 }
 
 #[derive(clap::Args)]
 struct Load {
-    /// Whose identities are shown; its nodes are not asked.
+    /// The profile that supplies the client certificate. Its nodes are not contacted.
     #[arg(long, env = "TIDEMARK_PROFILE")]
     profile: PathBuf,
-    /// Where the rival listens.
+    /// The addresses of the baseline service.
     #[arg(long, value_delimiter = ',', required = true)]
     address: Vec<String>,
     #[arg(long, default_value_t = 16)]
     clients: usize,
-    /// Calls a second, evenly; without it each client asks again as soon as it is answered.
+    /// A constant rate, in calls per second. By default, each client calls again after each
+    /// response.
     #[arg(long)]
     rate: Option<f64>,
     #[arg(long, default_value_t = 5)]
@@ -86,7 +87,7 @@ struct Load {
 }
 
 impl Load {
-    /// A connection to each address: as many as `tidemark bench` has to as many nodes.
+    /// Opens one connection per address, as `tidemark bench` opens one per node.
     fn channels(&self) -> Vec<Channel> {
         let profile = Profile::read(&self.profile).unwrap();
         let (_, operator) = profile.operator(None).unwrap();
@@ -96,7 +97,8 @@ impl Load {
             .collect()
     }
 
-    /// Prints what came of it; ends with 6 if a call failed, as `tidemark bench` does.
+    /// Runs the workload and prints the result. Exits with 6 if a call failed, like `tidemark
+    /// bench`.
     async fn offer<W: Workload>(&self, scenario: &str, work: W) {
         let plan = LoadPlan {
             clients: self.clients,

@@ -1,4 +1,4 @@
-//! Measurements side by side, from the JSON that each printed.
+//! Prints measurements side by side, from their JSON output.
 
 use std::path::{Path, PathBuf};
 
@@ -9,13 +9,13 @@ fn read(file: &Path) -> Value {
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
 
-/// The number at this place of a measurement, such as `/runs/0/median_ms`.
+/// Returns the number at a JSON pointer, such as `/runs/0/median_ms`.
 pub(crate) fn number(file: &Path, place: &str) -> f64 {
     let value = read(file).pointer(place).and_then(Value::as_f64);
     value.unwrap_or_else(|| panic!("{} has no {place}", file.display()))
 }
 
-/// A row for each run, whose answers a second are compared with the first one's.
+/// Prints one row per run, with its throughput relative to the first run.
 pub(crate) fn print(title: &str, files: &[PathBuf]) {
     println!(
         "{title:<34} {:>10} {:>7} {:>11} {:>11} {:>11} {:>8}",

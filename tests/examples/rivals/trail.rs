@@ -22,13 +22,13 @@ pub(crate) struct Growth {
     /// The node's data folder. It must hold a snapshot.
     #[arg(long)]
     data: std::path::PathBuf,
-    /// The least number of records afterwards.
+    /// The minimum number of records afterwards.
     #[arg(long)]
     records: u64,
     /// An account that gets a fixed number of the new records, evenly spread.
     #[arg(long)]
     account: AccountId,
-    /// That number.
+    /// The number of new records for that account.
     #[arg(long)]
     matches: u64,
 }
@@ -39,14 +39,14 @@ fn entries(folder: &Path) -> impl Iterator<Item = std::path::PathBuf> + use<> {
 }
 
 impl Growth {
-    /// Prints the number of records.
+    /// Extends the trail, and prints its new number of records.
     pub(crate) fn run(&self) {
         let snapshots = entries(&self.data.join("snapshots/main.e1"));
         let path = snapshots.filter(|path| path.extension().is_some_and(|it| it == "snapshot"));
         let path = path.max().expect("the node has no snapshot");
         let snapshot = image::read(&path).unwrap();
         let line = &snapshot.header.reference;
-        // Older snapshots lead to the former head.
+        // Delete older snapshots, which refer to the old head.
         Folder::open(&self.data, line).unwrap().sweep(&[]).unwrap();
 
         let kept = 0..snapshot.state.header().audit.sequence;

@@ -1,4 +1,4 @@
-//! Asking for an activation code, which everybody is answered alike.
+//! Timing of activation code requests, which get the same response for every account.
 
 use std::time::Duration;
 
@@ -37,9 +37,9 @@ async fn ask(cluster: &Cluster, user_id: &str, round: usize) -> Duration {
     began.elapsed()
 }
 
-/// The answers, of each kind of account.
+/// Measures the response times for each kind of account.
 pub(crate) async fn tried(cluster: &Cluster, tries: usize, people: &People) -> Answers {
-    // Each is asked for once: of the fourth time in an hour nothing comes.
+    // Use a new account each time, because an account gets only three codes per hour.
     let fresh: Vec<String> = (0..tries).map(|number| format!("AFN{number:04}")).collect();
     import(cluster, &fresh, true).await;
     let mut answers = Answers::of("RequestActivation", &KINDS);

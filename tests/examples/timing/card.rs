@@ -1,4 +1,4 @@
-//! Logins by smartcard.
+//! Timing of smartcard logins.
 
 use client::request;
 use domain::auth::factor::Method;
@@ -13,10 +13,10 @@ use tests::{Cluster, Person};
 use crate::login::{Way, begin, locked, stranger, tries_a_wait, verify};
 use crate::{Answers, TRIES_AN_ACCOUNT, import, order};
 
-/// Who is locked for the tries with a wrong password, and for those with the right one.
+/// Locked accounts: one group for attempts with a wrong password, and one for the correct password.
 const LOCKED: [[&Person; 3]; 2] = [[&CHAN, &WONG, &LEE], [&HO, &NG, &LAU]];
 
-/// What is tried.
+/// A kind of failing login attempt.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Unknown,
@@ -55,7 +55,7 @@ impl Kind {
         })
     }
 
-    /// Who is tried in a round, and from where.
+    /// Returns the user id and the client address for a round.
     fn whom(self, round: usize) -> (String, String) {
         match self {
             Self::Locked => locked(&LOCKED[0], round),
@@ -74,7 +74,7 @@ impl Kind {
         format!("T{}N{number:04}", self.letter())
     }
 
-    /// Everybody who is tried in so many rounds.
+    /// Returns all user ids that `tries` rounds need.
     fn users(self, tries: usize) -> Vec<String> {
         let accounts = 0..tries.div_ceil(TRIES_AN_ACCOUNT);
         accounts.map(|number| self.user(number)).collect()
@@ -103,7 +103,7 @@ async fn suspend(cluster: &Cluster, user_ids: &[String]) {
     }
 }
 
-/// Both answers of a login, of each kind of try.
+/// Measures both calls of a login, for each kind of attempt.
 pub(crate) async fn tried(cluster: &Cluster, tries: usize) -> Vec<Answers> {
     for kind in [
         Kind::WrongPassword,
@@ -129,7 +129,7 @@ pub(crate) async fn tried(cluster: &Cluster, tries: usize) -> Vec<Answers> {
             let who = (user_id.as_str(), kind.password());
             let (begun, took) = begin(cluster, Way::Card, who, &from).await;
             first.note(at, took);
-            // Somebody's card, whosever login it is.
+            // Always sign with TAM's card, which belongs to none of these accounts.
             let card = Factor::Card(cluster.sign(&TAM, begun.card_challenge.as_ref()));
             let (ended, took) = verify(cluster, &begun.login_id, card, &from).await;
             assert_eq!(refused(ended), "CREDENTIALS_REJECTED");

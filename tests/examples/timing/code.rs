@@ -1,4 +1,4 @@
-//! Logins by password and one-time code.
+//! Timing of logins with a password and a one-time code.
 
 use domain::auth::factor::Method;
 use proto::account::v1::AccountClass;
@@ -9,9 +9,9 @@ use tests::{Cluster, Person};
 use crate::login::{Way, begin, locked, stranger, tries_a_wait, verify};
 use crate::{Answers, TRIES_AN_ACCOUNT, email, import, order};
 
-/// Wrong codes after the right password before the channel is disabled, and a little room.
+/// Wrong codes per account, a little below the number that disables the channel.
 const CODES_AN_ACCOUNT: usize = 90;
-/// Locked people, for each of the two kinds of try at them.
+/// The number of locked accounts for each of the two kinds of attempt on them.
 const LOCKED: usize = 4;
 
 const UNKNOWN: usize = 0;
@@ -27,17 +27,17 @@ const KINDS: [&str; 5] = [
     "locked, right password",
 ];
 
-/// Those who have set up an app.
+/// Accounts that have set up an authenticator app.
 pub(crate) struct People {
-    /// For wrong passwords.
+    /// Accounts for attempts with a wrong password.
     pub(crate) known: Vec<&'static Person>,
-    /// For wrong codes.
+    /// Accounts for attempts with a wrong code.
     guessed: Vec<&'static Person>,
-    /// Their password is locked.
+    /// Accounts whose password is locked.
     pub(crate) locked: Vec<&'static Person>,
 }
 
-/// People who are made for this, and set up an app each.
+/// Imports `count` accounts, and sets up an authenticator app for each.
 async fn with_apps(cluster: &Cluster, letter: char, count: usize) -> Vec<&'static Person> {
     let ids = (0..count).map(|number| format!("O{letter}N{number:04}"));
     let ids: Vec<String> = ids.collect();
@@ -45,7 +45,7 @@ async fn with_apps(cluster: &Cluster, letter: char, count: usize) -> Vec<&'stati
     let mut people = Vec::with_capacity(count);
     for id in ids {
         let email = Some(&*email(&id).leak());
-        // They are needed to the end.
+        // Leaked because the accounts are needed until the process ends.
         let person: &'static Person = Box::leak(Box::new(Person {
             id: id.leak(),
             participant: "C00001",
@@ -59,7 +59,7 @@ async fn with_apps(cluster: &Cluster, letter: char, count: usize) -> Vec<&'stati
     people
 }
 
-/// Who is tried in a round, from where, and with which password.
+/// Returns the user id, the client address and the password for a round.
 fn whom(people: &People, kind: usize, round: usize) -> (String, String, &'static str) {
     let right = matches!(kind, WRONG_CODE | LOCKED_RIGHT_PASSWORD);
     let (some, others) = people.locked.split_at(LOCKED);
@@ -74,7 +74,7 @@ fn whom(people: &People, kind: usize, round: usize) -> (String, String, &'static
     (user_id, from, Way::Code.password(right))
 }
 
-/// Both answers of a login, of each kind of try.
+/// Measures both calls of a login, for each kind of attempt.
 pub(crate) async fn tried(cluster: &Cluster, tries: usize) -> (Vec<Answers>, People) {
     let people = People {
         known: with_apps(cluster, 'W', tries.div_ceil(TRIES_AN_ACCOUNT)).await,

@@ -1,4 +1,4 @@
-//! Logins that fail, of whichever method.
+//! Helpers that time failing logins, for both methods.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tests::{Cluster, Person};
 use tokio::time::Instant;
 use tonic::Status;
 
-/// A way in.
+/// A login method.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
     Card,
@@ -28,7 +28,7 @@ impl Way {
         }
     }
 
-    /// The password that is everybody's, and one that is not.
+    /// Returns the password that all accounts have for this method, or a wrong one.
     pub(crate) fn password(self, right: bool) -> &'static str {
         match (self, right) {
             (Self::Card, true) | (Self::Code, false) => CARD,
@@ -37,8 +37,8 @@ impl Way {
     }
 }
 
-/// An address from which nobody had logged in; another with each round, since each may ask only so
-/// much.
+/// An address that has never logged in. Each round gets a new one, to avoid the per-address rate
+/// limit.
 pub(crate) fn stranger(round: usize) -> String {
     format!("198.18.{}.{}", round / 250, round % 250 + 1)
 }
@@ -83,12 +83,12 @@ pub(crate) async fn verify(
     (answer.map(drop), began.elapsed())
 }
 
-/// Tries at locked people before each of their counts makes them wait.
+/// The number of attempts on locked accounts before every failure counter imposes a delay.
 pub(crate) fn tries_a_wait(people: usize) -> usize {
     people * (KNOWN_MAX + 1)
 }
 
-/// Who of the locked is tried in a round, and from where: a count at a time.
+/// Returns the locked account and the address for a round. Each round uses another failure counter.
 pub(crate) fn locked(people: &[&Person], round: usize) -> (String, String) {
     let turn = round % tries_a_wait(people.len());
     let person = people[turn / (KNOWN_MAX + 1)];

@@ -1,9 +1,9 @@
-//! Whether the time of an answer tells who exists, is suspended or is locked (S23): interleaved
-//! tries of each kind, at what a password costs in service, through the gRPC API of six nodes.
-//! `cargo run --release -p tests --example timing -- [TRIES] [--assert]` prints for each pair the
-//! chance that a classifier on time tells them apart: of logins by card, of logins by one-time
-//! code, and of asking for an activation code. With `--assert` it ends with 1 if one is outside
-//! 0.45 to 0.55.
+//! Tests whether response times reveal that an account exists, is suspended or is locked (S23).
+//!
+//! `cargo run --release -p tests --example timing -- [TRIES] [--assert]` interleaves card logins,
+//! OTP logins and activation requests of each kind against six nodes, at the production hashing
+//! cost. For each pair of kinds it prints the AUC: the probability that timing tells them apart.
+//! With `--assert`, it exits with 1 if an AUC is outside 0.45 to 0.55.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -30,14 +30,14 @@ use tests::cast::CARD;
 use tests::cluster::TIMETABLE;
 use tests::import::verifier;
 
-/// Tries of each kind, if it is not said.
+/// The default number of attempts of each kind.
 const TRIES: usize = 1_000;
-/// Tries at one account before its guesses are slowed, and a little room.
+/// Attempts per account, a little below the number that triggers a delay.
 const TRIES_AN_ACCOUNT: usize = 8;
-/// Within which the chance must be.
+/// The acceptable range of the AUC.
 const AUC_BOUNDS: [f64; 2] = [0.45, 0.55];
 
-/// How long the answers to an rpc took, of each kind of try.
+/// The response times of one RPC, by kind of attempt.
 struct Answers {
     rpc: &'static str,
     kinds: Vec<(&'static str, Vec<Duration>)>,
@@ -55,7 +55,7 @@ impl Answers {
         self.kinds[kind].1.push(took);
     }
 
-    /// Prints what was found; whether each pair is within the bounds.
+    /// Prints the results, and returns whether every pair's AUC is within `AUC_BOUNDS`.
     fn told(&self) -> bool {
         println!(
             "answers to {}, {} tries of each kind, interleaved",
@@ -79,8 +79,8 @@ impl Answers {
     }
 }
 
-/// The order of a round, drawn so that no kind comes more often after one than after another: what
-/// the nodes do after an answer makes the next one wait.
+/// Shuffles the kinds for a round. A node's work after one response delays the next, so no kind may
+/// follow any other more often.
 fn order(round: usize, kinds: usize) -> Vec<usize> {
     let drawn = Digest::of("order", &[&round.to_le_bytes()]);
     let mut order: Vec<usize> = (0..kinds).collect();
@@ -93,7 +93,7 @@ fn order(round: usize, kinds: usize) -> Vec<usize> {
     order
 }
 
-/// How often a try of the one kind took longer than one of the other, ties as halves.
+/// The share of pairs in which the time from `one` is longer. A tie counts as a half.
 fn auc(one: &[Duration], other: &[Duration]) -> f64 {
     let mut wins = 0.0;
     for a in one {
@@ -115,12 +115,12 @@ fn median(times: &[Duration]) -> Duration {
     sorted[sorted.len() / 2]
 }
 
-/// The address of an account that is made for this.
+/// The e-mail address of a generated account.
 fn email(user_id: &str) -> String {
     format!("{}@harbour.example", user_id.to_lowercase())
 }
 
-/// Makes users with a card each, and with an address where they are to have one.
+/// Imports users with a card each and, optionally, an e-mail address.
 async fn import(cluster: &Cluster, user_ids: &[String], with_email: bool) {
     let verifier = verifier(CARD, cluster.params());
     let row = |user_id: &String| AccountRow {
@@ -153,13 +153,13 @@ async fn main() -> ExitCode {
     assert!(tries > 0, "nothing would be tried");
 
     let cluster = Box::pin(Cluster::with_cost(TIMETABLE, Params::STANDARD)).await;
-    // Ordinary days have the hours that the waits of the locked take.
+    // Use business days, whose sessions are long enough for the delays of locked accounts.
     cluster.shut_at("2023-06-10 20:01").await;
     cluster.serves_at("2023-06-12 08:00").await;
     let mut answers = card::tried(&cluster, tries).await;
     cluster.shut_at("2023-06-12 20:01").await;
     cluster.serves_at("2023-06-13 08:00").await;
-    // What was accepted up to the opening is not accepted again: no code of that minute.
+    // Move past the session's opening minute, whose TOTP codes are rejected as possible replays.
     cluster.serves_at("2023-06-13 08:05").await;
     let (by_code, people) = code::tried(&cluster, tries).await;
     answers.extend(by_code);

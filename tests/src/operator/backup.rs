@@ -1,4 +1,4 @@
-//! Backups of a cluster, and another one that begins with them.
+//! Taking a backup, and restoring it as a new cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -13,14 +13,14 @@ use tonic::Status;
 use crate::Cluster;
 use crate::calls::send;
 
-/// The first port of a restored cluster: above all that are founded.
+/// The first port of a restored cluster, above those of all other test clusters.
 const PORT: u16 = 24_000;
 
 impl Cluster {
     /// Takes a backup as operator 1.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn backup(&self, reason: &str) -> Result<Vec<u8>, Status> {
         let message = TakeBackupRequest {
             request_id: self.id(),
@@ -40,10 +40,10 @@ impl Cluster {
         Ok(file)
     }
 
-    /// A file in the cluster's folder with this in it.
+    /// Writes a file in the cluster's folder, and returns its path.
     ///
     /// # Panics
-    /// If it cannot be written.
+    /// If the file cannot be written.
     #[must_use]
     pub fn file(&self, name: &str, content: &[u8]) -> PathBuf {
         let path = self.folder().join(name);
@@ -51,10 +51,10 @@ impl Cluster {
         path
     }
 
-    /// Founds a cluster in the folder with a backup and this cluster's key file; no node runs.
+    /// Runs `tidemark backup restore` into `folder`, with this cluster's key file. Starts no node.
     ///
     /// # Panics
-    /// If a path is no text.
+    /// If a path is not valid UTF-8.
     pub async fn restore(&self, backup: &Path, folder: &Path) -> Exit {
         let host = self.profile().nodes()[0].front.split(':').next().unwrap();
         let (keys, cards) = (self.key_file(1), self.folder().join("ca/card.pem"));
@@ -82,13 +82,13 @@ impl Cluster {
         Box::pin(tidemark::run(flags)).await
     }
 
-    /// The cluster that begins with a backup, all of it running; people's cards and apps go there.
+    /// Restores the backup as a new, running cluster, and moves the users' cards and apps to it.
     ///
     /// # Panics
-    /// If it cannot be restored.
+    /// If the restore fails.
     pub async fn restored(&self, backup: &Path) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        // A restore makes its folder itself.
+        // The restore command creates the folder itself.
         std::fs::remove_dir(folder.path()).unwrap();
         assert_eq!(self.restore(backup, folder.path()).await, Exit::Done);
         let pockets = std::mem::take(&mut *self.pockets());

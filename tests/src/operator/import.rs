@@ -1,4 +1,4 @@
-//! Bringing firms and people in, as two operators do it.
+//! Importing firms and accounts, with the approval of two operators.
 
 use client::rpc;
 use credential::SystemEntropy;
@@ -15,10 +15,10 @@ use tonic::Status;
 use crate::calls::send;
 use crate::cluster::Cluster;
 
-/// The verifier of a card's password, as the card's issuer hands it out.
+/// Hashes a card's password into a verifier, as the card's issuer does.
 ///
 /// # Panics
-/// If it cannot be made.
+/// If the password is invalid or hashing fails.
 #[must_use]
 pub fn verifier(password: &str, params: Params) -> String {
     let password = Password::parse(password).unwrap();
@@ -27,17 +27,17 @@ pub fn verifier(password: &str, params: Params) -> String {
     String::from_utf8(verifier.as_bytes().to_vec()).unwrap()
 }
 
-/// What operators approve of an import in one part.
+/// The terms that operators approve for a single-part import.
 #[must_use]
 pub fn terms(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Terms {
     server::convert::import::terms(participants.len(), [(participants, accounts)])
 }
 
 impl Cluster {
-    /// One operator approves an import; gives how many have.
+    /// Approves an import as one operator, and returns the number of approvals.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn approve_import(&self, operator: usize, terms: &Terms) -> Result<u32, Status> {
         let message = ApproveImportRequest {
             request_id: self.id(),
@@ -54,10 +54,10 @@ impl Cluster {
         Ok(answer.await?.approval_count)
     }
 
-    /// An operator imports rows in one part, as far as they were approved.
+    /// Imports rows as a single part, without approving them first.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn import_as_it_is(
         &self,
         operator: usize,
@@ -79,10 +79,10 @@ impl Cluster {
         .await
     }
 
-    /// Both operators approve rows, and one imports them.
+    /// Approves the rows as operators 1 and 2, and imports them.
     ///
     /// # Panics
-    /// If one is refused.
+    /// If a request is rejected.
     pub async fn imports(&self, participants: Vec<ParticipantRow>, accounts: Vec<AccountRow>) {
         let terms = terms(&participants, &accounts);
         for operator in [1, 2] {

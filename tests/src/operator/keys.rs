@@ -1,4 +1,4 @@
-//! Key files in a cluster's folder, and the keys of the cluster.
+//! Helpers for key files and key rotation.
 
 use std::path::PathBuf;
 
@@ -25,10 +25,10 @@ impl Cluster {
         self.folder().join(format!("nodes/{node}/keys.toml"))
     }
 
-    /// Node 1's key file with a new key added, not brought to any node.
+    /// Returns the text of node 1's key file with a new key added. Changes no file.
     ///
     /// # Panics
-    /// If it cannot be read.
+    /// If the file cannot be read.
     #[must_use]
     pub fn with_new_key(&self, id: u32, purpose: Purpose) -> String {
         let text = std::fs::read_to_string(self.key_file(1)).unwrap();
@@ -38,10 +38,10 @@ impl Cluster {
         text.to_string()
     }
 
-    /// Brings a key file to nodes, as an operator does: put beside it, and renamed.
+    /// Installs a key file on these nodes, with a write and an atomic rename.
     ///
     /// # Panics
-    /// If it cannot be written.
+    /// If the file cannot be written.
     pub fn bring_keys(&self, text: &str, nodes: impl IntoIterator<Item = u64>) {
         for node in nodes {
             let path = self.key_file(node);
@@ -51,14 +51,14 @@ impl Cluster {
         }
     }
 
-    /// The operator's door at one node.
+    /// Operator 1's endpoint at one node.
     #[must_use]
     pub fn operator_at(&self, node: u64) -> Vec<Endpoint> {
         let doors = self.operators(1).iter();
         doors.filter(|door| door.node == node).cloned().collect()
     }
 
-    /// Asks the key service of one node.
+    /// Calls the key service of one node.
     async fn of_keys<T, F>(
         &self,
         node: u64,
@@ -71,10 +71,10 @@ impl Cluster {
         call(&doors, |channel| ask(KeyServiceClient::new(channel))).await
     }
 
-    /// The keys, as one node knows them.
+    /// Lists the keys that one node knows.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn keys_at(&self, node: u64) -> Result<ListKeysResponse, Status> {
         self.of_keys(node, |mut keys| async move {
             keys.list_keys(request(ListKeysRequest {})).await
@@ -82,20 +82,20 @@ impl Cluster {
         .await
     }
 
-    /// One key, as the cluster knows it.
+    /// Returns one key, as reported by the first running node.
     ///
     /// # Panics
-    /// If there is none.
+    /// If there is no such key.
     pub async fn key(&self, id: u32) -> Key {
         let node = self.running().next().unwrap();
         let keys = self.keys_at(node).await.unwrap().keys;
         keys.into_iter().find(|key| key.key_id == id).unwrap()
     }
 
-    /// Announces a key at a node that holds it.
+    /// Announces a key, at a node whose key file has it.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn announce_key(&self, node: u64, key_id: u32) -> Result<(), Status> {
         let message = AnnounceKeyRequest {
             request_id: self.id(),
@@ -109,10 +109,10 @@ impl Cluster {
         answer.await.map(|_| ())
     }
 
-    /// Announces it once the node has read its file again.
+    /// Retries announcing the key until the node has reloaded its key file.
     ///
     /// # Panics
-    /// If it never can.
+    /// At the deadline.
     pub async fn announced(&self, node: u64, key_id: u32) {
         until("the key is announced", async || {
             self.announce_key(node, key_id).await.ok()
@@ -120,10 +120,10 @@ impl Cluster {
         .await;
     }
 
-    /// Has a key used.
+    /// Makes a key the current one.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn use_key(&self, key_id: u32) -> Result<Key, Status> {
         let message = UseKeyRequest {
             request_id: self.id(),
@@ -138,10 +138,10 @@ impl Cluster {
         Ok(answer.await?.key.unwrap())
     }
 
-    /// Waits until every node proved a key, and has it used.
+    /// Waits until every node has proved the key, and then makes it the current one.
     ///
     /// # Panics
-    /// If that never comes to be.
+    /// At the deadline, or if the request is rejected.
     pub async fn put_to_use(&self, key_id: u32) {
         until("every node proved the key", async || {
             self.key(key_id)
@@ -155,7 +155,7 @@ impl Cluster {
         assert_eq!(key.stage(), KeyStage::InUse);
     }
 
-    /// Adds a key to every node's file, and has it used.
+    /// Adds a key to every node's file, announces it, and makes it the current one.
     pub async fn rotate(&self, key_id: u32, purpose: Purpose) {
         let text = self.with_new_key(key_id, purpose);
         self.bring_keys(&text, 1..=6);
@@ -164,7 +164,7 @@ impl Cluster {
         self.put_to_use(key_id).await;
     }
 
-    /// Waits until everything is sealed with the key in use.
+    /// Waits until all values are re-encrypted with the current key.
     pub async fn sealed_anew(&self) {
         until("everything is sealed anew", async || {
             let node = self.running().next()?;
@@ -177,7 +177,7 @@ impl Cluster {
     /// Retires a key.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn retire_key(&self, key_id: u32) -> Result<Key, Status> {
         let message = RetireKeyRequest {
             request_id: self.id(),
@@ -192,10 +192,10 @@ impl Cluster {
         Ok(answer.await?.key.unwrap())
     }
 
-    /// A connection to a node's peer listener, with the certificate of another node.
+    /// Connects to the peer listener of node `to`, with the certificate of node `from`.
     ///
     /// # Panics
-    /// If its files cannot be read.
+    /// If the nodes' files cannot be read.
     #[must_use]
     pub fn peer(&self, from: u64, to: u64) -> PeerServiceClient<Channel> {
         let config = |node: u64| {

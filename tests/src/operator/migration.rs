@@ -1,4 +1,4 @@
-//! What operators do about the migration: go-live, methods, enrolment, the revocation list.
+//! Operator helpers for the migration: go-live, login methods, enrolment and revocation lists.
 
 use client::{Endpoint, request, rpc};
 use credential::pki::authority::Authority;
@@ -30,17 +30,17 @@ use crate::calls::{call, send};
 use crate::cast::Person;
 use crate::cluster::Cluster;
 
-/// How many operators have said it, and how many it takes.
+/// The number of approvals so far, and the number required.
 pub type Said = Result<(u32, u32), Status>;
 
 const REFERENCE: &str = "SFC 2023/77";
 const REASON: &str = "as the circular says";
 
 impl Cluster {
-    /// Operator 1 or 2 plans the day of go-live.
+    /// Approves scheduling go-live for a date, as one operator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn schedule_go_live(&self, operator: usize, date: &str) -> Said {
         let change = Change::Schedule {
             date: date.parse().unwrap(),
@@ -50,10 +50,10 @@ impl Cluster {
             .await
     }
 
-    /// Somebody plans the day of go-live at these doors.
+    /// Sends the request to schedule go-live to these endpoints, with the given approval.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn schedule_go_live_at(
         &self,
         doors: &[Endpoint],
@@ -76,10 +76,10 @@ impl Cluster {
         Ok((answer.approval_count, answer.needed_count))
     }
 
-    /// Operator 1 or 2 notes the regulator's approval.
+    /// Records the regulator's approval of go-live, as one operator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn approve_go_live(&self, operator: usize, date: &str) -> Said {
         let change = Change::Approve {
             date: date.parse().unwrap(),
@@ -103,10 +103,10 @@ impl Cluster {
         Ok((answer.approval_count, answer.needed_count))
     }
 
-    /// Operator 1 or 2 postpones go-live.
+    /// Approves postponing go-live, as one operator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn postpone_go_live(&self, operator: usize, date: &str) -> Said {
         let change = Change::Postpone {
             date: date.parse().unwrap(),
@@ -128,10 +128,10 @@ impl Cluster {
         Ok((answer.approval_count, answer.needed_count))
     }
 
-    /// Operator 1 or 2 withdraws go-live.
+    /// Approves withdrawing go-live, as one operator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn withdraw_go_live(&self, operator: usize) -> Said {
         let change = Change::Withdraw;
         let approval = self.signed(operator, &Act::Migration(change)).await;
@@ -150,10 +150,10 @@ impl Cluster {
         Ok((answer.approval_count, answer.needed_count))
     }
 
-    /// Operator 1 or 2 switches a method at once.
+    /// Approves enabling or disabling a login method with immediate effect, as one operator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn set_method(
         &self,
         operator: usize,
@@ -165,7 +165,8 @@ impl Cluster {
             "service" => Subject::Service,
             name => match name.split('/').collect::<Vec<_>>()[..] {
                 ["participants", firm] => Subject::Participant(firm.parse().unwrap()),
-                // An account's is refused by its name, before what was signed is looked at.
+                // An account name is rejected before the approval is checked, so any subject will
+                // do.
                 [..] => Subject::Service,
             },
         };
@@ -200,7 +201,7 @@ impl Cluster {
         Ok((answer.approval_count, answer.needed_count))
     }
 
-    /// What an operator asks to have these people reminded.
+    /// Builds a request to send reminders to the accounts under `parent`.
     #[must_use]
     pub fn reminders(&self, parent: &str) -> SendRemindersRequest {
         SendRemindersRequest {
@@ -211,10 +212,10 @@ impl Cluster {
         }
     }
 
-    /// Somebody has people reminded, at these doors.
+    /// Sends a reminder request to these endpoints.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn remind(
         &self,
         doors: &[Endpoint],
@@ -223,7 +224,7 @@ impl Cluster {
         send(doors, message, rpc!(ReadinessServiceClient::send_reminders)).await
     }
 
-    /// Go-live and methods, as operators see them.
+    /// Returns the go-live date and the state of the login methods.
     pub async fn migration(&self) -> GetMigrationResponse {
         let answer = send(
             self.operators(1),
@@ -233,10 +234,10 @@ impl Cluster {
         answer.await.unwrap()
     }
 
-    /// An operator enrols a participant for a session.
+    /// Enrols a participant for a session.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn enrol(
         &self,
         participant: &str,
@@ -256,10 +257,10 @@ impl Cluster {
         .await
     }
 
-    /// An operator takes an enrolment back; the sessions that are left.
+    /// Withdraws an enrolment, and returns the participant's remaining sessions.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn withdraw_enrolment(
         &self,
         participant: &str,
@@ -296,18 +297,18 @@ impl Cluster {
         options.map(|option| option.option).collect()
     }
 
-    /// Whom landing pages say to ask.
+    /// The support contact that the landing page shows.
     ///
     /// # Panics
-    /// If they say nothing.
+    /// If the response has none.
     pub async fn support(&self) -> Text {
         self.landing().await.support.unwrap().text.unwrap()
     }
 
-    /// An operator sets a revocation list.
+    /// Sets a revocation list on the main line.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn set_revocations(&self, list: &str) -> Result<SetRevocationListResponse, Status> {
         let message = SetRevocationListRequest {
             request_id: self.id(),
@@ -322,10 +323,10 @@ impl Cluster {
         .await
     }
 
-    /// An operator sets a revocation list on the branch that is open.
+    /// Sets a revocation list on the open branch.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn set_revocations_on_branch(
         &self,
         list: &str,
@@ -344,7 +345,7 @@ impl Cluster {
         .await
     }
 
-    /// The authority of the tests' cards.
+    /// The certificate authority that issued the test cards.
     ///
     /// # Panics
     /// If the profile lacks it.
@@ -357,7 +358,7 @@ impl Cluster {
         Authority::load(&cert, &key).unwrap()
     }
 
-    /// The revocation list that is held; there is one card authority.
+    /// The stored revocation list of the only card authority.
     pub async fn revocations(&self) -> Option<RevocationList> {
         let answer = send(
             self.operators(1),
@@ -367,7 +368,7 @@ impl Cluster {
         answer.await.unwrap().revocation_lists.pop()
     }
 
-    /// How far each participant's accounts have come.
+    /// The 2FA readiness of each participant.
     pub async fn readiness(&self) -> Vec<ParticipantReadiness> {
         let message = GetReadinessReportRequest {
             parent: "participants/-".to_owned(),
@@ -381,7 +382,7 @@ impl Cluster {
         answer.await.unwrap().participants
     }
 
-    /// What the status says is not as it should be.
+    /// The problems that the cluster status reports.
     pub async fn status_reasons(&self) -> Vec<String> {
         let answer = send(
             self.operators(1),
@@ -391,7 +392,7 @@ impl Cluster {
         answer.await.unwrap().reasons
     }
 
-    /// What somebody's card signs, with the chain that it shows.
+    /// Signs a challenge with the user's card. Returns the certificate chain and the signature.
     #[must_use]
     pub fn signed_by_card(
         &self,

@@ -1,4 +1,4 @@
-//! Helpers for what operators do through the operator API.
+//! Helpers that call the operator API.
 
 pub mod backup;
 pub mod import;

@@ -1,4 +1,4 @@
-//! What operators do to a participant as a whole.
+//! Operator helpers that create, suspend, resume and delete participants.
 
 use client::rpc;
 use domain::access::approval::Act as Signed;
@@ -20,10 +20,10 @@ use crate::cluster::Cluster;
 const REASON: &str = "by order of the board";
 
 impl Cluster {
-    /// An operator enters a participant.
+    /// Creates a participant.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn enter_firm(&self, id: &str) -> Result<(), Status> {
         let message = CreateParticipantRequest {
             request_id: self.id(),
@@ -42,10 +42,10 @@ impl Cluster {
         entered.await.map(drop)
     }
 
-    /// The participant as operators see it.
+    /// Reads a participant.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn firm(&self, id: &str) -> Result<Participant, Status> {
         let message = GetParticipantRequest {
             name: format!("participants/{id}"),
@@ -58,10 +58,10 @@ impl Cluster {
         Ok(answer.await?.participant.unwrap())
     }
 
-    /// An operator suspends a participant on the line that serves, or would.
+    /// Suspends a participant on the serving line, or only validates the request.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn suspend_firm(
         &self,
         id: &str,
@@ -82,10 +82,10 @@ impl Cluster {
         .await
     }
 
-    /// An operator suspends a participant on the main line.
+    /// Suspends a participant on the main line.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn suspend_firm_main(
         &self,
         id: &str,
@@ -104,11 +104,11 @@ impl Cluster {
         .await
     }
 
-    /// Operator 1 or 2 says that the participant, as `etag` shows it, may log in again: how many
-    /// have said so, and how many it takes.
+    /// Approves resuming the participant at version `etag`, as one operator. Returns the number of
+    /// approvals so far, and the number required.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn resume_firm(
         &self,
         operator: usize,
@@ -138,10 +138,10 @@ impl Cluster {
         Ok((said.approval_count, said.needed_count))
     }
 
-    /// Operator 1 or 2 says that the participant goes for good.
+    /// Approves deleting the participant, as one operator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn delete_firm(&self, operator: usize, id: &str) -> Result<(u32, u32), Status> {
         let act = Act {
             participant: id.parse().unwrap(),

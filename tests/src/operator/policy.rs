@@ -1,4 +1,4 @@
-//! The policy, as two operators set it.
+//! Operator helpers that read and set the policy.
 
 use client::rpc;
 use domain::access::approval::Act;
@@ -11,10 +11,10 @@ use crate::calls::send;
 use crate::cluster::Cluster;
 
 impl Cluster {
-    /// The policy in force.
+    /// Reads the current policy.
     ///
     /// # Panics
-    /// If it cannot be read.
+    /// If the call fails.
     pub async fn policy(&self) -> Policy {
         let answer = send(
             self.operators(1),
@@ -24,10 +24,10 @@ impl Cluster {
         toml::from_str(&answer.await.unwrap().policy_toml).unwrap()
     }
 
-    /// One operator says what the policy is to be; gives how many have.
+    /// Approves a policy as one operator, and returns the number of approvals.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn set_policy(&self, operator: usize, policy: &Policy) -> Result<u32, Status> {
         let act = Act::Policy(Box::new(policy.clone()), None);
         let message = SetPolicyRequest {
@@ -44,10 +44,10 @@ impl Cluster {
         Ok(answer.await?.approval_count)
     }
 
-    /// Both operators set the policy.
+    /// Sets the policy with the approvals of operators 1 and 2.
     ///
     /// # Panics
-    /// If one is refused.
+    /// If a request is rejected.
     pub async fn has_policy(&self, policy: &Policy) {
         for operator in [1, 2] {
             self.set_policy(operator, policy).await.unwrap();

@@ -1,4 +1,4 @@
-//! The plan of a session, as operators drive it, and the digests and records that they compare.
+//! Operator helpers that run session 2, and read digests and audit records.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ use crate::calls::{call, reason_of, send};
 use crate::cluster::{Cluster, EAST, S2, WEST, settled, until};
 
 impl Cluster {
-    /// Every session of the calendar around today.
+    /// Lists the calendar's sessions around today.
     pub async fn sessions(&self) -> Vec<SessionEntry> {
         let answer = call(self.operators(1), |channel| async move {
             SessionServiceClient::new(channel)
@@ -38,18 +38,18 @@ impl Cluster {
         answer.unwrap().sessions
     }
 
-    /// Operator 1 or 2 approves that session 2 opens.
+    /// Approves opening session 2, as one operator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn approve(&self, operator: usize) -> Result<u32, Status> {
         self.approve_act(operator, PlanAct::Open).await
     }
 
-    /// Operator 1 or 2 approves that session 2 opens, or that it is given up.
+    /// Approves opening or abandoning session 2, as one operator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn approve_act(&self, operator: usize, of: PlanAct) -> Result<u32, Status> {
         let listed = self.sessions().await;
         let plan = listed
@@ -79,19 +79,19 @@ impl Cluster {
         Ok(answer.approval_count)
     }
 
-    /// Both operators approve that session 2 opens.
+    /// Approves opening session 2, as operators 1 and 2.
     ///
     /// # Panics
-    /// If one is refused.
+    /// If a request is rejected.
     pub async fn approved(&self) {
         self.approve(1).await.unwrap();
         self.approve(2).await.unwrap();
     }
 
-    /// An operator opens session 2.
+    /// Opens session 2.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn open(&self) -> Result<Boundary, Status> {
         let message = OpenSessionRequest {
             request_id: self.id(),
@@ -107,13 +107,13 @@ impl Cluster {
         Ok(answer.boundary.unwrap())
     }
 
-    /// Opens session 2, again while session 1 is still closing, and sends people there.
+    /// Opens session 2, retrying while session 1 closes, and directs user calls to the secondary.
     ///
     /// # Panics
-    /// If it is refused.
+    /// If the request is rejected.
     pub async fn opened(&self) -> Boundary {
         let boundary = settled(|| self.open()).await.unwrap();
-        // The clock must not outrun the main line's word that the branch stands.
+        // Wait until the main line has confirmed the branch, before the test advances the clock.
         until("the branch is confirmed", async || {
             let listed = self.sessions().await;
             let mut sessions = listed.iter().filter_map(|entry| entry.session.as_ref());
@@ -125,7 +125,7 @@ impl Cluster {
         boundary
     }
 
-    /// From the import to the open branch at 22:00: session 1 is over, and the secondary serves.
+    /// Closes session 1, opens session 2, and waits until the secondary serves at 22:00.
     pub async fn session_2(&self) -> Boundary {
         self.shut_at("2023-06-10 20:01").await;
         self.approved().await;
@@ -134,10 +134,10 @@ impl Cluster {
         boundary
     }
 
-    /// An operator closes session 2.
+    /// Closes session 2.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn close(&self) -> Result<CloseSessionResponse, Status> {
         let message = CloseSessionRequest {
             request_id: self.id(),
@@ -152,10 +152,10 @@ impl Cluster {
         .await
     }
 
-    /// Closes session 2, unless the timetable was faster.
+    /// Closes session 2, unless the timetable has closed it already.
     ///
     /// # Panics
-    /// If it is refused for another reason.
+    /// If the request is rejected for another reason.
     pub async fn closed(&self) {
         match self.close().await {
             Ok(_) => {}
@@ -167,10 +167,10 @@ impl Cluster {
         }
     }
 
-    /// What a rollover of session 2 would do.
+    /// Previews the rollover of session 2.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn preview(&self) -> Result<PreviewRolloverResponse, Status> {
         let message = PreviewRolloverRequest {
             session: S2.to_owned(),
@@ -184,10 +184,10 @@ impl Cluster {
         .await
     }
 
-    /// An operator rolls session 2 over.
+    /// Rolls session 2 over.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn roll_over(
         &self,
         answers: Vec<MustRepeatAnswer>,
@@ -207,10 +207,11 @@ impl Cluster {
         .await
     }
 
-    /// Rolls session 2 over with one answer to all that must be repeated, and sends people back.
+    /// Rolls session 2 over with the same answer to every must-repeat item, and directs user calls
+    /// back to the primary.
     ///
     /// # Panics
-    /// If it is refused.
+    /// If the request is rejected.
     pub async fn rolled_over(&self, answer: Answer) -> RollOverResponse {
         let preview = settled(|| self.preview()).await.unwrap();
         let answers: Vec<MustRepeatAnswer> = preview
@@ -227,7 +228,7 @@ impl Cluster {
         done
     }
 
-    /// The evidence of session 2, once its nodes have closed.
+    /// Waits until the branch of session 2 has closed, and returns its evidence.
     pub async fn evidence(&self) -> Evidence {
         let answer = settled(|| {
             call(self.operators(1), |channel| async move {
@@ -243,7 +244,7 @@ impl Cluster {
         answer.unwrap().evidence.unwrap()
     }
 
-    /// The main line's digests at one node: at an entry, or at its last one.
+    /// The main line's digests at one node, at `log_id` or else at the last entry.
     pub async fn digests(&self, door: &Endpoint, log_id: Option<LogId>) -> (LogId, Digests) {
         let message = GetDigestsRequest {
             line: "main".to_owned(),
@@ -260,7 +261,7 @@ impl Cluster {
         (answer.log_id.unwrap(), answer.digests.unwrap())
     }
 
-    /// The main line's digests, which every node has at one entry.
+    /// Compares the main line's digests on all running nodes at the same entry, and returns them.
     ///
     /// # Panics
     /// If two nodes differ.
@@ -276,7 +277,7 @@ impl Cluster {
         agreed
     }
 
-    /// A node's log of the main line, written to a file by itself (I4).
+    /// Exports a node's main-line log to a file, and returns the path (I4).
     pub async fn export(&self, node: u64) -> PathBuf {
         let doors = self.operators(1).iter();
         let doors: Vec<Endpoint> = doors.filter(|door| door.node == node).cloned().collect();
@@ -298,7 +299,7 @@ impl Cluster {
         path
     }
 
-    /// The matrix of all sessions, by the records of the nodes.
+    /// The completion matrix of all sessions.
     pub async fn matrix(&self) -> Vec<Completion> {
         let answer = call(self.operators(1), |channel| async move {
             AuditServiceClient::new(channel)
@@ -333,7 +334,7 @@ impl Cluster {
         }
     }
 
-    /// How often each kind of event stands in the main line's audit trail.
+    /// Counts the events in the main line's audit trail, by kind.
     pub async fn audited_kinds(&self) -> BTreeMap<String, usize> {
         let mut kinds = BTreeMap::new();
         for event in self.audit(self.operators(1), "main").await {

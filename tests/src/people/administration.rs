@@ -1,4 +1,4 @@
-//! What delegated administrators and operators do to other people's accounts.
+//! Helpers for account administration by delegated administrators and operators.
 
 use client::{Endpoint, request, request_as, rpc};
 use domain::access::approval::Act as Signed;
@@ -31,17 +31,17 @@ use crate::cast::Person;
 use crate::cluster::Cluster;
 use crate::token::{ADDRESS, Token};
 
-/// Who looks after accounts.
+/// The caller of an administrative request.
 #[derive(Debug, Clone, Copy)]
 pub enum Admin<'a> {
     /// A delegated administrator, logged in.
     Token(&'a Token),
-    /// Operator 1, 2 or 3; the third had no part in the people's import.
+    /// Operator 1, 2 or 3. Operator 3 did not approve the import of the test accounts.
     Operator(usize),
 }
 
 impl Admin<'_> {
-    /// Where they ask.
+    /// The endpoints that this caller uses.
     #[must_use]
     pub fn doors(self, cluster: &Cluster) -> Vec<Endpoint> {
         match self {
@@ -57,7 +57,7 @@ impl Admin<'_> {
         }
     }
 
-    /// What they ask, with the token that they show.
+    /// Wraps a message in a request, with this caller's token if there is one.
     pub fn request<T>(self, message: T) -> Request<T> {
         match self {
             Self::Token(token) => request_as(message, &token.text),
@@ -67,10 +67,10 @@ impl Admin<'_> {
 }
 
 impl Cluster {
-    /// A delegated administrator suspends an account.
+    /// Suspends an account, as a delegated administrator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn suspend(
         &self,
         by: &Token,
@@ -94,10 +94,10 @@ impl Cluster {
         .await
     }
 
-    /// An operator suspends an account on the line that serves.
+    /// Suspends an account on the serving line, as an operator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn suspend_serving(&self, person: &Person) -> Result<SuspendAccountResponse, Status> {
         let message = SuspendAccountRequest {
             request_id: self.id(),
@@ -115,10 +115,10 @@ impl Cluster {
         .await
     }
 
-    /// An operator suspends an account on the main line.
+    /// Suspends an account on the main line, as an operator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn suspend_main(&self, person: &Person) -> Result<SuspendOnMainLineResponse, Status> {
         let message = SuspendOnMainLineRequest {
             request_id: self.id(),
@@ -134,10 +134,10 @@ impl Cluster {
         .await
     }
 
-    /// A delegated administrator issues the second half of an activation code, after a step-up.
+    /// Performs a step-up and issues the second half of an activation code, as an administrator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn issue_half(
         &self,
         by: &Token,
@@ -148,10 +148,10 @@ impl Cluster {
         self.issue_as_it_is(Admin::Token(by), person).await
     }
 
-    /// A delegated administrator ends all tokens of an account; how many there were.
+    /// Ends all tokens of an account, as a delegated administrator. Returns their number.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn end_tokens_of(&self, by: &Token, person: &Person) -> Result<u32, Status> {
         let message = EndAccountTokensRequest {
             request_id: self.id(),
@@ -172,19 +172,19 @@ impl Cluster {
         Ok(answer.ended_count)
     }
 
-    /// Somebody makes a change request; its name. What it replaces may be in other hands.
+    /// Makes a change request with the reason "lost or compromised", and returns its name.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn make(&self, by: Admin<'_>, resource: &str, act: Act) -> Result<String, Status> {
         let lost = ChangeReason::LostOrCompromised;
         self.make_for(by, resource, (act, lost)).await
     }
 
-    /// The same, with what is said about that.
+    /// Like `make`, with the given change reason.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn make_for(
         &self,
         by: Admin<'_>,
@@ -213,10 +213,10 @@ impl Cluster {
         Ok(answer.await?.name)
     }
 
-    /// Somebody approves a change request: a delegated administrator after a step-up.
+    /// Approves a change request. A delegated administrator first performs a step-up.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn check(
         &self,
         by: Admin<'_>,
@@ -229,10 +229,10 @@ impl Cluster {
         self.check_as_it_is(by, name).await
     }
 
-    /// What an operator signs to approve a change request.
+    /// Reads a change request, and signs an operator's approval of it.
     ///
     /// # Errors
-    /// The refusal to show it.
+    /// If the operator cannot read the request.
     pub async fn signed_check(&self, operator: usize, name: &str) -> Result<Approval, Status> {
         let message = GetChangeRequestRequest {
             name: name.to_owned(),
@@ -251,20 +251,20 @@ impl Cluster {
         Ok(self.signed(operator, &act).await)
     }
 
-    /// Two people give access, one after the other.
+    /// Makes and approves a change request, as two delegated administrators.
     ///
     /// # Panics
-    /// If either is refused.
+    /// If either step is rejected.
     pub async fn given(&self, by: [&Token; 2], resource: &str, act: Act) {
         let [maker, checker] = by.map(Admin::Token);
         let name = self.make(maker, resource, act).await.unwrap();
         self.check(checker, &name).await.unwrap();
     }
 
-    /// Somebody refuses a change request.
+    /// Rejects a change request.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the call fails.
     pub async fn reject(
         &self,
         by: Admin<'_>,
@@ -288,10 +288,10 @@ impl Cluster {
         .await
     }
 
-    /// Somebody takes a change request back.
+    /// Withdraws a change request.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the call fails.
     pub async fn withdraw(
         &self,
         by: Admin<'_>,
@@ -314,10 +314,10 @@ impl Cluster {
         .await
     }
 
-    /// The change requests of a firm that somebody sees.
+    /// Lists a firm's change requests that the caller may see.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the call fails.
     pub async fn change_requests(
         &self,
         by: Admin<'_>,
@@ -340,10 +340,10 @@ impl Cluster {
         Ok(answer.await?.change_requests)
     }
 
-    /// A delegated administrator takes a card away.
+    /// Revokes a card, as a delegated administrator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn revoke_card(
         &self,
         by: &Token,
@@ -367,10 +367,10 @@ impl Cluster {
         .await
     }
 
-    /// Somebody switches a method of an account off, or says what would come of it.
+    /// Disables an account's login method, or only validates the request.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn disable_method(
         &self,
         by: Admin<'_>,
@@ -398,10 +398,10 @@ impl Cluster {
         .await
     }
 
-    /// Somebody's live tokens.
+    /// Lists an account's valid tokens.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn tokens_of(
         &self,
         by: Admin<'_>,
@@ -422,10 +422,10 @@ impl Cluster {
         Ok(answer.await?.tokens)
     }
 
-    /// Somebody ends one token of an account; how many there were.
+    /// Ends one token of an account, and returns the number of tokens ended.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn end_one(
         &self,
         by: Admin<'_>,
@@ -452,10 +452,10 @@ impl Cluster {
         Ok(answer.await?.ended_count)
     }
 
-    /// A delegated administrator gives an account another title.
+    /// Changes an account's title, as a delegated administrator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn rename(
         &self,
         by: &Token,
@@ -488,10 +488,10 @@ impl Cluster {
         .await
     }
 
-    /// An account, as an operator of the serving centre sees it.
+    /// Reads an account at the serving centre, as an operator.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn account(&self, person: &Person) -> Result<Account, Status> {
         let message = GetAccountRequest {
             name: person.resource(),
@@ -501,7 +501,7 @@ impl Cluster {
         Ok(answer.account.unwrap())
     }
 
-    /// The user ids in the readiness report.
+    /// The user ids of the accounts that are not ready for 2FA.
     pub async fn unready(&self) -> Vec<String> {
         let message = ListUnreadyAccountsRequest {
             parent: "participants/-".to_owned(),

@@ -1,5 +1,4 @@
-//! What gives access, step by step: the step-up that a delegated administrator needs, and what
-//! comes of doing without.
+//! Helpers for granting access, with and without the step-up that a delegated administrator needs.
 
 use crate::calls::call;
 use proto::admin::v1::account_service_client::AccountServiceClient;
@@ -19,10 +18,10 @@ use crate::cluster::Cluster;
 use crate::token::Token;
 
 impl Cluster {
-    /// Proves the card, or the app of who has none, for an act with this token.
+    /// Performs a step-up for `act`, with the user's card if there is one, or else the app.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn step_up(
         &self,
         token: &Token,
@@ -37,10 +36,10 @@ impl Cluster {
         self.prove_step_up(token, &begun.step_up_id, factor).await
     }
 
-    /// Somebody issues it without a step-up.
+    /// Issues the second half of an activation code, without a step-up.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn issue_as_it_is(
         &self,
         by: Admin<'_>,
@@ -63,10 +62,10 @@ impl Cluster {
         .await
     }
 
-    /// Somebody approves a change request without a step-up.
+    /// Approves a change request without a step-up.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the call fails.
     pub async fn check_as_it_is(
         &self,
         by: Admin<'_>,
@@ -94,10 +93,10 @@ impl Cluster {
         .await
     }
 
-    /// Two operators give access, one after the other.
+    /// Makes and approves a change request, as operators 1 and 2.
     ///
     /// # Panics
-    /// If either is refused.
+    /// If either step is rejected.
     pub async fn given_by_operators(&self, resource: &str, act: Act) {
         let name = self.make(Admin::Operator(1), resource, act).await.unwrap();
         self.check(Admin::Operator(2), &name).await.unwrap();

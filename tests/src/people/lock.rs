@@ -1,4 +1,4 @@
-//! Locking a password as guessing does: from many addresses, each with a count of its own.
+//! Locks a password by guessing from many addresses, each of which has its own failure counter.
 
 use domain::auth::attempts::{CONSECUTIVE_FAILURES_MAX, FREE_FAILURES, KNOWN_MAX, WAIT_MS_MAX};
 use domain::auth::factor::Method;
@@ -7,13 +7,13 @@ use proto::auth::v1::verify_factor_request::Factor;
 use crate::cast::{APP, CARD, OTP, Person};
 use crate::cluster::Cluster;
 
-/// The addresses from which the locked had logged in, from 0, and then one of a stranger.
+/// A client address. `lock` logs in from those below `KNOWN_MAX`; later ones are unknown addresses.
 #[must_use]
 pub fn address(number: usize) -> String {
     format!("192.0.2.{}", number + 1)
 }
 
-/// A person's way in by the method, its password, and one that is not.
+/// Returns the user's login option for the method, the correct password and a wrong one.
 fn way(person: &Person, method: Method) -> (&'static str, &'static str, &'static str) {
     match method {
         Method::Smartcard => (person.card_option(), CARD, OTP),
@@ -22,11 +22,11 @@ fn way(person: &Person, method: Method) -> (&'static str, &'static str, &'static
 }
 
 impl Cluster {
-    /// Locks people's passwords of a method by a hundred failures: ten from each address that is
-    /// known and from strangers, and what is missing once those waits are over.
+    /// Locks each user's password with a hundred failures: ten from each known address and from an
+    /// unknown one, and the rest after the delays have passed.
     ///
     /// # Panics
-    /// If one of them cannot log in before.
+    /// If a user cannot log in beforehand.
     pub async fn lock(&self, people: &[&Person], method: Method) {
         let front = self.front();
         for person in people {
@@ -64,7 +64,7 @@ impl Cluster {
         }
     }
 
-    /// Moves the clock past every wait that failures have led to.
+    /// Advances the clock past the longest delay that failures can cause.
     pub async fn waits_are_over(&self) {
         let over = self.now().await.plus(WAIT_MS_MAX + 1_000);
         self.until(over).await;

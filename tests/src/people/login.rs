@@ -16,7 +16,7 @@ use crate::cast::{APP, CARD, OTP, Person};
 use crate::cluster::{Cluster, settled};
 use crate::token::{ADDRESS, Token};
 
-/// What a login is completed with.
+/// The second factor for a login.
 #[derive(Debug, Clone)]
 pub enum By {
     /// The person's card.
@@ -25,15 +25,15 @@ pub enum By {
     App(&'static str),
     /// The code that comes by mail.
     Mail,
-    /// This code.
+    /// A specific code.
     Code(String),
 }
 
 impl Cluster {
-    /// Begins a login at one of these doors.
+    /// Begins a login at one of these endpoints.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn begin(
         &self,
         doors: &[Endpoint],
@@ -45,10 +45,10 @@ impl Cluster {
             .await
     }
 
-    /// Begins a login of somebody at this address.
+    /// Begins a login from this client address.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn begin_from(
         &self,
         doors: &[Endpoint],
@@ -67,10 +67,10 @@ impl Cluster {
         send(doors, &message, rpc!(AuthServiceClient::begin_login)).await
     }
 
-    /// Ends a login at one of these doors.
+    /// Completes a login at one of these endpoints.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn verify(
         &self,
         doors: &[Endpoint],
@@ -81,7 +81,7 @@ impl Cluster {
         send(doors, &message, rpc!(AuthServiceClient::verify_factor)).await
     }
 
-    /// The message that ends a login.
+    /// Builds the request that completes a login.
     #[must_use]
     pub fn verification(&self, login_id: &str, factor: Factor) -> VerifyFactorRequest {
         VerifyFactorRequest {
@@ -92,10 +92,10 @@ impl Cluster {
         }
     }
 
-    /// Logs in at one of these doors, once.
+    /// Makes one complete login attempt at these endpoints.
     ///
     /// # Errors
-    /// The refusal.
+    /// If either step is rejected.
     pub async fn log_in_at(
         &self,
         doors: &[Endpoint],
@@ -120,10 +120,10 @@ impl Cluster {
         })
     }
 
-    /// Logs in where people are sent, once.
+    /// Makes one complete login attempt at the centre that user calls go to.
     ///
     /// # Errors
-    /// The refusal.
+    /// If either step is rejected.
     pub async fn log_in(
         &self,
         person: &'static Person,
@@ -135,30 +135,30 @@ impl Cluster {
         self.log_in_at(&doors, person, option, password, by).await
     }
 
-    /// Logs in by card with Friday's password; while nodes are changing places, again.
+    /// Logs in with the card and its initial password. Retries while nodes catch up with the plan.
     ///
     /// # Panics
-    /// If it is refused.
+    /// If the login is rejected.
     pub async fn with_card(&self, person: &'static Person) -> Token {
         settled(|| self.log_in(person, person.card_option(), CARD, By::Card))
             .await
             .unwrap()
     }
 
-    /// Logs in by app with the first one-time password's password.
+    /// Logs in with the authenticator app and the password `OTP`.
     ///
     /// # Panics
-    /// If it is refused.
+    /// If the login is rejected.
     pub async fn with_app(&self, person: &'static Person) -> Token {
         settled(|| self.log_in(person, person.otp_option(), OTP, By::App(APP)))
             .await
             .unwrap()
     }
 
-    /// The card's signature over a challenge.
+    /// Signs a challenge with the user's card.
     ///
     /// # Panics
-    /// If there is none, or the person has no card.
+    /// If there is no challenge, or the user has no card.
     #[must_use]
     pub fn sign(&self, person: &Person, challenge: Option<&CardChallenge>) -> CardProof {
         let challenge = read_challenge(challenge.unwrap()).unwrap();
@@ -170,7 +170,7 @@ impl Cluster {
         }
     }
 
-    /// The next code of the person's app; the clock moves until there is one that was not shown.
+    /// Returns an unused code from the user's app, and advances the clock if necessary.
     pub async fn app_code(&self, person: &Person, app: &'static str) -> String {
         let next = self.pockets.lock().unwrap().next_step(person, app);
         self.until(UnixMs(next * 30_000)).await;
@@ -178,12 +178,12 @@ impl Cluster {
         self.pockets.lock().unwrap().code(person, app, step)
     }
 
-    /// What came by mail so far is old.
+    /// Ignores all mail that has arrived so far.
     pub async fn mailbox_is_read(&self) {
         self.mailbox.lock().await.forget();
     }
 
-    /// The code of the next mail of this kind to the person.
+    /// Waits for the user's next mail of this kind, and returns its code.
     pub async fn mailed(&self, person: &Person, kind: &str) -> String {
         let mut mailbox = self.mailbox.lock().await;
         mailbox.code(person.email.unwrap(), kind).await.unwrap()

@@ -1,5 +1,4 @@
-//! The mail that nodes leave in their folders, as the people it is for would see it; and folders
-//! that take none, as if the mail server were down.
+//! Reads the mail in the nodes' outbox folders, and simulates a mail server outage.
 
 use std::path::PathBuf;
 
@@ -18,13 +17,13 @@ pub struct Mail {
     pub node: u64,
     /// Its recipient.
     pub to: String,
-    /// What it is: a code, or a notice.
+    /// The kind of mail: a type of code, or a notice.
     pub kind: String,
-    /// Its id: the same when it is sent again.
+    /// The message id, which stays the same when the mail is sent again.
     pub id: String,
-    /// Whether it is marked as of a drill.
+    /// Whether the mail is marked as part of a drill.
     pub drill: bool,
-    /// All of it.
+    /// The full text, including headers.
     pub text: String,
 }
 
@@ -51,7 +50,7 @@ impl Cluster {
         self.folder().join(format!("nodes/{node}/data/outbox"))
     }
 
-    /// Every mail that is there.
+    /// All mail in the nodes' outboxes.
     #[must_use]
     pub fn mails(&self) -> Vec<Mail> {
         let mut mails = Vec::new();
@@ -69,7 +68,7 @@ impl Cluster {
         mails
     }
 
-    /// The notices to the person that hold these words.
+    /// The notices to the user that contain `words`.
     #[must_use]
     pub fn notices(&self, person: &Person, words: &str) -> Vec<Mail> {
         let to = person.email.unwrap();
@@ -78,26 +77,26 @@ impl Cluster {
         mails
     }
 
-    /// Waits for a notice to the person that holds these words.
+    /// Waits for a notice to the user that contains `words`.
     pub async fn notice(&self, person: &Person, words: &str) -> Mail {
         until(words, async || self.notices(person, words).pop()).await
     }
 
-    /// From now on no mail leaves the node.
+    /// Makes mail delivery fail at this node.
     pub fn mail_is_down_at(&self, node: u64) {
         let outbox = self.outbox(node);
         std::fs::rename(&outbox, outbox.with_extension("away")).unwrap();
         std::fs::write(&outbox, "").unwrap();
     }
 
-    /// From now on mail leaves the node again.
+    /// Restores mail delivery at this node.
     pub fn mail_is_up_at(&self, node: u64) {
         let outbox = self.outbox(node);
         std::fs::remove_file(&outbox).unwrap();
         std::fs::rename(outbox.with_extension("away"), &outbox).unwrap();
     }
 
-    /// What operators are told is wrong.
+    /// The problems that the cluster status reports.
     pub async fn warnings(&self) -> Vec<String> {
         let answer = send(
             self.operators(1),
@@ -107,7 +106,7 @@ impl Cluster {
         answer.await.unwrap().reasons
     }
 
-    /// How many notices wait on the main line, as a node has it.
+    /// The number of unsent notices in this node's main-line state.
     #[must_use]
     pub fn waiting_at(&self, node: u64) -> usize {
         self.node(node).lines().main().state().outbox().len()

@@ -1,4 +1,4 @@
-//! Helpers for what users and delegated administrators do through a front end.
+//! Helpers that act as users and delegated administrators, through a front end.
 
 pub mod administration;
 pub mod giving;

@@ -1,4 +1,4 @@
-//! What one person took away, and who looks at it afterwards.
+//! Helpers for the review list, where a second person reviews each removal of access.
 
 use crate::calls::call;
 use proto::admin::v1::change_request_service_client::ChangeRequestServiceClient;
@@ -11,14 +11,14 @@ use crate::administration::Admin;
 use crate::cluster::Cluster;
 
 impl Cluster {
-    /// The acts of a firm, or of all for `-`, that somebody sees: those in the state alone, if it
-    /// is one. They are asked for in pages of two.
+    /// Lists the review items that the caller may see, for a firm or for all firms (`-`). Filters
+    /// by `state` unless it is unspecified, and uses pages of two.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     ///
     /// # Panics
-    /// If a page is no page.
+    /// If a page is too long, or its page token repeats.
     pub async fn acts_to_review(
         &self,
         by: Admin<'_>,
@@ -52,10 +52,10 @@ impl Cluster {
         }
     }
 
-    /// Somebody says that it has looked at an act, or asks whether it could.
+    /// Marks an item as reviewed, or only validates the request.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn review(
         &self,
         by: Admin<'_>,

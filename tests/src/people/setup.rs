@@ -1,4 +1,4 @@
-//! Setting up 2FA, and changing what was set up.
+//! Helpers that set up 2FA, and change passwords and OTP channels.
 
 use client::{request_as, rpc};
 use proto::account::v1::{ChangeReason, Channel as OtpChannel};
@@ -20,10 +20,10 @@ use crate::cluster::Cluster;
 use crate::token::{ADDRESS, Token};
 
 impl Cluster {
-    /// Asks for an activation code; what everybody is told.
+    /// Requests an activation code. The response is the same for every account.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn ask_activation(
         &self,
         person: &Person,
@@ -46,7 +46,7 @@ impl Cluster {
     /// Begins an initiation.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn begin_initiation(
         &self,
         person: &Person,
@@ -74,7 +74,7 @@ impl Cluster {
     /// Confirms an initiation.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn confirm_initiation(
         &self,
         initiation_id: &str,
@@ -96,7 +96,7 @@ impl Cluster {
         .await
     }
 
-    /// A code of a channel that is being set up.
+    /// Returns a code from the channel that is being set up, and stores a new app's key.
     pub async fn channel_code(
         &self,
         person: &Person,
@@ -113,10 +113,10 @@ impl Cluster {
         }
     }
 
-    /// The whole of an initiation: the code by mail, the proof, the channel, and the password.
+    /// Performs a complete initiation, from requesting the activation code to confirming.
     ///
     /// # Errors
-    /// The first refusal.
+    /// If any step is rejected.
     pub async fn initiate(
         &self,
         person: &Person,
@@ -134,10 +134,10 @@ impl Cluster {
             .await
     }
 
-    /// An initiation with an app, by the card's password.
+    /// Initiates with an authenticator app, using the card's password as proof.
     ///
     /// # Panics
-    /// If it is refused.
+    /// If any step is rejected.
     pub async fn sets_up_app(&self, person: &Person) -> ConfirmInitiationResponse {
         let proof = Proof::CardPassword(CARD.to_owned());
         self.initiate(person, proof, OtpChannel::Authenticator, OTP)
@@ -145,10 +145,10 @@ impl Cluster {
             .unwrap()
     }
 
-    /// An initiation with e-mail, by the card's password.
+    /// Initiates with e-mail as the channel, using the card's password as proof.
     ///
     /// # Panics
-    /// If it is refused.
+    /// If any step is rejected.
     pub async fn sets_up_mail(&self, person: &Person) -> ConfirmInitiationResponse {
         let proof = Proof::CardPassword(CARD.to_owned());
         self.initiate(person, proof, OtpChannel::Email, OTP)
@@ -156,10 +156,10 @@ impl Cluster {
             .unwrap()
     }
 
-    /// Changes the password of the token's method.
+    /// Changes the password of the token's login method.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn change_password(
         &self,
         token: &Token,
@@ -184,10 +184,10 @@ impl Cluster {
         .await
     }
 
-    /// Begins to prove the current app again; the step-up's id.
+    /// Begins a step-up for replacing the channel, and returns its id.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn begin_step_up(&self, token: &Token) -> Result<String, Status> {
         let act = StepUpAct::ReplaceChannel;
         let begun = self.begin_step_up_for(token, act, "").await?;
@@ -217,10 +217,10 @@ impl Cluster {
         .await
     }
 
-    /// Proves it with a code.
+    /// Completes a step-up with a code.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn verify_step_up(
         &self,
         token: &Token,
@@ -255,10 +255,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Begins the change to another app, for the reason that the old one may be in other hands.
+    /// Begins replacing the channel with a new app, with the reason "lost or compromised".
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn begin_replace(
         &self,
         token: &Token,
@@ -284,10 +284,10 @@ impl Cluster {
         .await
     }
 
-    /// Changes the channel.
+    /// Confirms the replacement of the channel.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn confirm_replace(
         &self,
         token: &Token,
@@ -311,10 +311,10 @@ impl Cluster {
         .await
     }
 
-    /// Replaces the app by another: step-up, new key, a code of it.
+    /// Replaces the authenticator app: step-up, enrolment, and confirmation with a new code.
     ///
     /// # Errors
-    /// The first refusal.
+    /// If any step is rejected.
     pub async fn replace_app(
         &self,
         token: &Token,

@@ -1,4 +1,4 @@
-//! Tokens, and what back ends say of them.
+//! Tokens, and their validation by a back end.
 
 use std::time::{Duration, Instant};
 
@@ -13,25 +13,25 @@ use crate::calls::{call, reason_of, send};
 use crate::cast::Person;
 use crate::cluster::{Cluster, until};
 
-/// The address that the front end reports of its people.
+/// The client address that the front end reports for all users.
 pub const ADDRESS: &str = "192.0.2.10";
 
-/// S32: how soon an ending is seen at every node.
+/// The time within which every node must reject an ended token (S32).
 pub const EVERYWHERE_WITHIN: Duration = Duration::from_secs(1);
 
-/// A token and whose it is.
+/// An access token and its holder.
 #[derive(Debug, Clone)]
 pub struct Token {
-    /// Who holds it.
+    /// The token's holder.
     pub person: &'static Person,
-    /// The token.
+    /// The access token itself.
     pub text: String,
-    /// What the login answered.
+    /// The response that completed the login.
     pub answer: VerifyFactorResponse,
 }
 
 impl Token {
-    /// What a back end asks of this token.
+    /// Builds a back end's introspection request for this token.
     #[must_use]
     pub fn question(&self, scope: &str, activity: bool) -> IntrospectTokenRequest {
         IntrospectTokenRequest {
@@ -43,7 +43,7 @@ impl Token {
         }
     }
 
-    /// A scope that the token was given.
+    /// The token's first scope.
     #[must_use]
     pub fn scope(&self) -> &str {
         &self.answer.scopes[0]
@@ -51,7 +51,7 @@ impl Token {
 }
 
 impl Cluster {
-    /// What the serving centre's nodes say of a token.
+    /// Introspects a token at the serving centre.
     pub async fn introspect(&self, token: &Token, scope: &str) -> Introspection {
         let doors = tidemark::drill::at(self.back(), &self.centre());
         let message = token.question(scope, false);
@@ -59,15 +59,15 @@ impl Cluster {
         answer.unwrap().introspection.unwrap()
     }
 
-    /// Whether the token is good for a scope.
+    /// Whether the token is valid for a scope.
     pub async fn good(&self, token: &Token, scope: &str) -> bool {
         self.introspect(token, scope).await.active
     }
 
-    /// Returns once every running node says that the token is not good, or does not serve.
+    /// Waits until every running node reports the token as inactive, or is not serving.
     ///
     /// # Panics
-    /// If one accepts it for longer than the deadline.
+    /// If a node still accepts the token at the deadline.
     pub async fn dead(&self, token: &Token) {
         let running: Vec<u64> = self.running().collect();
         for door in self.back() {
@@ -93,10 +93,11 @@ impl Cluster {
         }
     }
 
-    /// As `dead`, within a second of what ended it (S32).
+    /// Like `wait_until_invalid`, and asserts that less than a second has passed since `ended`
+    /// (S32).
     ///
     /// # Panics
-    /// If one accepts it for longer.
+    /// If a node accepts the token for longer.
     pub async fn dead_at_once(&self, token: &Token, ended: Instant) {
         self.dead(token).await;
         assert!(ended.elapsed() < EVERYWHERE_WITHIN, "{:?}", ended.elapsed());
@@ -105,7 +106,7 @@ impl Cluster {
     /// Logs out.
     ///
     /// # Errors
-    /// The refusal.
+    /// If the request is rejected.
     pub async fn log_out(&self, token: &Token) -> Result<(), Status> {
         let message = LogoutRequest {
             request_id: self.id(),
