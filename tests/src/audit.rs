@@ -129,8 +129,7 @@ fn stored_spans(root: &Path) -> Result<Vec<Span>, Error> {
     Ok(spans)
 }
 
-/// The trail name that its checksums cover. For read and diverged trails, it is not the folder's
-/// name.
+/// The name that a trail's checksums cover: the folder's, except for read and diverged trails.
 fn checksummed_name(root: &Path, folder: &str) -> Result<String, Error> {
     if folder == layout::READS {
         let node = match root.extension() {

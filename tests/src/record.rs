@@ -186,8 +186,7 @@ impl Record {
             .collect()
     }
 
-    /// Counts the acknowledged attempts that match `which` but are not in `listed`, by kind and
-    /// subject.
+    /// Counts acknowledged attempts that match `which` but are not listed, by kind and subject.
     #[must_use]
     pub fn unlisted(
         &self,
@@ -268,8 +267,7 @@ pub struct Listed {
     pub about: String,
 }
 
-/// Parses the file that `tidemark centre reinstate --out` wrote, and returns its successful
-/// operations.
+/// Returns the successful operations in a file that `tidemark centre reinstate --out` wrote.
 ///
 /// # Panics
 /// If the file is malformed, or its record count is wrong.

@@ -28,8 +28,7 @@ async fn introspect(service: &TokenServiceClient<Channel>, token: &str) -> Intro
 pub(super) async fn checks_and_follows(web: &FrontEnd<'_>) {
     let doors = tidemark::drill::at(web.cluster.back(), &web.cluster.centre());
     let service = TokenServiceClient::new(doors.first().unwrap().channel.clone());
-    // Watch from now on, with no deadline. After a disconnect, resume at any node from the last
-    // position received.
+    // Streams have no deadline. After a disconnect, resume from the last position at any node.
     let now = WatchRevocationsRequest::default();
     let mut ended = service.clone().watch_revocations(now).await;
     let ended = ended.as_mut().unwrap().get_mut();

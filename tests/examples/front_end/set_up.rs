@@ -16,8 +16,7 @@ use tests::cast::{APP, CARD, OTP, OTP_S2};
 use super::{FrontEnd, PERSON_AT};
 
 impl FrontEnd<'_> {
-    /// Initiation with an authenticator app. The proofs are the mailed code and the card's
-    /// password.
+    /// Initiation with an authenticator app, proved by the mailed code and the card's password.
     pub(super) async fn initiate_by_app(&self, person: &Person) {
         let prove = |_: &_| Proof::CardPassword(CARD.to_owned());
         self.set_up(person, prove, OtpChannel::Authenticator, OTP)

@@ -76,8 +76,7 @@ struct Load {
     address: Vec<String>,
     #[arg(long, default_value_t = 16)]
     clients: usize,
-    /// A constant rate, in calls per second. By default, each client calls again after each
-    /// response.
+    /// Calls per second. By default, each client calls again as soon as it has a response.
     #[arg(long)]
     rate: Option<f64>,
     #[arg(long, default_value_t = 5)]
@@ -97,8 +96,7 @@ impl Load {
             .collect()
     }
 
-    /// Runs the workload and prints the result. Exits with 6 if a call failed, like `tidemark
-    /// bench`.
+    /// Runs the workload and prints the result. Exits with 6 if a call failed, as `bench` does.
     async fn offer<W: Workload>(&self, scenario: &str, work: W) {
         let plan = LoadPlan {
             clients: self.clients,

@@ -165,8 +165,7 @@ impl Cluster {
             "service" => Subject::Service,
             name => match name.split('/').collect::<Vec<_>>()[..] {
                 ["participants", firm] => Subject::Participant(firm.parse().unwrap()),
-                // An account name is rejected before the approval is checked, so any subject will
-                // do.
+                // An account name is rejected before the approval is checked.
                 [..] => Subject::Service,
             },
         };

@@ -207,8 +207,7 @@ impl Cluster {
         .await
     }
 
-    /// Rolls session 2 over with the same answer to every must-repeat item, and directs user calls
-    /// back to the primary.
+    /// Rolls session 2 over with one answer for all items, and directs user calls to the primary.
     ///
     /// # Panics
     /// If the request is rejected.

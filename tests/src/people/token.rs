@@ -93,8 +93,7 @@ impl Cluster {
         }
     }
 
-    /// Like `wait_until_invalid`, and asserts that less than a second has passed since `ended`
-    /// (S32).
+    /// Like `wait_until_invalid`, but must finish within a second of `ended` (S32).
     ///
     /// # Panics
     /// If a node accepts the token for longer.

@@ -442,8 +442,7 @@ fn two_operators_replace_a_node_with_its_next_incarnation_s34() {
     world.done(&operator("ann"), changing(&nodes(&[7], &[])));
 }
 
-/// The quorum check runs before the entry is proposed, so it is valid only for the nodes at that
-/// time.
+/// The quorum check runs before the proposal, so it holds only for the nodes at that time.
 #[test]
 fn node_change_approved_before_another_node_change_is_rejected_i11() {
     let mut world = World::in_session_1();

@@ -16,8 +16,7 @@ const CARRIED: Came = Came::Done(Answer::Changed {
 });
 const REJECTED: Came = Came::FailedAttempt(Answer::CredentialsRejected);
 
-/// Requests an activation code, and returns whether it is mailed. Only the server learns that; the
-/// caller always gets the same response.
+/// Requests an activation code. Returns whether it is mailed, which the caller never learns.
 fn request(world: &mut World, who: &str) -> bool {
     let ends = world.now.plus(world.state.policy().activation_life_ms);
     match world.ask_activation(who).result {
@@ -317,8 +316,7 @@ fn admins_who_chose_the_first_email_cannot_issue_its_activation_code_s24_s34() {
         assert_eq!(approved.result, CARRIED);
         choosers_issue_no_half(&mut world, who, admins.clone());
     }
-    // The firm has no third administrator, so an operator may issue the half, but only for this
-    // user.
+    // The firm has no third administrator, so an operator may issue the half, for this user only.
     let ann = operator("ann");
     assert!(half_issued(&world.issue(&ann, None, "AU5")));
     let others = Came::Rejected(Rejection::LookedAfterByAdmins);

@@ -220,8 +220,7 @@ fn two_operators_abandon_a_lost_branch_and_monday_opens() {
     let (mut main, _) = drill();
     main.at(SATURDAY_2200);
     main.approve(Act::Abandon(session("S2")));
-    // Abandoning before the scheduled end needs a majority of nodes that refused to start the
-    // branch.
+    // Abandoning early is allowed only if a majority of nodes refused to start the branch.
     let early = main.rejected(&operator("ann"), abandon(vec![NodeId(4)]));
     assert!(matches!(early, Rejection::OutsideSession { .. }));
     let mut refused = main.clone();

@@ -144,9 +144,8 @@ fn giving(who: &str) -> Vec<(String, Act)> {
     acts
 }
 
-/// Checks that callers without authority over the account are rejected and change nothing.
-///
-/// They include another firm's administrator and, for an administrator's account, a colleague.
+/// Checks that outsiders are rejected and change nothing: another firm's administrator, an ordinary
+/// user, or a colleague who targets an administrator's account.
 pub(super) fn another_firms_administrator(
     world: &World,
     admins: &Admins,

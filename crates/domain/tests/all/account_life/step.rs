@@ -114,8 +114,7 @@ impl Admins {
         }
     }
 
-    /// Returns tokens without authority over `who`. For an administrator, that includes a
-    /// colleague.
+    /// Returns tokens without authority over `who`, including a fellow administrator's.
     pub(super) fn strangers(&self, who: &str) -> [TokenId; 2] {
         match is_admin(who) {
             true => [self.own[0], self.other],

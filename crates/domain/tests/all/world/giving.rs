@@ -114,8 +114,7 @@ impl World {
         self.approve_as_it_is(by, token, id)
     }
 
-    /// Makes and approves a change request for `who`, as the responsible administrators or
-    /// operators.
+    /// Makes and approves a change request, as the administrators or operators who manage `who`.
     pub fn given(&mut self, who: &str, act: change_request::Act) {
         self.given_for(who, act, Reason::LostOrCompromised);
     }
@@ -160,8 +159,7 @@ impl World {
         self.ask(by, Command::Account(command))
     }
 
-    /// Issues an activation code as an operator or, if that is rejected, as the firm's
-    /// administrator.
+    /// Issues an activation code as an operator or, failing that, as the firm's administrator.
     pub fn issue_half(&mut self, who: &str) -> Outcome {
         // Dan issues the code because Ann and Ben imported the e-mail addresses.
         let outcome = self.issue(&operator("dan"), None, who);

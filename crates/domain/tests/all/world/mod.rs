@@ -173,9 +173,8 @@ impl World {
         }
     }
 
-    /// A bootstrapped cluster. Each firm has four users and two delegated administrators.
-    ///
-    /// `U1`, `U2`, `D1` and `D2` have a card and e-mail, `U3` only e-mail, and `U4` neither.
+    /// A bootstrapped cluster. Each firm has users `U1` to `U4` and administrators `D1` and `D2`.
+    /// All have a card and e-mail, except `U3` (no card) and `U4` (neither).
     pub fn founded() -> Self {
         Self::founded_at(SATURDAY_1755)
     }

@@ -48,8 +48,7 @@ impl World {
         )
     }
 
-    /// Replaces a password's verifier, as the server does when it rehashes after a correct
-    /// password.
+    /// Replaces a password's verifier, as the server's rehash does after a correct password.
     pub fn rehash(&mut self, who: &str, method: Method, verdict: Verdict, to: &str) -> Outcome {
         self.ask(
             &front(),
