@@ -108,7 +108,6 @@ pub(crate) struct Chaos {
     alarms_at_ms: Option<u64>,
     /// The time at which slow disks recover.
     quick_at_ms: Option<u64>,
-    /// The last session that has opened.
     opened: Option<SessionId>,
     /// The time of each node's scheduled power cut.
     power_cuts: BTreeMap<u64, u64>,
@@ -244,7 +243,6 @@ impl Chaos {
         self.boots.entry(id).or_insert(boot);
     }
 
-    /// Schedules a simultaneous power cut for these nodes.
     fn cut_power_soon(&mut self, world: &World, nodes: impl IntoIterator<Item = u64>) {
         let (least, most) = POWER_CUT_AFTER_MS;
         let at = world.shared.now_ms() + dice::between(least, most);

@@ -25,10 +25,8 @@ use crate::world::{EPOCH_MS, Shared};
 pub(crate) const FRONT: u16 = 7001;
 pub(crate) const BACK: u16 = 7002;
 
-/// A cluster id and its callers' certificates. The private keys were not kept.
-///
-/// Created by `openssl req -x509 -newkey ec`, with
-/// `subjectAltName=URI:tidemark://CLUSTER/front-end/web` and `…/back-end/ccms`.
+/// A cluster's caller certificates, without private keys. Created by `openssl req -x509 -newkey ec`
+/// with `subjectAltName=URI:tidemark://CLUSTER/front-end/web` and `…/back-end/ccms`.
 pub(crate) struct Callers {
     pub(crate) cluster: ClusterId,
     front_end: &'static [u8],
@@ -49,7 +47,6 @@ pub(crate) const RESTORED: Callers = Callers {
 };
 
 impl Callers {
-    /// Returns the front end for the bootstrap record.
     pub(crate) fn front_end(&self) -> Option<FrontEnd> {
         Some(FrontEnd {
             id: FrontEndId::parse("web").ok()?,
@@ -58,7 +55,6 @@ impl Callers {
         })
     }
 
-    /// Returns the back end for the bootstrap record.
     pub(crate) fn back_end(&self) -> Option<BackEnd> {
         Some(BackEnd {
             id: BackEndId::parse("ccms").ok()?,

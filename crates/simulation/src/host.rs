@@ -140,8 +140,7 @@ async fn compact(node: Node, shared: Arc<Shared>) {
     }
 }
 
-/// Snapshots one of the node's lines, and sometimes purges most of the log that the snapshot
-/// covers.
+/// Snapshots one of the node's lines, and sometimes purges most of the log before the snapshot.
 async fn compact_some(node: &Node) {
     let branch = node.branch().filter(|_| dice::once_in(3));
     let line = branch.unwrap_or_else(|| node.main());

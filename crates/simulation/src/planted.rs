@@ -26,7 +26,6 @@ const fn planted(name: &'static str, fault: Fault, shows: &'static [&'static str
     Planted { name, fault, shows }
 }
 
-/// All plantable bugs.
 pub(crate) static ALL: [Planted; 21] = [
     planted(
         "early-acknowledgement",
@@ -88,7 +87,6 @@ pub(crate) static ALL: [Planted; 21] = [
 ];
 
 impl Planted {
-    /// Finds a plantable bug by name.
     pub(crate) fn named(name: &str) -> Option<&'static Self> {
         ALL.iter().find(|planted| planted.name == name)
     }

@@ -118,9 +118,8 @@ pub struct Restored {
 }
 
 /// Returns the first state of a restored main line: the backup without its bootstrap record,
-/// centres and promotion order, so that it accepts only a new bootstrap entry.
-///
-/// The epoch is reset to 1 to match the new line, which would otherwise reject that entry.
+/// centres and promotion order, so that it accepts only a new bootstrap entry. The epoch is reset
+/// to 1 to match the new line, which would otherwise reject that entry.
 #[must_use]
 pub fn base(backup: &State) -> State {
     let mut base = backup.clone();

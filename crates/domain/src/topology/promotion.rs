@@ -144,9 +144,8 @@ impl Terms {
     }
 
     /// Whether `others` can never start a line, because these terms show that too many of its
-    /// voters have been released and frozen again.
-    ///
-    /// A node has one freeze at a time, and cannot be frozen again once it has accepted an order.
+    /// voters were released and frozen again. A node has one freeze at a time, and cannot be frozen
+    /// again once it has accepted an order.
     #[must_use]
     pub fn replaces(&self, others: &Self) -> bool {
         let voters = others.voters.iter();
@@ -401,8 +400,7 @@ fn may_begin(
 }
 
 /// Returns the centres after the promotion. The old primary's nodes are retired, to return under
-/// new ids. Nodes that were left out are retired too, unless the voters are a majority of the
-/// centre.
+/// new ids. So are nodes that were left out, unless the voters are a majority of the centre.
 fn after(centres: &Centres, terms: &Terms) -> Option<Centres> {
     let mut primary = centres.named(&terms.centre)?.clone();
     if terms.voters.len() <= primary.nodes.len() / 2 {
@@ -444,7 +442,6 @@ fn after(centres: &Centres, terms: &Terms) -> Option<Centres> {
     Some(after)
 }
 
-/// Returns the plan of the unfinished branch, if there is one.
 fn standing(state: &State) -> Option<Plan> {
     let session = state.standing_branch()?;
     state.plan(session).cloned()

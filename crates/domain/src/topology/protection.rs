@@ -20,8 +20,7 @@ use crate::state::State;
 pub enum Mode {
     /// Waits only for the primary's quorum.
     Async,
-    /// Also waits for the secondary. If that is unreachable, replication degrades and service
-    /// continues.
+    /// Also waits for the secondary, but degrades to asynchronous if that is unreachable.
     #[default]
     Sync,
     /// Also waits for the secondary. If that is unreachable, the line stops responding.

@@ -16,8 +16,7 @@ use super::{PAGE, own_plans};
 use crate::client::{Mark, Record, Told, name_of};
 use crate::world::{World, data};
 
-/// Checks each branch's evidence. Returns, per session, the number of nodes with the complete audit
-/// trail.
+/// Checks each branch's evidence. Returns the number of nodes with a complete trail, by session.
 ///
 /// # Errors
 /// The violated invariant.
@@ -216,8 +215,7 @@ fn rows(
     Ok(None)
 }
 
-/// Reads and verifies, page by page, the records that the evidence covers. `None` if any is
-/// missing.
+/// Reads and verifies the records that the evidence covers. Returns `None` if any is missing.
 fn whole(
     branch: &LineRef,
     evidence: &Evidence,

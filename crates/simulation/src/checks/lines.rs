@@ -50,11 +50,9 @@ impl Risen {
             || (time_has_fallen && self.repaired_from == before.repaired_from)
     }
 
-    /// Whether tokens and codes were ended since `before` without raising the TOTP floor, so that a
-    /// used code could be replayed.
+    /// Whether the generation rose without the TOTP floor, so that a used code could be replayed.
     fn forgets_codes_since(&self, before: &Self) -> bool {
-        // After a clock repair, the earlier time was wrong. `people` checks for reused codes
-        // instead.
+        // After a clock repair, `before` is wrong. `people` checks for reused codes instead.
         self.generation > before.generation
             && self.repaired_from == before.repaired_from
             && self.totp_floor < totp::step(before.clock)

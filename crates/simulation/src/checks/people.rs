@@ -43,8 +43,7 @@ fn twice(accepted: &[Accepted], claims: &Claims) -> Option<String> {
 }
 
 /// Whether a login with these secrets is valid after the events in `before`. Secrets set on a
-/// branch work only there. Replaced secrets never work, unless a promotion may have lost the
-/// replacement.
+/// branch work only there. Replaced secrets fail, unless a promotion may have lost the change.
 fn may_log_in(before: &[Event], on: &On, with: &Secrets, claims: &Claims) -> bool {
     for event in before.iter().rev() {
         let Event::Set {

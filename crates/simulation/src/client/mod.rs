@@ -69,7 +69,6 @@ pub(crate) enum Mark {
 }
 
 impl Mark {
-    /// Returns the mark's participant.
     pub(crate) fn firm(self) -> Option<ParticipantId> {
         let (Self::Entered(number) | Self::Suspended(number)) = self;
         ParticipantId::parse(&format!("MARK{number:06}")).ok()
@@ -162,7 +161,6 @@ impl Record {
             .filter(move |(name, _)| name.starts_with(&main))
     }
 
-    /// Returns every mark requested on a main line.
     pub(crate) fn on_main(&self) -> impl DoubleEndedIterator<Item = (&String, Mark, Told)> {
         self.main_lines().flat_map(|(name, asked)| {
             asked
@@ -172,7 +170,6 @@ impl Record {
         })
     }
 
-    /// Returns every mark requested on a branch.
     pub(crate) fn on_branches(&self) -> impl Iterator<Item = (&String, Mark, Told)> {
         let main = LineId::Main.to_string();
         let lines = self
@@ -200,8 +197,7 @@ impl Record {
             .collect()
     }
 
-    /// Returns the record for a restored line: marks in the backup must stay, and no others may
-    /// appear.
+    /// Returns the record for a restored line, which must have exactly the backup's marks.
     pub(crate) fn restored(&self, line: &LineRef, backup: &State) -> Self {
         let mut record = Self {
             next: self.next,

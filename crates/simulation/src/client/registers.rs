@@ -1,6 +1,5 @@
-//! Register clients for the linearizability check. A register is a participant's title.
-//!
-//! Each value is written only once, so a read identifies the write that it saw.
+//! Register clients for the linearizability check. A register is a participant's title. Each value
+//! is written only once, so a read identifies the write that it saw.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

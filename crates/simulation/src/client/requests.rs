@@ -1,8 +1,6 @@
-//! Resends requests to a different line, which must never execute them (replication.md, "Request
+//! Resends requests under their original ids after the serving line has changed, as a front end
+//! does if it got no response. The new line must never execute them (replication.md, "Request
 //! ids").
-//!
-//! After the serving line changes, a client resends a mark under its original request id, as a
-//! front end does if it got no response.
 
 use consensus::simulated::dice;
 use consensus::{Line, Proposal};
@@ -52,8 +50,7 @@ impl Sent {
         }
     }
 
-    /// Whether the request was sent to another line before this one took over, according to
-    /// `state`.
+    /// Whether `state` shows that the request went to another line before this one took over.
     fn is_of_before(&self, state: &State) -> bool {
         let own = &state.header().line;
         let gave_way = match (own, &self.line) {

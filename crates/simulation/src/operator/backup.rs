@@ -28,7 +28,6 @@ pub(crate) struct Kept {
     pub(crate) taken_ms: u64,
 }
 
-/// Takes a backup at this node.
 pub(super) async fn take(node: &Node, shared: &Shared) -> Acted {
     let (main, asked_ms) = (node.main(), shared.now_ms());
     let acknowledged = shared.record().told(&main.reference(), Told::Done);

@@ -68,7 +68,7 @@ pub(super) async fn begin(node: &Node, shared: &Shared, state: &State) -> Acted 
     Ok(Some("opened"))
 }
 
-/// Skips ahead to shortly after the next session's opening time.
+/// Skips ahead to shortly after the next session's opening time, at either centre.
 pub(super) fn pass(shared: &Shared, state: &State) -> Option<&'static str> {
     let primary = &state.primary()?.name;
     let session = state.calendar().next_session(shared.time(), primary)?;

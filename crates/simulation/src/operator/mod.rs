@@ -71,8 +71,7 @@ pub(crate) struct Desk {
     pub(crate) promotions: Promotions,
     /// The nodes whose disks are lost and that are not replaced yet, by slot.
     pub(crate) lost: BTreeMap<u64, NodeId>,
-    /// Every node whose disk was lost or wiped, with the epoch: a promotion may undo its
-    /// replacement.
+    /// Nodes whose disk was ever lost or wiped, and the epoch: a promotion may undo a replacement.
     pub(crate) emptied: BTreeMap<NodeId, u64>,
     /// Whether the fault injector should take the primary down for an approved drill.
     pub(crate) sends_primary_away: bool,
@@ -215,8 +214,7 @@ async fn turn(edge: &Edge, shared: &Shared, mood: Mood) -> Acted {
     if mood == Mood::Ending {
         return drill::attach(edge, shared, &state).await;
     }
-    // Keep the main line serving: while paused for a drill, it has few writes for a promotion to
-    // lose.
+    // Mostly keep the main line serving: a paused one has few writes for a promotion to lose.
     if shared.theme() == Theme::Disasters && !dice::once_in(BEGINS_ONCE_IN) {
         return Ok(None);
     }

@@ -26,16 +26,13 @@ pub(crate) use record::{Accepted, Event, On, Record, Secrets};
 
 /// The host that sends the people's requests.
 pub(crate) const HOST: &str = "people";
-/// The people's participant.
 pub(crate) const FIRM: &str = "PEOPLE";
-/// The password of every person's smartcard.
 pub(crate) const CARD_PASSWORD: &str = "neap tide at noon";
 /// The range of a person's pause between two actions.
 const PAUSE_MS: (u64, u64) = (300, 2_500);
 /// The time that must be left in a session for people to use it.
 const SESSION_LEFT_MS: u64 = 20 * 60_000;
 
-/// A person's OTP channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Codes {
     App,
@@ -103,7 +100,6 @@ pub(crate) async fn run(shared: Arc<Shared>) -> turmoil::Result {
     Ok(())
 }
 
-/// Returns the slots of a centre's nodes.
 fn places(centre: &str) -> [u64; 3] {
     match centre {
         "east" => EAST,
@@ -147,8 +143,7 @@ pub(crate) fn come(world: &World) {
 fn next_at(state: &State, primary: &CentreName, mut after: UnixMs) -> Option<Session> {
     loop {
         let session = state.calendar().next_session(after, primary)?;
-        // Skip a session that was abandoned as a drill, even if its centre has since become the
-        // primary.
+        // A session abandoned as a drill does not run, even if its centre became the primary.
         let plan = state.plan(&session.id);
         let is_held = plan.is_none_or(Plan::goes_on_without_its_branch);
         if session.centre == *primary && is_held {

@@ -33,7 +33,6 @@ impl On {
         self.line == LineId::Main.to_string()
     }
 
-    /// Whether this is the branch of `session`.
     fn is_of(&self, session: &str) -> bool {
         self.line.split('/').nth(1) == Some(session)
     }
@@ -91,10 +90,9 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Updates the record after a restore.
-    ///
-    /// Secrets acknowledged before the backup was requested are still set, if `stayed` is true for
-    /// their epoch. Secrets set after it was taken are lost. Those in between are uncertain.
+    /// Updates the record after a restore. Secrets acknowledged before the backup was requested are
+    /// still set, if `stayed` is true for their epoch. Secrets set after it was taken are lost.
+    /// Those in between are uncertain.
     pub(crate) fn restored(&mut self, kept: &Kept, stayed: impl Fn(u64) -> bool) {
         for told in self.told.values_mut() {
             let mut is_later = false;
@@ -147,7 +145,6 @@ impl Record {
         self.mail.retain(|(of, _), _| of != to);
     }
 
-    /// Returns a unique new password.
     pub(super) fn new_password(&mut self) -> String {
         self.passwords += 1;
         format!("spring tide {:05}", self.passwords)

@@ -1,5 +1,4 @@
-//! The simulated environment: six hosts in two centres, with their network, disks, clocks and
-//! faults.
+//! The simulated environment: six hosts in two centres, with their network, disks and clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -47,7 +46,6 @@ pub(crate) fn host(id: u64) -> String {
     format!("node{id}")
 }
 
-/// Returns a node's data folder.
 pub(crate) fn data(id: u64) -> PathBuf {
     PathBuf::from(format!("/{}", host(id)))
 }
@@ -297,7 +295,6 @@ impl World {
         }
     }
 
-    /// Whether the node's disk has a fault now.
     pub(crate) fn is_faulty(&self, id: u64) -> bool {
         self.faulty.contains_key(&id)
     }
@@ -339,7 +336,6 @@ impl World {
         }
     }
 
-    /// Sets the maximum latency between the centres.
     pub(crate) fn set_distance(&self, most_ms: u64) {
         self.shared
             .note(&format!("up to {most_ms} ms between the centres"));
@@ -362,7 +358,6 @@ impl World {
         }
     }
 
-    /// Sets the operators' level of activity.
     pub(crate) fn set_mood(&self, mood: Mood) {
         self.shared.note(&format!("operators: {mood:?}"));
         self.shared.desk().mood = mood;

@@ -84,12 +84,10 @@ impl Shared {
         self.trace().note(self.now_ms(), what);
     }
 
-    /// Locks the operators' shared state.
     pub(crate) fn desk(&self) -> MutexGuard<'_, Desk> {
         lock(&self.desk)
     }
 
-    /// Locks the people's record.
     pub(crate) fn people(&self) -> MutexGuard<'_, people::Record> {
         lock(&self.people)
     }
@@ -103,7 +101,6 @@ impl Shared {
         self.record().wrong.get_or_insert(what);
     }
 
-    /// Returns the run's mix of faults.
     pub(crate) fn theme(&self) -> Theme {
         self.theme
     }
@@ -113,7 +110,6 @@ impl Shared {
         UnixMs(EPOCH_MS + self.now_ms() + self.passed_ms())
     }
 
-    /// Returns the total time skipped for all hosts.
     pub(crate) fn passed_ms(&self) -> u64 {
         self.passed_ms.load(Ordering::Relaxed)
     }

@@ -2,7 +2,6 @@
 
 use std::hash::{DefaultHasher, Hasher as _};
 
-/// The trace of a run.
 pub(crate) struct Trace {
     hash: DefaultHasher,
     shown: bool,
@@ -19,7 +18,6 @@ impl Trace {
         }
     }
 
-    /// Adds an event to the trace.
     pub(crate) fn note(&mut self, at_ms: u64, what: &str) {
         let line = format!("{at_ms:>7} {what}\n");
         if self.shown {

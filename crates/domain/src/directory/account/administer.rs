@@ -132,10 +132,9 @@ fn refused(rejection: Rejection, mut event: Event, account: &AccountId) -> Effec
     Effect::rejected(rejection, event)
 }
 
-/// Authorises the actor, and returns the target account and the actor's identity.
-///
-/// A delegated administrator may manage only its own participant's users (R9, R47), and cannot
-/// distinguish other accounts from missing ones. An operator may remove anyone's access.
+/// Returns the target account and the authorised actor. An operator may remove anyone's access. A
+/// delegated administrator may manage only its own participant's users (R9, R47), and cannot
+/// distinguish other accounts from missing ones.
 fn administer(
     state: &State,
     context: &Context<'_>,
@@ -286,7 +285,6 @@ fn end_tokens(
     }
 }
 
-/// Revokes the card at once and ends the account's tokens.
 fn revoke_card(
     state: &mut State,
     context: &Context<'_>,

@@ -96,8 +96,7 @@ pub struct Email {
     pub address: String,
     /// The time of registration.
     pub since: UnixMs,
-    /// No codes are mailed before this time: a changed address must wait (accounts.md,
-    /// "Initiation").
+    /// No codes are mailed before this time, after a change (accounts.md, "Initiation").
     pub codes_from: UnixMs,
     /// The people who requested or approved this address, or the account's creation with it.
     pub changed_by: Vec<By>,
@@ -177,8 +176,7 @@ pub struct Account {
     /// The last time an administrator removed access. Older requests to grant access are void.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_at: Option<UnixMs>,
-    /// The account's login method switches. The service and the participant must also allow a
-    /// method.
+    /// The account's method switches. The service and the participant must also allow a method.
     #[serde(default, skip_serializing_if = "Methods::untouched")]
     pub methods: Methods,
 }

@@ -163,7 +163,6 @@ fn make_room(state: &mut State, firm: Option<&ParticipantId>) -> Option<Arc<Revi
     state.reviews.remove(&first)
 }
 
-/// Marks a removal as reviewed by a second person.
 pub(super) fn review(
     state: &mut State,
     context: &Context<'_>,

@@ -264,7 +264,6 @@ fn found(
         .ok_or(Rejection::NoSuchChangeRequest)
 }
 
-/// Checks that the person may be the request's checker.
 fn may_check(state: &State, person: &Person, request: &ChangeRequest) -> Result<(), Rejection> {
     if request.maker == person.by {
         return Err(Rejection::MakerIsChecker);

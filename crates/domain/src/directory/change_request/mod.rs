@@ -126,8 +126,7 @@ impl Act {
         }
     }
 
-    /// Whether the change resets a factor, which a person who just changed the e-mail address may
-    /// not do (accounts.md).
+    /// Whether the change resets a factor. See `Email::restricts` for who may not do that.
     pub(crate) fn resets(&self) -> bool {
         match self {
             Self::ResetPassword | Self::ResetChannel | Self::ResetBoth => true,

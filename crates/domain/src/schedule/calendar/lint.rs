@@ -410,8 +410,7 @@ fn turned(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
     Finding::new(Severity::Warning, "ROLE_HAS_MOVED", what)
 }
 
-/// Returns overlapping pairs of sessions, the earlier first, with at most one pair per later
-/// session.
+/// Returns each session that overlaps an earlier one, as a pair with the earlier one first.
 fn overlapping(sessions: &[Session]) -> Vec<(&Session, &Session)> {
     let mut by_opening: Vec<&Session> = sessions.iter().collect();
     by_opening.sort_by_key(|session| session.opens);

@@ -185,9 +185,8 @@ impl Calendar {
         self.always_open || (works && !self.holidays.contains(&day))
     }
 
-    /// Returns the first business session at the primary after `session`, among those of the same
-    /// day and overnight ones of the day before. In an always-open service, returns the next
-    /// session of any kind.
+    /// Returns the next business session at the primary among those of `session`'s day and the day
+    /// before. In an always-open service, returns the next session of any kind.
     #[must_use]
     pub fn business_after(&self, session: &Session, primary: &CentreName) -> Option<Session> {
         if self.always_open {
@@ -242,8 +241,7 @@ impl Calendar {
         sessions
     }
 
-    /// Returns the sessions of `day` and of the day before, which may run overnight, by opening
-    /// time.
+    /// Returns the sessions of `day` and the day before (which may run overnight), by opening time.
     fn sessions_reaching(&self, day: Day, primary: &CentreName) -> Vec<Session> {
         let days = day.yesterday().into_iter().chain([day]);
         let mut sessions: Vec<Session> = days

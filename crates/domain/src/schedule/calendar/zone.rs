@@ -138,8 +138,7 @@ impl Zone {
         local.map_or_else(|| "?".to_owned(), |(_, time)| time.to_string())
     }
 
-    /// Returns the first instant at which the local clock shows this time or later. `None` before
-    /// 1970.
+    /// Returns the first instant when the local clock shows this time or later. `None` before 1970.
     ///
     /// A repeated time maps to its first occurrence, and a skipped time to the clock change. The
     /// mapping is monotonic, so it cannot make sessions overlap.

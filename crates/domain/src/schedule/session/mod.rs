@@ -104,10 +104,9 @@ impl Plan {
         Digest::of("tidemark plan", &[&encoding::encode(session)])
     }
 
-    /// Whether the branch was abandoned or dropped, and its evidence can still be recorded.
-    ///
-    /// An unconfirmed branch may still have served. The exception is a planned session that was
-    /// abandoned before its end, because that requires a majority to have refused to start it.
+    /// Whether the branch was abandoned or dropped, and its evidence can still be recorded. Even an
+    /// unconfirmed branch may have served, unless it was planned and abandoned before its end: that
+    /// requires a majority to have refused to start it.
     #[must_use]
     pub fn awaits_evidence(&self, main: &State) -> bool {
         let ends = self.session.closes.plus(main.policy().clock_skew_ms);
@@ -228,8 +227,7 @@ impl fmt::Display for Whose {
     }
 }
 
-/// A block on an account or participant whose must-repeat items an automatic rollover left
-/// unanswered. An operator must answer them.
+/// A block on a target whose must-repeat items an automatic rollover left unanswered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hold {
     /// The blocked target.

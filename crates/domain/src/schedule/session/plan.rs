@@ -133,8 +133,7 @@ fn deed_of(command: &Command) -> Option<Deed> {
     }
 }
 
-/// Builds the audit detail. For a rollover it includes the evidence's digests, so that they outlive
-/// the plan.
+/// Builds the audit detail. A rollover's includes the evidence's digests, which outlive the plan.
 fn detail(command: &Command) -> String {
     let session = command.session();
     match command {
@@ -188,8 +187,7 @@ impl Command {
 
 pub(super) type Moved = Result<Answer, Rejection>;
 
-/// Checks that the line accepts this command. A branch accepts only its first entry, `Start` and
-/// `Close`.
+/// Checks the command's line. A branch accepts only its first entry, `Start` and `Close`.
 fn on_its_line(line: &LineId, command: &Command) -> Result<(), Rejection> {
     match (line, command) {
         (_, Command::Start { .. } | Command::Close { .. })

@@ -133,9 +133,8 @@ impl TimetableChange<'_> {
         Ok((new != plan.session).then(|| PlanUpdate::Continue(Box::new(new))))
     }
 
-    /// Returns the continuation of an open business session under an always-open timetable. Adding
-    /// or removing other sessions can change a continuous session's id, but must not log anybody
-    /// out.
+    /// Returns how an open business session continues under an always-open timetable. Adding or
+    /// removing other sessions can change a continuous session's id, but must log nobody out.
     fn continuous(&self, plan: &Plan) -> Option<Session> {
         let (open, calendar, now) = (&plan.session, self.calendar, self.now);
         let is_business = plan.boundary.is_none() && open.purpose == Purpose::Business;

@@ -262,8 +262,7 @@ fn end_plan(
     plan.phase = phase;
     plan.sealed = Some(sealing);
     state.plans.set(plan);
-    // A session opened without the primary may not have paused the main line, whose own session
-    // then continues.
+    // An unplanned session may not have paused the main line, whose own session then continues.
     if state.header.fence.as_ref() == Some(&id) {
         state.header.fence = None;
         state.header.current = None;

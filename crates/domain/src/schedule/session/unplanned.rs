@@ -153,8 +153,7 @@ pub enum BoundaryOutcome {
 pub struct Unplanned {
     /// The order.
     pub order: Order,
-    /// The outcome found when the main line adopted the plan. `None` before that, and on the
-    /// branch.
+    /// The outcome when the main line adopted the plan. `None` before that, and on the branch.
     pub found: Option<BoundaryOutcome>,
 }
 

@@ -258,7 +258,6 @@ fn start(
     Ok(format!("to {to}: {reason}"))
 }
 
-/// The outcome of a switchover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Ending {
     Done,

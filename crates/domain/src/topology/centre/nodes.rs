@@ -124,10 +124,9 @@ fn listed<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> String {
     nodes.join(", ")
 }
 
-/// The secondary's members before a membership change.
-///
-/// Writes must be protected by both the old and the new members until both sets have the change.
-/// Otherwise a promotion that knows only the old set could wrongly report no data loss.
+/// The secondary's members before a membership change. Writes must be protected by both the old and
+/// the new members until both sets have the change. Otherwise a promotion that knows only the old
+/// set could wrongly report no data loss.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Former {
     /// The previous members.
@@ -276,10 +275,9 @@ pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection>
     }
 }
 
-/// Rejects an approval that was signed before the last membership change.
-///
-/// The server checks that a quorum survives before it proposes the entry. With two concurrent
-/// changes, the second check may have counted voters whose disks have since been wiped.
+/// Rejects an approval that was signed before the last membership change. The server checks that a
+/// quorum survives before it proposes the entry. With two concurrent changes, the second check may
+/// have counted voters whose disks have since been wiped.
 fn is_of_these(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     let changed_at = state.centres().and_then(|centres| centres.changed_at);
     let seen = context.approval.map(|approval| approval.statement.index);

@@ -1,7 +1,6 @@
-//! Checks that the clients' register reads and writes are linearizable.
-//!
-//! There must be an order of the operations, each placed between its start and its end, in which
-//! every read returns the preceding write. The search is Wing and Gong's, with Lowe's memoisation.
+//! Checks that the clients' register operations are linearizable: they can be ordered, each between
+//! its start and its end, so that every read returns the preceding write. The search is Wing and
+//! Gong's, with Lowe's memoisation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +16,9 @@ const SHOWN: usize = 12;
 /// Maximum searches in each of the two passes that shrink a failing history.
 const SEARCHES_MAX: usize = 2_000;
 
-/// Checks all registers, and returns the number of operations checked. May be called mid-run.
-///
-/// `claims` holds each promotion's claimed loss, by its new epoch. Epochs joined by a lossless
-/// promotion are checked as one history.
+/// Checks all registers, possibly mid-run, and returns the number of operations checked. `claims`
+/// holds each promotion's claimed loss, by its new epoch. Epochs joined by a lossless promotion are
+/// checked as one history.
 ///
 /// # Errors
 /// A minimised history that is not linearizable.

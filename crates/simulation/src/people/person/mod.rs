@@ -52,14 +52,12 @@ struct Token {
     has_ended: bool,
 }
 
-/// The secrets chosen for a login attempt.
 struct Chosen {
     secrets: Secrets,
     /// Whether the attempt must fail.
     is_wrong: bool,
 }
 
-/// A simulated person's state.
 pub(super) struct Person {
     who: &'static Who,
     /// The client IP address that the front end reports.

@@ -9,7 +9,6 @@ use super::{Answer, On, Person, Secrets, app_code};
 use crate::people::{CARD_PASSWORD, Codes};
 
 impl Person {
-    /// Sets up the password and the OTP channel.
     pub(super) async fn set_up(&mut self) {
         self.shared.people().forget(&self.who.email());
         let message = RequestActivationRequest {

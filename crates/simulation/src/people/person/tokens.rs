@@ -133,8 +133,7 @@ impl Person {
         }
     }
 
-    /// Introspects a token as the back end. Returns the responding node, and whether the token is
-    /// active.
+    /// Introspects a token. Returns the responding node, and whether the token is active.
     async fn introspect(&self, token: &Token, node: u64) -> Option<(u64, bool)> {
         let message = IntrospectTokenRequest {
             access_token: token.text.clone(),
