@@ -41,7 +41,7 @@ async fn administrator_cannot_grant_access_without_a_step_up_s24_s34() {
     cluster.step_up(&checker, approve, &names[0]).await.unwrap();
     cluster.check_as_it_is(with, &names[0]).await.unwrap();
     cluster.with_card(&NG).await;
-    // The earlier step-up does not cover the second request.
+    // The first approval used up the step-up.
     required(&names[1]).await;
     cluster.check(with, &names[1]).await.unwrap();
     cluster.with_card(&CHAN).await;

@@ -247,7 +247,7 @@ async fn i10_branch_serves_and_rolls_over_across_a_key_rotation() {
     cluster.session_2().await;
     cluster.rotate(3, Purpose::Seal).await;
     cluster.sealed_anew().await;
-    // The branch can still decrypt the values that it inherited under the old key.
+    // The branch decrypts inherited values with the old key, and encrypts new ones with the new.
     all_log_in(&cluster).await;
     let branch = cluster.branch_leader().await;
     let branch = cluster.node(branch).lines().branch().unwrap().state();

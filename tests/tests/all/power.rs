@@ -1,8 +1,8 @@
-//! Nodes whose disks lose their power, fill up, fail and rot while clients are at work: what was
-//! acknowledged stays (I11), and all nodes have one state and one audit trail (I4), or a node does
-//! not run and says why.
+//! Injects disk faults under client load: power cuts, full disks, I/O errors and corruption.
 //!
-//! Needs loop devices, so `scripts/power test` runs it, where they are allowed.
+//! Acknowledged writes must survive (I11). All nodes must have the same state and audit trail (I4),
+//! or a node must refuse to run and report why. These tests need loop devices, so `scripts/power
+//! test` runs them.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -21,10 +21,10 @@ use tests::cluster::until;
 use tests::record::{Answer, Record};
 use tests::{Cluster, Recorder};
 
-/// The node whose files rot.
+/// The node whose files are corrupted.
 const ROTTEN: &str = "3";
 
-/// A seed's numbers (splitmix64).
+/// A seeded random number generator (splitmix64).
 pub(crate) struct Chance(u64);
 
 impl Chance {
@@ -36,13 +36,13 @@ impl Chance {
         (mixed ^ (mixed >> 31)) % limit
     }
 
-    /// One of these.
+    /// Picks a random element.
     pub(crate) fn one_of<T: Copy>(&mut self, these: &[T]) -> T {
         let at = self.below(u64::try_from(these.len()).unwrap());
         *these.get(usize::try_from(at).unwrap()).unwrap()
     }
 
-    /// Some of the nodes, or all: the hard case, and the most usual one here.
+    /// Picks a random set of nodes. All three, the hardest case, is the most likely result.
     fn nodes(&mut self) -> Vec<&'static str> {
         let mut nodes = vec!["1", "2", "3"];
         for _ in 0..self.below(5).saturating_sub(2) {
@@ -57,12 +57,12 @@ fn number(name: &str) -> u64 {
     std::env::var(name).unwrap().parse().unwrap()
 }
 
-/// How often, and the numbers of this run.
+/// The number of rounds and the seeded generator, from the environment.
 pub(crate) fn asked() -> (u64, Chance) {
     (number("TIDEMARK_ROUNDS"), Chance(number("TIDEMARK_SEED")))
 }
 
-/// Works the disks.
+/// Runs `scripts/power`, which controls the disks.
 fn try_power(words: &[&str]) -> Output {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/power");
     Command::new(script).args(words).output().unwrap()
@@ -87,7 +87,7 @@ async fn started() -> Cluster {
     cluster
 }
 
-/// Clients that log in, change passwords and enter firms.
+/// Starts clients that log in, change passwords and create participants.
 async fn at_work(cluster: &Cluster) -> Recorder {
     let mut clients = Recorder::start(cluster).await;
     for person in [&CHAN, &WONG] {
@@ -102,7 +102,7 @@ async fn at_work(cluster: &Cluster) -> Recorder {
     clients
 }
 
-/// The audit trails of all nodes, checked row by row: what is wrong, if something is.
+/// Verifies every node's audit trail. Returns the command's output on failure.
 fn trails() -> Result<(), String> {
     let program = std::env::var_os("TIDEMARK_BIN").unwrap();
     let mut verify = Command::new(program);
@@ -113,7 +113,7 @@ fn trails() -> Result<(), String> {
     output.status.success().then_some(()).ok_or(said)
 }
 
-/// All nodes have one state, with all that was acknowledged, and one whole audit trail.
+/// Asserts that all nodes have the same state, every acknowledged write, and a valid audit trail.
 async fn is_whole(cluster: &Cluster, record: &Record) {
     cluster.agreed_digests().await;
     let there = cluster.firms_at(cluster.operators(1)).await;
@@ -122,8 +122,8 @@ async fn is_whole(cluster: &Cluster, record: &Record) {
     trails().unwrap();
 }
 
-/// Whatever was acknowledged stands in the audit trail, as often as it was, and the passwords that
-/// people have are the last ones.
+/// Stops the clients. Asserts that each acknowledged write has its audit record, and that the
+/// latest passwords work.
 async fn ends(cluster: &Cluster, clients: Recorder) {
     let record = clients.end().await;
     is_whole(cluster, &record).await;
@@ -142,7 +142,7 @@ async fn ends(cluster: &Cluster, clients: Recorder) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs loop devices: scripts/power test"]
-async fn what_was_acknowledged_is_there_after_a_power_cut_i11() {
+async fn acknowledged_writes_survive_a_power_cut_i11() {
     let (rounds, mut chance) = asked();
     let cluster = started().await;
     let clients = at_work(&cluster).await;
@@ -150,7 +150,7 @@ async fn what_was_acknowledged_is_there_after_a_power_cut_i11() {
         clients
             .acknowledged("all are at work", 3, Answer::is_firm)
             .await;
-        // When it dies is what is tried.
+        // Cut the power at a random moment.
         tokio::time::sleep(Duration::from_millis(chance.below(1_500))).await;
         let nodes = chance.nodes();
         let way = if chance.below(2) == 0 { "cut" } else { "lose" };
@@ -167,7 +167,7 @@ async fn what_was_acknowledged_is_there_after_a_power_cut_i11() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs loop devices: scripts/power test"]
-async fn a_node_whose_disk_fails_ends_and_nothing_acknowledged_is_lost_i11() {
+async fn node_with_a_failed_disk_exits_and_no_acknowledged_write_is_lost_i11() {
     let (rounds, mut chance) = asked();
     let cluster = started().await;
     let clients = at_work(&cluster).await;
@@ -180,7 +180,8 @@ async fn a_node_whose_disk_fails_ends_and_nothing_acknowledged_is_lost_i11() {
         let nodes = chance.nodes();
         let began = Instant::now();
         power(&[&[fault], nodes.as_slice()].concat());
-        // Of a majority that has ended, nobody asks the third.
+        // Wait for at most two nodes: without a quorum, the third gets no writes and may keep
+        // running.
         until("its node ends, or a majority", async || {
             let runs = |node: &&&str| try_power(&["runs", node]).status.success();
             let ended = nodes.len() - nodes.iter().filter(runs).count();
@@ -204,7 +205,7 @@ async fn a_node_whose_disk_fails_ends_and_nothing_acknowledged_is_lost_i11() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs loop devices: scripts/power test"]
-async fn a_node_with_a_damaged_byte_says_so_or_has_the_state_of_the_others_i4() {
+async fn node_with_a_corrupt_byte_reports_it_or_matches_the_other_nodes_i4() {
     let (rounds, mut chance) = asked();
     let cluster = started().await;
     let clients = at_work(&cluster).await;
@@ -221,7 +222,7 @@ async fn a_node_with_a_damaged_byte_says_so_or_has_the_state_of_the_others_i4() 
         let seed = chance.below(1 << 32).to_string();
         let damage = power(&["rot", ROTTEN, &seed]);
         let damage = damage.trim();
-        // It has something to catch up with.
+        // Write more, so that the damaged node has to catch up.
         let mut clients = Recorder::start(&cluster).await;
         clients.enters_firms('R', others.clone());
         clients
@@ -230,12 +231,12 @@ async fn a_node_with_a_damaged_byte_says_so_or_has_the_state_of_the_others_i4() 
         clients.end().await;
         let how = if try_power(&["back"]).status.success() {
             cluster.agreed_digests().await;
-            // What it signed is read when it is asked for.
+            // Checkpoint signatures are read only on demand, so verify the trails too.
             let told = trails().err();
             let where_it_is = |said: &String| said.contains("nodes/3/data");
             assert!(told.as_ref().is_none_or(where_it_is), "{damage}: {told:?}");
-            // What it acknowledged now is taken from it again: only leaders that never heard of it
-            // may meet it then, and the others have all of it.
+            // Restoring node 3's files rolls back writes that it acknowledged. Restart the other
+            // nodes, so that no leader remembers those acknowledgements. They hold all the data.
             for node in ["1", "2"] {
                 power(&["kill", node]);
             }
@@ -249,7 +250,7 @@ async fn a_node_with_a_damaged_byte_says_so_or_has_the_state_of_the_others_i4() 
             let said = log.lines().rfind(|line| line.starts_with("tidemark: "));
             let said = said.unwrap_or_default().to_owned();
             println!("  {said}");
-            // Where it is, as near as it can be told.
+            // The error must name the damaged location.
             assert!(said.contains("nodes/3/data"), "{damage}: {said}");
             "it says where it is damaged"
         };

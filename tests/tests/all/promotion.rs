@@ -1,5 +1,5 @@
-//! What a promotion claims of the loss, and which certificates it takes (replication.md, "Promotion"; I11,
-//! S34).
+//! Tests the data loss that a promotion reports, and which promotion orders the nodes accept
+//! (replication.md, "Promotion"; I11, S34).
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use tidemark::commands::cluster::centre::terms;
 
 use crate::centres::{assess, promote, protected, status};
 
-/// Six nodes in this mode, in which what the secondary confirms is relied on.
+/// Starts six nodes in this replication mode, and waits until replication is not degraded.
 async fn cluster_in(mode: Mode) -> Cluster {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
@@ -57,13 +57,13 @@ fn is_suspended(cluster: &Cluster, node: u64, person: &Person) -> bool {
     account.is_some_and(|account| !account.active())
 }
 
-/// Stops the primary at once, so that it has no time to degrade replication.
+/// Stops all primary nodes together, so that replication has no time to degrade.
 async fn east_dies(cluster: &mut Cluster) {
     cluster.stop_together(&[1, 2, 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_lost_where_the_old_primary_stops_and_had_not_given_the_other_up_i11() {
+async fn promotion_loses_nothing_if_the_fenced_primary_had_not_degraded_i11() {
     let cluster = cluster_in(Mode::Sync).await;
     cluster.suspend_serving(&LAU).await.unwrap();
     let found = assess(&cluster, 4).await.unwrap();
@@ -104,11 +104,10 @@ async fn a_centre_promoted_between_sessions_opens_the_next_business_day() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_old_primary_answered_alone_bounds_the_loss_and_it_goes_on_where_that_is_refused_i11()
- {
+async fn promotion_is_rejected_if_unreplicated_writes_exceed_the_accepted_loss_i11() {
     let cluster = cluster_in(Mode::Sync).await;
     let found = assess(&cluster, 4).await.unwrap();
-    // It gives the west up, and answers alone.
+    // West is frozen, so east degrades and acknowledges this write alone.
     cluster.suspend_serving(&LAU).await.unwrap();
     assert!(!is_suspended(&cluster, 4, &LAU));
     for refused_terms in [
@@ -119,7 +118,7 @@ async fn what_the_old_primary_answered_alone_bounds_the_loss_and_it_goes_on_wher
         let claimed = promote(&cluster, 2, 4, &refused_terms).await.unwrap_err();
         assert!(claimed.message().contains("it is at most"), "{claimed:?}");
         assert_eq!(refused::<()>(Err(claimed)), "NOT_PROMOTED");
-        // What it was asked is taken back.
+        // After the rejected promotion, the old primary is unfrozen and serves again.
         until("the old primary goes on", async || {
             let login = cluster.log_in(&CHAN, CHAN.card_option(), CARD, By::Card);
             login.await.ok()
@@ -134,17 +133,17 @@ async fn what_the_old_primary_answered_alone_bounds_the_loss_and_it_goes_on_wher
         (done.fence(), done.loss()),
         (Fence::Acknowledged, Loss::AtMost)
     );
-    // Both suspensions, and that the west was given up, are among these.
+    // The count includes both suspensions and the degradation entry.
     assert!((3..1_000).contains(&done.loss_entries), "{done:?}");
     assert!(!is_suspended(&cluster, 4, &LAU) && !is_suspended(&cluster, 4, &TAM));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_strict_line_loses_nothing_with_two_of_three_and_claims_nothing_with_one_i11() {
+async fn strict_loss_is_zero_with_two_nodes_and_unknown_with_one_i11() {
     let mut cluster = cluster_in(Mode::Strict).await;
     cluster.stop(6).await;
     cluster.suspend_serving(&LAU).await.unwrap();
-    // One that holds it is dead, and so is the primary; the one that lacks it is there.
+    // Stop the primary and node 5, which has the write. Restart node 6, which lacks it.
     cluster.stop(5).await;
     east_dies(&mut cluster).await;
     cluster.restart(6).await;
@@ -155,7 +154,7 @@ async fn a_strict_line_loses_nothing_with_two_of_three_and_claims_nothing_with_o
     };
     assert_eq!(sealed(&found), [4, 6]);
     assert_eq!(found.terms.clone().unwrap().accepted_loss(), Loss::None);
-    // With both dead that hold it, the third says so.
+    // With both nodes that have the write down, node 6 reports the loss as unknown.
     cluster.stop(4).await;
     let alone = assess(&cluster, 6).await.unwrap();
     assert_eq!(sealed(&alone), [6]);
@@ -167,7 +166,7 @@ async fn a_strict_line_loses_nothing_with_two_of_three_and_claims_nothing_with_o
     );
     assert!(!is_suspended(&cluster, 6, &LAU));
     cluster.restart(4).await;
-    // Terms that leave it out are not judged by what it has.
+    // Terms that leave out node 4 are rejected once that node is back.
     let without = with_split_brain(accepting(&alone, Loss::Unknown, 0));
     promote(&cluster, 1, 6, &without).await.unwrap();
     let late = promote(&cluster, 2, 6, &without).await.unwrap_err();
@@ -182,14 +181,14 @@ async fn a_strict_line_loses_nothing_with_two_of_three_and_claims_nothing_with_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sync_line_whose_primary_is_dead_claims_no_zero_whoever_holds_the_change_i11() {
+async fn sync_loss_is_always_unknown_when_the_primary_is_dead_i11() {
     let mut cluster = cluster_in(Mode::Sync).await;
     cluster.stop(6).await;
     cluster.suspend_serving(&LAU).await.unwrap();
     cluster.stop(5).await;
     east_dies(&mut cluster).await;
     cluster.restart(6).await;
-    // A holder and the one that lacks it: enough nodes, and a primary that nobody can ask.
+    // Nodes 4 and 6 form a majority, but the dead primary may have degraded unnoticed.
     let found = assess(&cluster, 6).await.unwrap();
     assert_eq!(found.terms.clone().unwrap().accepted_loss(), Loss::Unknown);
     assert_eq!(found.best_loss(), Loss::Unknown);
@@ -204,7 +203,7 @@ async fn a_sync_line_whose_primary_is_dead_claims_no_zero_whoever_holds_the_chan
         refused(promote(&cluster, 2, 6, &zero).await),
         "NOT_PROMOTED"
     );
-    // No holder at all.
+    // No running node has the write.
     cluster.stop(4).await;
     let found = assess(&cluster, 6).await.unwrap();
     assert!(
@@ -218,7 +217,7 @@ async fn a_sync_line_whose_primary_is_dead_claims_no_zero_whoever_holds_the_chan
         refused(promote(&cluster, 2, 6, &zero).await),
         "NOT_PROMOTED"
     );
-    // A bound is the old primary's to tell: nobody signs one in vain.
+    // Only the old primary can bound the loss, so even the first approval of a bound is rejected.
     let bounded = with_split_brain(accepting(&found, Loss::AtMost, 1_000_000));
     assert_eq!(
         refused(promote(&cluster, 1, 6, &bounded).await),
@@ -235,7 +234,7 @@ async fn a_sync_line_whose_primary_is_dead_claims_no_zero_whoever_holds_the_chan
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_that_was_degraded_and_then_burnt_claims_no_bound_i11() {
+async fn loss_is_unknown_when_a_degraded_primary_is_destroyed_i11() {
     let mut cluster = cluster_in(Mode::Sync).await;
     cluster.stop(5).await;
     cluster.stop(6).await;
@@ -262,7 +261,7 @@ async fn a_line_that_was_degraded_and_then_burnt_claims_no_bound_i11() {
     );
 }
 
-/// A certificate of what two operators would sign, shown to a node by another node.
+/// Sends a promotion order to `node` as a peer. Returns whether the node is fenced.
 async fn shown(cluster: &Cluster, node: u64, certificate: &Certificate) -> Result<bool, String> {
     let request = ShowCertificateRequest {
         cluster: cluster.node(4).lines().cluster().0.to_vec().into(),
@@ -276,7 +275,7 @@ async fn shown(cluster: &Cluster, node: u64, certificate: &Certificate) -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forged_certificate_stops_nobody_s34() {
+async fn forged_promotion_order_fences_no_node_s34() {
     let cluster = cluster_in(Mode::Sync).await;
     let found = assess(&cluster, 4).await.unwrap();
     let wanted = terms::read(&accepting(&found, Loss::Unknown, 0)).unwrap();
@@ -339,7 +338,7 @@ async fn a_forged_certificate_stops_nobody_s34() {
         ("nobody", by(Vec::new())),
     ];
     for (what, certificate) in &forged {
-        // Of the old primary, and of those that are to go on.
+        // Try a node of the old primary and a node of the new one.
         for node in [1, 5] {
             let refused = shown(&cluster, node, certificate).await;
             assert!(refused.is_err(), "{what} at node {node}: {refused:?}");
@@ -351,7 +350,7 @@ async fn a_forged_certificate_stops_nobody_s34() {
         }
         assert!(cluster.node(1).lines().main().running().is_ok(), "{what}");
     }
-    // Nor does a forged one beside the right one.
+    // A forged order is not recorded as conflicting with a valid one.
     let right = by(vec![("alice", alice.clone()), ("bob", bob)]);
     assert_eq!(shown(&cluster, 1, &right).await, Ok(true));
     let mut second = right.clone();
@@ -369,7 +368,7 @@ async fn a_forged_certificate_stops_nobody_s34() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_seal_of_another_main_line_of_the_same_epoch_is_refused() {
+async fn freeze_request_for_another_main_line_is_rejected() {
     let cluster = cluster_in(Mode::Sync).await;
     let request = SealRequest {
         cluster: cluster.node(4).lines().cluster().0.to_vec().into(),

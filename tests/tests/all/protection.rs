@@ -1,4 +1,4 @@
-//! What people and operators are told when the secondary centre confirms nothing (replication.md,
+//! Tests responses, status and mail while the secondary centre confirms no writes (replication.md,
 //! "Protection").
 
 use client::request;
@@ -30,7 +30,7 @@ async fn status(cluster: &Cluster, node: u64) -> GetStatusResponse {
     answer.unwrap().into_inner()
 }
 
-/// What a suspension through a node says of its protection.
+/// Suspends an account through `node`. Returns the response's protection metadata, if any.
 async fn suspended(cluster: &Cluster, node: u64, person: &Person) -> Option<String> {
     let doors = cluster.operators(1);
     let door = doors.iter().find(|door| door.node == node).unwrap();
@@ -49,7 +49,7 @@ async fn suspended(cluster: &Cluster, node: u64, person: &Person) -> Option<Stri
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_the_secondary_lacks_is_said_to_be_committed_and_not_protected() {
+async fn change_that_the_secondary_lacks_is_flagged_as_degraded() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     until("the secondary is relied on", async || {
@@ -76,7 +76,7 @@ async fn a_change_that_the_secondary_lacks_is_said_to_be_committed_and_not_prote
     );
     let counted = degraded.protection.unwrap().degraded_count;
     assert_eq!(counted, before.degraded_count + 1);
-    // People log in all the while.
+    // Logins continue while replication is degraded.
     cluster.with_card(&LAU).await;
 
     cluster.restart(5).await;
@@ -95,7 +95,7 @@ async fn a_change_that_the_secondary_lacks_is_said_to_be_committed_and_not_prote
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_notice_waits_until_what_it_tells_of_is_protected() {
+async fn notice_is_mailed_only_after_its_change_is_protected() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let strict = Policy {
@@ -112,8 +112,8 @@ async fn a_notice_waits_until_what_it_tells_of_is_protected() {
     let leader = cluster.main_leader().await;
     let doors = cluster.operators(1).to_vec();
     let door = doors.iter().find(|door| door.node == leader).unwrap();
-    // A call would be refused before it: this one's read came when the secondary was there. It is
-    // committed at once, and nobody hears of it for as long as the call waits.
+    // Propose directly, because an RPC would fail at its initial read. This simulates a call whose
+    // read came before the secondary failed: the entry commits, but is not acknowledged.
     let suspend = domain::directory::account::Command::Suspend {
         account: TAM.id.parse().unwrap(),
         token: None,
@@ -136,7 +136,7 @@ async fn a_notice_waits_until_what_it_tells_of_is_protected() {
         }))
         .await;
     assert_eq!(refused(refusing), "SECONDARY_UNREACHABLE");
-    // Who reads is told why nothing is answered, at each node of the primary.
+    // Reads fail with the same reason on every primary node.
     for door in doors.iter().filter(|door| door.node <= 3) {
         let message = GetAccountRequest {
             name: TAM.resource(),
@@ -168,7 +168,7 @@ fn login_codes(cluster: &Cluster, person: &Person) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_that_the_secondary_does_not_follow_is_refused_and_mails_no_code() {
+async fn strict_login_without_the_secondary_is_rejected_and_mails_no_code() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_mail(&LEE).await;

@@ -1,5 +1,6 @@
-//! One record a read call (accounts.md, "Audit"): every rpc that reads is called here, by the list in
-//! the proto descriptors. A new one fails this test until it says here whether it leaves a record.
+//! Checks that each read RPC that can name a person leaves one audit record (accounts.md, "Audit").
+//!
+//! The RPCs come from the proto descriptors. A new one fails this test until it is classified here.
 
 use client::{Endpoint, request, request_as};
 use prost::Message;
@@ -17,15 +18,15 @@ use tests::cluster::{S1, S2};
 use tests::raw::send;
 use tests::{Cluster, Token};
 
-/// Whether a call leaves a record, and what is sent.
+/// An encoded request, and whether the call must leave an audit record.
 enum Reads {
-    /// It names people, or what operators do: it is noted.
+    /// The response names people or operators' actions, so the read is recorded.
     Noted(Vec<u8>),
-    /// It tells what everybody may know, or nobody did: see decision 9.
+    /// The response is not sensitive and names no person's actions (see decision 9).
     NotNoted(Vec<u8>),
 }
 
-/// What is known of the cluster to ask about.
+/// The cluster, and the ids of existing resources to use in requests.
 struct About<'a> {
     cluster: &'a Cluster,
     request: String,
@@ -190,7 +191,7 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
     }
 }
 
-/// The door of one node that the rpc is behind.
+/// The endpoint of `node` that serves this RPC.
 fn door(cluster: &Cluster, rpc: &Rpc, node: u64) -> Endpoint {
     let doors = match rpc.service.as_str() {
         "tidemark.auth.v1.AuthService" => cluster.front(),
@@ -201,7 +202,7 @@ fn door(cluster: &Cluster, rpc: &Rpc, node: u64) -> Endpoint {
     of_node.next().unwrap()
 }
 
-/// How many reads by the rpc are noted at the node.
+/// The number of this RPC's calls in the node's read log.
 async fn noted(cluster: &Cluster, node: u64, rpc: &Rpc) -> usize {
     let mut doors = cluster.operators(1).iter();
     let door = doors.find(|door| door.node == node).unwrap();
@@ -213,7 +214,7 @@ async fn noted(cluster: &Cluster, node: u64, rpc: &Rpc) -> usize {
     let mut client = audit::audit_service_client::AuditServiceClient::new(door.channel.clone());
     let answer = client.list_audit_events(request(message)).await.unwrap();
     let name = rpc.path.rsplit('/').next().unwrap();
-    // The list of the reads is a read of its own: it is noted under its own name.
+    // Exclude this function's own listing of the read log, which is recorded too.
     let own = |detail: &str| detail.contains("line=reads");
     let events = answer.into_inner().events;
     let of_rpc = events.iter().filter(|event| {
@@ -249,8 +250,7 @@ async fn every_read_that_can_name_a_person_leaves_one_record_and_no_other_does()
     let node = cluster.front()[0].node;
     let table = MethodTable::read().unwrap();
     let (after_close, now): (Vec<&Rpc>, Vec<&Rpc>) = {
-        // What goes on without the main line, or with what a promotion left, is tried where that
-        // is so.
+        // Skip the RPCs that need a lost primary or a promotion. Other tests cover them.
         let reads = table.rpcs().filter(|rpc| {
             !rpc.writes
                 && ![
@@ -291,7 +291,7 @@ async fn every_read_that_can_name_a_person_leaves_one_record_and_no_other_does()
     cluster.at("2023-06-10 23:00").await;
     cluster.closed().await;
     cluster.evidence().await;
-    // The branch's own trail is at the secondary's nodes.
+    // The branch's audit trail is on the secondary's nodes.
     let node = cluster.operators_at("west")[0].node;
     for rpc in after_close {
         let before = noted(&cluster, node, rpc).await;

@@ -1,4 +1,4 @@
-//! Reminders by mail to those who have yet to set up 2FA (R1, R8), as operators send them.
+//! Tests the reminder mails that operators send to people who have not set up 2FA (R1, R8).
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use tests::cluster::refused;
 const WORDS: &str = "have not set up two-factor";
 const ALL: &str = "participants/-";
 
-/// Whom a dry run names, page by page.
+/// The accounts that a dry run would remind, collected over all pages.
 async fn due(cluster: &Cluster, parent: &str, page_size: i32) -> Vec<String> {
     let mut accounts = Vec::new();
     let mut page_token = String::new();
@@ -36,7 +36,7 @@ async fn due(cluster: &Cluster, parent: &str, page_size: i32) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_yet_to_initiate_is_reminded_by_mail_once_a_day_r1_r8_r11_r12() {
+async fn uninitiated_users_get_at_most_one_reminder_a_day_r1_r8_r11_r12() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -46,7 +46,7 @@ async fn who_has_yet_to_initiate_is_reminded_by_mail_once_a_day_r1_r8_r11_r12() 
     for person in [&CHAN, &LEE, &LAU, &YIP, &TAM, &CHEUNG, &SIT] {
         assert!(all.contains(&person.resource()), "{}", person.id);
     }
-    // One has initiated, one has no address, one is suspended.
+    // Excluded: already initiated, no address, and suspended.
     for person in [&WONG, &HO, &NG] {
         assert!(!all.contains(&person.resource()), "{}", person.id);
     }
@@ -59,7 +59,7 @@ async fn who_has_yet_to_initiate_is_reminded_by_mail_once_a_day_r1_r8_r11_r12() 
         "a dry run mails nothing"
     );
 
-    // One page, sent twice as a caller does that lost the answer.
+    // Send one page twice, as a caller would after losing the response.
     let first = SendRemindersRequest {
         page_size: 2,
         ..cluster.reminders("participants/C00002")
@@ -85,7 +85,7 @@ async fn who_has_yet_to_initiate_is_reminded_by_mail_once_a_day_r1_r8_r11_r12() 
         "S29: {}",
         mail.text
     );
-    // Who goes on from there, and who begins anew, reminds the other one alone.
+    // Starting again from the first page reminds only the remaining person.
     let rest = cluster.reminders("participants/C00002");
     let answer = cluster.remind(operator, &rest).await.unwrap();
     assert_eq!((answer.reminded_count, &*answer.next_page_token), (1, ""));
@@ -116,7 +116,7 @@ async fn who_has_yet_to_initiate_is_reminded_by_mail_once_a_day_r1_r8_r11_r12() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reminders_are_an_operators_and_wait_for_the_end_of_a_branch() {
+async fn only_operators_send_reminders_and_not_while_a_branch_is_open() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let asked = cluster

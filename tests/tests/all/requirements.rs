@@ -1,5 +1,5 @@
-//! The rows of the circular that a caller can see, each as a function that carries its number.
-//! One cluster goes through the Saturday and the Monday, and the functions look at it on the way.
+//! Checks the circular's externally visible requirements. Each function is named after the
+//! requirements that it covers. They run in order on one cluster, from Saturday to Monday.
 
 use std::path::Path;
 use std::time::Instant;
@@ -22,7 +22,7 @@ use tidemark::render::refusal;
 const NOT_AVAILABLE: &str = "Function not available";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn saturday_and_monday_are_what_the_circular_asks_r8_to_r57() {
+async fn saturday_drill_and_monday_meet_the_circular_r8_to_r57() {
     let cluster = Box::pin(Cluster::start()).await;
     r15_no_login_is_served_before_18_00(&cluster).await;
     r8_an_account_without_email_is_in_the_readiness_report(&cluster).await;
@@ -169,7 +169,7 @@ async fn r30_r31_initiation_sets_password_and_channel_at_once(cluster: &Cluster)
     cluster.ask_activation(&WONG).await.unwrap();
     let code = cluster.mailed(&WONG, "activation-code").await;
     let before = cluster.account(&WONG).await.unwrap();
-    // The code alone never initiates (S24).
+    // The mailed code alone is not enough for initiation (S24).
     let channel = proto::account::v1::Channel::Authenticator;
     let proof = Proof::CardPassword(OTP.to_owned());
     let begun = cluster.begin_initiation(&WONG, &code, proof, channel).await;
@@ -206,7 +206,7 @@ async fn r50_portals_are_not_interchangeable(cluster: &Cluster) {
     assert_eq!(refused(user), "WRONG_PORTAL");
     let admin = cluster.log_in(&MAK, CCMS_CARD, CARD, By::Card).await;
     assert_eq!(refused(admin), "WRONG_PORTAL");
-    // Before a factor was proved, nothing of the account is told.
+    // The error reveals nothing about the account before authentication.
     let unproved = cluster.log_in(&CHAN, DMS_CARD, OTP, By::Card).await;
     assert_eq!(refused(unproved), "CREDENTIALS_REJECTED");
 }
@@ -248,8 +248,7 @@ async fn r17_opening_takes_the_boundary_once(cluster: &Cluster) {
     }
 }
 
-/// Each initiation that session 1 acknowledged is in the boundary, and nobody who made one is asked
-/// to set up again.
+/// Every initiation from session 1 is in the boundary, so nobody has to set up 2FA again.
 async fn r16_r33_r35_r37_r38_r39_r40_r41_session_2_takes_the_credentials_of_session_1(
     cluster: &Cluster,
 ) {
@@ -293,7 +292,7 @@ async fn r42_r43_r45_r47_r53_session_2_takes_writes_and_says_that_they_go(cluste
     let done = cluster.suspend(&admin, &NG).await.unwrap();
     assert_eq!(done.carry_forward(), gone, "R47");
     cluster.dead_at_once(&ng, Instant::now()).await;
-    // An emergency is two commands: one stays, one acts where people are logging in.
+    // An emergency needs two commands: a permanent one on the main line, and one on the branch.
     let ho = cluster.with_card(&HO).await;
     let done = cluster.suspend_main(&HO).await.unwrap();
     assert_eq!(done.carry_forward(), CarryForward::CarriedForward);
@@ -341,7 +340,7 @@ async fn r44_r45_r47_r53_monday_has_nothing_of_session_2(cluster: &Cluster) {
         (&LAU, CCMS_OTP, OTP, By::App("app-s2")),
         (&NG, CCMS_OTP, OTP, By::App(APP)),
         (&CHAN, CCMS_CARD, CARD_S2, By::Card),
-        // What an operator did on the main line stands.
+        // The operator's suspension on the main line persists.
         (&HO, CCMS_CARD, CARD, By::Card),
     ] {
         let done = cluster.log_in(person, option, password, by).await;
@@ -381,7 +380,7 @@ async fn r57_each_session_names_its_source(cluster: &Cluster) {
     }
 }
 
-/// Looks into every file of the nodes, but for the mail that people read.
+/// Searches all the nodes' files except the mail outbox.
 fn r52_no_secret_is_on_disk_in_clear(folder: &Path) {
     let mut folders = vec![folder.join("nodes")];
     let mut files = 0;

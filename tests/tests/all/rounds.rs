@@ -1,10 +1,9 @@
-//! Rounds of faults over six nodes as six processes, each in a network namespace: some are killed,
-//! paused or have a clock that is off, or the link between the centres drops what crosses it.
-//! People log in all the while, a password is changed and firms are entered. Soon after each fault
-//! all is as before: people are served by the primary, which alone has answered them (I12), nothing
-//! that was acknowledged is lost (I11), and all nodes have one state (I4).
+//! Injects random faults into six node processes under client load: kills, pauses, clock offsets
+//! and link cuts. Each node runs in its own network namespace.
 //!
-//! Needs network namespaces, so `scripts/netns rounds` runs it, where they are allowed.
+//! The cluster must recover soon after each fault. Only the primary may serve (I12), no
+//! acknowledged write may be lost (I11), and all nodes must have the same state (I4).
+//! `scripts/netns rounds` runs this test.
 #![allow(
     clippy::unwrap_used,
     clippy::print_stdout,
@@ -23,23 +22,22 @@ use tests::{Cluster, Recorder};
 use crate::partition::{healed, link, script};
 use crate::power::{Chance, asked, folder};
 
-/// Those who log in and do nothing else, each first at another node of the primary.
+/// The people who only log in. Each tries a different primary node first.
 const PEOPLE: [&Person; 3] = [&CHAN, &WONG, &LEE];
 /// The nodes of the primary, and those of the secondary.
 const CENTRES: [[&str; 3]; 2] = [["1", "2", "3"], ["4", "5", "6"]];
-/// Which way the link drops what crosses it.
+/// The directions in which the link can drop packets.
 const WAYS: [&str; 3] = ["both", "east-west", "west-east"];
-/// A run of fewer rounds than these is to be over soon, and has no long faults.
+/// Runs with fewer rounds than this use only short faults.
 const LONG_FROM: u64 = 20;
-/// How many seconds a fault lasts there, at most.
+/// The longest fault in a short run, in seconds.
 const SHORT_S: u64 = 10;
-/// By when all must be well after a fault has ended, started processes included.
+/// The time limit for recovery after a fault ends, including process restarts.
 const BACK_MAX: Duration = Duration::from_secs(60);
-/// How long people wait before they log in again, and the others before their next change: clusters
-/// that only check passwords leave no cores to others beside them.
+/// The pause between a client's calls, so that password hashing does not starve other clusters.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a person may be without a login while a majority of the primary's nodes is well. A node
-/// that is paused costs its client all of the eight seconds that it waits; an election takes two.
+/// The longest gap between a person's logins while the primary has a quorum. A paused node costs a
+/// client its full eight-second timeout, and an election takes two seconds.
 const GAP_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,12 +48,12 @@ enum Kind {
     ClockOff,
 }
 
-/// What befalls whom, and for how long.
+/// A fault, the nodes that it affects, and its duration.
 struct Fault {
     kind: Kind,
-    /// None of them where the link is cut.
+    /// Empty for a link cut.
     nodes: Vec<&'static str>,
-    /// Which way the link drops, or how many seconds clocks are off.
+    /// The direction of a link cut, or the clock offset in seconds.
     how: String,
     lasts_s: u64,
 }
@@ -72,8 +70,8 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Each kind comes once before one comes again. Clocks can be off where `scripts/netns` has found
-/// what sets them.
+/// Picks the next kind of fault, using each kind once before repeating any. Clock offsets are used
+/// only if `scripts/netns` found the library that fakes the time.
 fn next(left: &mut Vec<Kind>, chance: &mut Chance) -> Kind {
     if left.is_empty() {
         left.extend([Kind::Killed, Kind::Paused, Kind::Cut]);
@@ -85,7 +83,7 @@ fn next(left: &mut Vec<Kind>, chance: &mut Chance) -> Kind {
     kind
 }
 
-/// One node, two, a whole centre, or one in each.
+/// Picks one node, two nodes, a whole centre, or one node in each centre.
 fn some_nodes(chance: &mut Chance) -> Vec<&'static str> {
     let [east, west] = CENTRES;
     let mut all = CENTRES.as_flattened().to_vec();
@@ -104,7 +102,7 @@ fn some_nodes(chance: &mut Chance) -> Vec<&'static str> {
 }
 
 impl Fault {
-    /// One of this kind, in a run of so many rounds.
+    /// Generates a random fault of this kind, for a run of `rounds` rounds.
     fn drawn(kind: Kind, rounds: u64, chance: &mut Chance) -> Self {
         let (least, most) = match kind {
             Kind::Killed => (1, 10),
@@ -132,7 +130,7 @@ impl Fault {
     fn begins(&self) {
         match self.kind {
             Kind::Killed => {
-                // All at one moment: none acts between the end of one and that of the next.
+                // Pause them all first, so that none runs between the individual kills.
                 self.tell(&["pause"]);
                 for node in &self.nodes {
                     script("cluster", &["kill", node]);
@@ -153,19 +151,19 @@ impl Fault {
         }
     }
 
-    /// Works the processes of its nodes.
+    /// Runs a `scripts/cluster` command on the fault's nodes.
     fn tell(&self, words: &[&str]) {
         script("cluster", &[words, self.nodes.as_slice()].concat());
     }
 
-    /// Whether people are to be served all the while.
+    /// Whether the primary keeps its quorum, so that logins must continue.
     fn leaves_majority(&self) -> bool {
         let [primary, _] = CENTRES;
         let hit = self.nodes.iter().filter(|node| primary.contains(node));
         hit.count() < 2
     }
 
-    /// Its row in the table of gaps.
+    /// The fault's row label in the table of login gaps.
     fn row(&self) -> String {
         let kind = match self.kind {
             Kind::Killed => "killed",
@@ -182,7 +180,7 @@ impl Fault {
     }
 }
 
-/// A cluster that is founded now: what another try left is gone.
+/// Starts a new cluster, after removing any left by an earlier run.
 async fn started() -> Cluster {
     let folder = folder();
     link(&["heal"]);
@@ -197,7 +195,7 @@ async fn started() -> Cluster {
     cluster
 }
 
-/// Returns once everybody has logged in who begins now.
+/// Waits until each person has completed a new login.
 async fn each_logs_in(people: &Recorder, what: &str) {
     for person in PEOPLE {
         let own = |one: &Answer| one.asked == Asked::Login(person.id);
@@ -205,17 +203,17 @@ async fn each_logs_in(people: &Recorder, what: &str) {
     }
 }
 
-/// What came of a round.
+/// The result of one round.
 struct Round {
-    /// What people were answered.
+    /// The responses to the logins.
     record: Record,
-    /// How long one of them was without a login, at most.
+    /// The longest time that any person went without a login.
     gap: Duration,
-    /// How long it took until all was well, from the end of the fault.
+    /// The time from the end of the fault until the cluster was healthy.
     back: Duration,
 }
 
-/// Lets it befall them while people log in, and returns once all is well again.
+/// Injects the fault while people log in, and waits for recovery.
 async fn tried(cluster: &Cluster, fault: &Fault) -> Round {
     let mut people = Recorder::start(cluster).await.pausing(PAUSE);
     for (first, person) in PEOPLE.into_iter().enumerate() {
@@ -223,13 +221,13 @@ async fn tried(cluster: &Cluster, fault: &Fault) -> Round {
         doors.rotate_left(first);
         people.logs_in(person, doors);
     }
-    // Nobody is to be served there.
+    // The secondary must reject all of these logins.
     people.logs_in(&TAM, cluster.front_at(WEST));
     each_logs_in(&people, "people log in").await;
 
     let began = Instant::now();
     fault.begins();
-    // How long it lasts is what is tried.
+    // Let the fault last for its chosen duration.
     tokio::time::sleep(Duration::from_secs(fault.lasts_s)).await;
     let ended = Instant::now();
     fault.ends();
@@ -247,8 +245,7 @@ async fn tried(cluster: &Cluster, fault: &Fault) -> Round {
     Round { record, gap, back }
 }
 
-/// Whatever was acknowledged is there, the primary alone has answered people, and all nodes have
-/// one state.
+/// Asserts that no acknowledged write is lost, only the primary served, and all states match.
 async fn is_whole(cluster: &Cluster, record: &Record) {
     assert_eq!(record.turns(EAST), 0, "I12");
     for centre in [EAST, WEST] {
@@ -257,7 +254,8 @@ async fn is_whole(cluster: &Cluster, record: &Record) {
         assert!(lost.is_empty(), "I11: {centre}: {lost:?}");
     }
     cluster.agreed_digests().await;
-    // Logins and passwords too. The node that is read may be about to write the last rows.
+    // Check logins and password changes too. Retry, because the last records may not be written
+    // yet.
     until_said("I11: the audit trail has it", async || {
         let missing = record.unlisted(&cluster.trail().await, |_| true);
         let is_there = missing.is_empty().then_some(());
@@ -266,8 +264,8 @@ async fn is_whole(cluster: &Cluster, record: &Record) {
     .await;
 }
 
-/// Prints the worst gaps, with those of this run's earlier clusters. Each line has one, in
-/// milliseconds, and its row.
+/// Prints the worst login gaps, including those of this run's earlier clusters. Each input line has
+/// a gap in milliseconds and a row label.
 fn tell_gaps(lines: &str) {
     let path = folder().with_file_name("gaps");
     let all = std::fs::read_to_string(&path).unwrap_or_default() + lines;
@@ -288,7 +286,7 @@ fn tell_gaps(lines: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs network namespaces: scripts/netns rounds"]
-async fn whatever_befalls_nodes_all_is_as_before_soon_after_i4_i11_i12() {
+async fn cluster_recovers_quickly_from_random_faults_i4_i11_i12() {
     let (rounds, mut chance) = asked();
     let cluster = started().await;
     let mut changes = Recorder::start(&cluster).await.pausing(PAUSE);

@@ -1,5 +1,5 @@
-//! What scripts are told where their grant does not hold: outside its window, of a plan that was
-//! changed, taken back, used up. Each as the script itself hears it (accounts.md, "Administration").
+//! Tests the errors that a script gets when its grant does not apply: outside its window, for a
+//! changed plan, withdrawn or used up (accounts.md, "Administration").
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ use tonic::{Code, Status};
 
 use super::approvals::registered;
 
-/// A script, at the operators' listener of the first node.
+/// A script's connection to the first node's operator listener.
 struct Script(Channel);
 
 impl Script {
@@ -49,7 +49,7 @@ impl Script {
     }
 }
 
-/// Terms for opening session 2 as it is planned now.
+/// The terms of a grant to open session 2, for its current plan.
 async fn terms(cluster: &Cluster, from: &str, until: &str, runs: u32) -> Terms {
     let listed = cluster.sessions().await;
     let mut listed = listed.into_iter();
@@ -72,7 +72,7 @@ fn timestamp(at: UnixMs) -> prost_types::Timestamp {
     }
 }
 
-/// Both operators grant it; how the grant is named.
+/// Approves the grant as both operators, and returns its id.
 async fn granted(cluster: &Cluster, terms: &Terms) -> String {
     let act = Act::Grant(Box::new(terms.clone()));
     let mut named = String::new();
@@ -127,7 +127,7 @@ async fn grant(cluster: &Cluster, name: &str) -> Grant {
     grants.find(|grant| grant.grant == name).unwrap()
 }
 
-/// An operator sets the timetable with one text of it replaced.
+/// Sets the test timetable with `from` replaced by `to`.
 async fn reschedules(cluster: &Cluster, from: &str, to: &str) {
     let before = tests::cluster::TIMETABLE;
     let timetable = before.replace(from, to);
@@ -146,11 +146,11 @@ async fn reschedules(cluster: &Cluster, from: &str, to: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_script_is_told_why_its_grant_does_not_hold_and_nothing_is_opened() {
+async fn script_without_a_usable_grant_is_rejected_with_the_reason() {
     let cluster = Box::pin(Cluster::start()).await;
     let script = Script::registered(&cluster).await;
 
-    // Before its window, and after it.
+    // Rejected before and after the grant's window.
     let window = ("2023-06-10 20:05", "2023-06-10 20:15");
     let early = terms(&cluster, window.0, window.1, 2).await;
     let name = granted(&cluster, &early).await;
@@ -165,7 +165,7 @@ async fn a_script_is_told_why_its_grant_does_not_hold_and_nothing_is_opened() {
     assert_eq!(refused(script.opens(&cluster).await), "OUTSIDE_WINDOW");
     assert_eq!(grant(&cluster, &name).await.state(), GrantState::Over);
 
-    // Taken back by one operator, at once.
+    // One operator can withdraw a grant, with immediate effect.
     let window = ("2023-06-10 20:10", "2023-06-11 02:00");
     let back = granted(&cluster, &terms(&cluster, window.0, window.1, 2).await).await;
     withdrawn(&cluster, &back).await;
@@ -175,7 +175,7 @@ async fn a_script_is_told_why_its_grant_does_not_hold_and_nothing_is_opened() {
     assert_eq!(refused(Err::<(), _>(refusal)), "NOT_GRANTED");
     assert_eq!(grant(&cluster, &back).await.state(), GrantState::Withdrawn);
 
-    // Another plan than the one that was granted.
+    // Rejected if the plan changed after the grant.
     let window = ("2023-06-10 20:11", "2023-06-11 02:00");
     let one = granted(&cluster, &terms(&cluster, window.0, window.1, 1).await).await;
     reschedules(&cluster, "opens = \"22:00\"", "opens = \"22:05\"").await;
@@ -187,7 +187,7 @@ async fn a_script_is_told_why_its_grant_does_not_hold_and_nothing_is_opened() {
     assert_eq!(stages.next().unwrap().stage(), PlanStage::Unspecified);
     assert_eq!(grant(&cluster, &one).await.used_count, 0);
 
-    // One run: a second act is more than was granted.
+    // A grant for one run rejects a second operation.
     let again = terms(&cluster, window.0, window.1, 1).await;
     let last = granted(&cluster, &again).await;
     assert_ne!(last, one);

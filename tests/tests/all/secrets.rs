@@ -1,6 +1,7 @@
-//! R52: after a run that uses every kind of secret, none of them is in any file that a node
-//! wrote, in what was exported, nor in what was logged; neither as it is, nor in hexadecimal,
-//! base32, base64 or as numbers. The search is shown to find what is there.
+//! Uses every kind of secret, then checks that none appears in any node file, export or log (R52).
+//!
+//! The search covers plain text, hexadecimal, base32, base64 and lists of numbers. Positive
+//! controls show that it finds planted values.
 
 use std::io::Write as _;
 use std::sync::{Arc, Mutex};
@@ -32,19 +33,19 @@ use tidemark::commands;
 use tidemark::commands::sessions::session::args;
 use tidemark::render::{Format, Output};
 
-/// A password of a card that is asked for in a change request.
+/// The card password in a change request.
 const CARD_ASKED_FOR: &str = "nineteen paper lanterns";
-/// What somebody sets after a reset.
+/// The password set after a reset.
 const AFTER_RESET: &str = "tram bells before noon";
-/// What somebody sets on the branch.
+/// The password set on the branch.
 const ON_BRANCH: &str = "slack water at the pier";
-/// Somebody who types a password where the user id goes.
+/// A person who types a password into the user id field.
 const MISTYPED: Person = Person {
     id: "red junks come home",
     ..CHAN
 };
 
-/// What everything in this process logs.
+/// Captures all log output of this process.
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Vec<u8>>>);
 
@@ -69,7 +70,7 @@ fn logged() -> Log {
     log
 }
 
-/// The log without the microseconds of its moments, of which there are so many that some are a code.
+/// Removes the microseconds from the log's timestamps, because some match a code by chance.
 fn without_moments(log: &[u8]) -> Vec<u8> {
     let mut kept: Vec<u8> = Vec::with_capacity(log.len());
     let mut in_moment = false;
@@ -107,7 +108,7 @@ async fn exported(cluster: &Cluster) {
     std::fs::rename(log, cluster.folder().join("nodes/main.log")).unwrap();
 }
 
-/// Proves a channel that is e-mail again.
+/// Performs a step-up with a mailed code.
 async fn proves_again_by_mail(cluster: &Cluster, token: &Token) {
     cluster.mailbox_is_read().await;
     let step_up = cluster.begin_step_up(token).await.unwrap();
@@ -118,7 +119,7 @@ async fn proves_again_by_mail(cluster: &Cluster, token: &Token) {
         .unwrap();
 }
 
-/// Sets a password anew, after its reset: an activation code was asked for.
+/// Sets a new password after a reset. The activation code must have been requested.
 async fn sets_anew(cluster: &Cluster, person: &Person, password: &str) {
     let code = cluster.mailed(person, "activation-code").await;
     let by = Proof::CardPassword(CARD.to_owned());
@@ -132,8 +133,8 @@ async fn sets_anew(cluster: &Cluster, person: &Person, password: &str) {
         .unwrap();
 }
 
-/// What people do in session 2, of which nothing stays: logins with a code that is sent again, a
-/// step-up and another app, an initiation by each channel, changes of both passwords.
+/// Uses secrets on the branch: a resent code, a step-up, an app replacement, an initiation for each
+/// channel, and changes of both passwords.
 async fn on_the_branch(cluster: &Cluster, secrets: &mut Secrets) {
     let by = || By::App(APP);
     let app = settled(|| cluster.log_in(&WONG, WONG.otp_option(), OTP_S2, by())).await;
@@ -174,7 +175,7 @@ async fn on_the_branch(cluster: &Cluster, secrets: &mut Secrets) {
     let by_mail = cluster.verify(&front, &login_id, code).await.unwrap();
     secrets.add("a branch's token", &by_mail.access_token);
 
-    // By the spoken half, and by a card's password.
+    // Initiate with the spoken half of a code, and with a card password.
     let admin = cluster.with_card(&MAK).await;
     let half = cluster.issue_half(&admin, &YIP).await.unwrap().second_half;
     secrets.add("a spoken half of the branch", &half);
@@ -189,7 +190,7 @@ async fn on_the_branch(cluster: &Cluster, secrets: &mut Secrets) {
     }
 }
 
-/// Every code that was mailed or shown by an app, and what people carry.
+/// Adds every mailed code, app code, app seed and card key to `secrets`.
 fn codes(cluster: &Cluster, secrets: &mut Secrets) {
     let mut mailed = 0;
     for mail in cluster.mails() {
@@ -242,7 +243,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
         secrets.add(what, password);
     }
 
-    // Of whoever is not known, a keyed digest is kept and nothing else.
+    // For an unknown user id, only a keyed digest may be stored.
     for _ in 0..2 {
         for option in [CHAN.card_option(), CHAN.otp_option()] {
             let front = cluster.front();
@@ -286,7 +287,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
         secrets.add("a token", &token.text);
     }
 
-    // A reset, a change request with a card's password, an import with verifiers (at the start).
+    // A reset, and a change request with a card password. The initial import covered hashes.
     let [maker, check] = [&admin, &checker];
     let reset = Act::ResetPassword(Plain {});
     cluster.given([maker, check], &LEE.resource(), reset).await;
@@ -301,7 +302,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
     asked.await.unwrap();
     cluster.change_password(&by_app, OTP, OTP_S2).await.unwrap();
 
-    // New keys of both kinds, and everything sealed anew.
+    // Rotate both kinds of key, and re-encrypt all secrets.
     let before = std::fs::read_to_string(cluster.key_file(1)).unwrap();
     cluster.rotate(3, Purpose::Seal).await;
     cluster.rotate(4, Purpose::Digest).await;
@@ -310,7 +311,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
     secrets.add_keys(&before);
     secrets.add_keys(&after);
 
-    // A branch with changes of its own, thrown away.
+    // Make changes on a branch, then discard it.
     cluster.session_2().await;
     on_the_branch(&cluster, &mut secrets).await;
     cluster.at("2023-06-10 23:00").await;
@@ -351,14 +352,14 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
     let paths = files(&folder);
     assert!(paths.len() > 6 * 5, "{paths:?}");
     let mut seen = 0;
-    // What is in every store: a search that does not find it finds nothing.
+    // Positive control: these values are in every store, so the search must find them.
     let mut known = Secrets::default();
     known.add("a user id", CHAN.id);
     known.add("a person's firm", YIP.participant);
     let control = Search::of(&known);
     let mut controls = 0;
     for path in &paths {
-        // A snapshot that a newer one replaced meanwhile is on no disk any more.
+        // A snapshot may have been replaced since the files were listed.
         let Ok(bytes) = std::fs::read(path) else {
             assert!(!path.exists(), "{} cannot be read", path.display());
             continue;
@@ -376,7 +377,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
     let found = search.find(&without_moments(&bytes));
     assert!(found.is_empty(), "the log holds {found:?}");
 
-    // And each secret, in each form, would have been found.
+    // Positive control: the search finds each secret in each encoding.
     for (what, value) in &secrets.0 {
         for (form, bytes) in forms(value) {
             let path = folder.join("1/planted");

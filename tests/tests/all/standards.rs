@@ -1,5 +1,4 @@
-//! Lines of the standards that only a cluster, or the whole surface, shows
-//! (docs/rules/STANDARDS.md).
+//! Checks the standards that need a cluster or the whole API (docs/rules/STANDARDS.md).
 
 use domain::auth::attempts::{CONSECUTIVE_FAILURES_MAX, FREE_FAILURES};
 use domain::auth::login::TRIES_MAX;
@@ -13,7 +12,7 @@ use tests::{By, Cluster};
 
 use crate::centres;
 
-/// The fields of a package's messages whose names speak of a secret.
+/// The fields in a proto package whose names suggest a secret.
 fn secret_fields(package: &str) -> Vec<String> {
     let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
     let messages = pool
@@ -41,7 +40,7 @@ fn secret_fields(package: &str) -> Vec<String> {
     fields
 }
 
-/// Wrong one-time codes after the right password, as many a login as it allows, at the nodes that run.
+/// Submits `count` wrong codes after a correct password, with as many per login as allowed.
 async fn wrong_codes(cluster: &Cluster, count: u32) {
     let running: Vec<u64> = cluster.running().collect();
     let mut front = cluster.front();
@@ -59,19 +58,19 @@ async fn wrong_codes(cluster: &Cluster, count: u32) {
     }
 }
 
-/// The channel is disabled: right password and right code are not enough any more (S12).
+/// Asserts that the channel is disabled: the correct password and code are rejected (S12).
 async fn app_is_disabled(cluster: &Cluster) {
     let tried = settled(|| cluster.log_in(&WONG, CCMS_OTP, OTP, By::App(APP))).await;
     assert_eq!(refused(tried), "CREDENTIALS_REJECTED");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn counters_survive_a_restart_and_a_change_of_leader_s14() {
+async fn failure_counters_survive_a_restart_and_a_leader_change_s14() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
     cluster.with_app(&WONG).await;
-    // A hundred wrong codes in all: were any forgotten, the right one would do at the end.
+    // Submit 100 wrong codes in total. If any count were lost, the final login would succeed.
     wrong_codes(&cluster, 40).await;
     let wrong = CARD_S2;
     for _ in 0..FREE_FAILURES {
@@ -106,7 +105,7 @@ async fn counters_survive_a_restart_and_a_change_of_leader_s14() {
     cluster.end().await;
 }
 
-/// The longest wait: what has passed meanwhile does not end it.
+/// Guesses until the back-off reaches its maximum, so that it outlasts the rest of the test.
 async fn guessed_until_the_longest_wait(cluster: &Cluster) {
     let front = cluster.front();
     for _ in 0..FREE_FAILURES {
@@ -126,7 +125,7 @@ async fn guessed_until_the_longest_wait(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn counters_survive_a_switchover_and_a_promotion_s14() {
+async fn failure_counters_survive_a_switchover_and_a_promotion_s14() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -149,7 +148,7 @@ async fn counters_survive_a_switchover_and_a_promotion_s14() {
     waits(&cluster, "after a switchover").await;
     wrong_codes(&cluster, 30).await;
 
-    // And back, without the centre that is primary now.
+    // Stop west, which is the primary, and promote east.
     centres::protected(&cluster).await;
     for node in 4..=6 {
         cluster.stop(node).await;
@@ -170,7 +169,7 @@ async fn counters_survive_a_switchover_and_a_promotion_s14() {
     waits(&cluster, "after a promotion").await;
     wrong_codes(&cluster, CONSECUTIVE_FAILURES_MAX - 70).await;
     app_is_disabled(&cluster).await;
-    // Others are not in its way, and the wait ends as it would have.
+    // Other users are unaffected, and the back-off ends on time.
     cluster.with_card(&WONG).await;
     cluster.until(cluster.now().await.plus(15 * 60_000)).await;
     cluster.with_card(&CHAN).await;
@@ -178,9 +177,9 @@ async fn counters_survive_a_switchover_and_a_promotion_s14() {
 }
 
 #[test]
-fn no_administrator_s_call_takes_or_gives_a_password_s25() {
-    // Operators alone send these, two for each: the verifiers of cards' first passwords, as their
-    // issuer made them (`giving.rs` tries it by caller). A checker is shown a digest of one.
+fn no_administrator_rpc_accepts_or_returns_a_password_s25() {
+    // These hold the hashes of cards' initial passwords, as made by the issuer. Only operators send
+    // them, with two approvals (see `granting_access`). The checker sees only a digest.
     assert_eq!(
         secret_fields("tidemark.admin.v1"),
         [
@@ -189,7 +188,7 @@ fn no_administrator_s_call_takes_or_gives_a_password_s25() {
             "tidemark.admin.v1.NewCard.verifier"
         ]
     );
-    // A drill script is the canaries' own user. `canaries.rs` shows that it reaches nobody else.
+    // A drill script acts as the canary user. `canaries.rs` shows that it reaches no other account.
     assert_eq!(
         secret_fields("tidemark.operator.v1"),
         [
@@ -214,7 +213,7 @@ fn there_are_no_hints_and_no_secret_questions_s27() {
 }
 
 #[test]
-fn every_way_in_is_listed_with_its_controls_s37() {
+fn every_login_option_is_listed_in_the_security_page_s37() {
     let listed = include_str!("../../../docs/security.md");
     for option in LANDING_OPTIONS {
         let row = format!("| `{}` |", option.id());

@@ -1,7 +1,7 @@
-//! Clients that were configured once, behind the load balancers of `deploy/steering/`: whichever
-//! centre serves, they reach it, and those whose DNS is stale do too (R4, R19).
+//! Checks that clients behind the load balancers of `deploy/steering/` reach the serving centre
+//! without reconfiguration, even with stale DNS (R4, R19).
 //!
-//! Needs HAProxy, so `scripts/steering test` runs these, where it is installed.
+//! These tests need HAProxy, so `scripts/steering test` runs them.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -23,14 +23,14 @@ fn repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
 }
 
-/// The balancer of one centre. It ends with the test.
+/// One centre's HAProxy process. It is killed on drop.
 struct Balancer {
     address: SocketAddr,
     process: Child,
 }
 
 impl Balancer {
-    /// Starts the shipped configuration, with the cluster's nodes in it.
+    /// Starts HAProxy with the shipped configuration and this cluster's nodes.
     fn start(cluster: &Cluster, centre: &str) -> Self {
         let address = balancer(centre);
         let written = Command::new(repository("scripts/steering"))
@@ -61,7 +61,7 @@ impl Drop for Balancer {
     }
 }
 
-/// A client, never configured anew, with one channel from beginning to end.
+/// A client that keeps one configuration and one channel for the whole test.
 struct Steered {
     what: &'static str,
     name: Resolver,
@@ -81,8 +81,7 @@ impl Steered {
         }
     }
 
-    /// The session that the landing page is told to be open; none while there is none, and none
-    /// while nobody answers.
+    /// The open session according to the landing RPC. `None` if none is open or the call fails.
     async fn open_session(&self) -> Option<String> {
         let answer = AuthServiceClient::new(self.channel.clone())
             .list_landing_options(request(ListLandingOptionsRequest::default()))
@@ -91,7 +90,7 @@ impl Steered {
         session.open.then_some(session.session)
     }
 
-    /// Returns once the client has got to the session, and its person has logged in there.
+    /// Waits until the client sees this session and its person has logged in.
     async fn gets_to(&self, cluster: &Cluster, session: &str, centre: &str) {
         let what = format!("{} gets to {session}", self.what);
         until(&what, async || {
@@ -108,7 +107,7 @@ impl Steered {
         assert_eq!(token.answer.function_status, "Function not available");
     }
 
-    /// The reason why its person cannot log in.
+    /// Attempts a login that must fail, and returns the reason.
     async fn refused(&self, cluster: &Cluster) -> String {
         let door = door(self.channel.clone(), EAST);
         let logged_in = cluster.log_in_at(&door, self.person, CCMS_CARD, CARD, By::Card);
@@ -118,7 +117,7 @@ impl Steered {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs haproxy: scripts/steering test"]
-async fn an_unchanged_client_and_one_with_stale_dns_go_with_the_serving_centre_r4_r19() {
+async fn clients_with_fresh_or_stale_dns_follow_the_serving_centre_r4_r19() {
     let cluster = Box::pin(Cluster::start()).await;
     let east = Balancer::start(&cluster, EAST);
     let west = Balancer::start(&cluster, WEST);
@@ -127,7 +126,7 @@ async fn an_unchanged_client_and_one_with_stale_dns_go_with_the_serving_centre_r
     let fresh = Steered::new("the client", &client, &east, &CHAN);
     let stale = Steered::new("the client with stale DNS", &client, &east, &LAU);
 
-    // Nobody serves yet; people are told so, and are not left with a dead connection.
+    // Before any session opens, clients get a clear rejection, not a dead connection.
     until("the balancers are up", async || {
         fresh.name.set(west.address.ip());
         let status = AuthServiceClient::new(client.call(&fresh.name))
@@ -148,12 +147,12 @@ async fn an_unchanged_client_and_one_with_stale_dns_go_with_the_serving_centre_r
     stale.gets_to(&cluster, S1, EAST).await;
 
     cluster.session_2().await;
-    // One client hears of the new address; the other believes the old one for ever.
+    // One client resolves the new address. The other keeps the old one.
     fresh.name.set(west.address.ip());
     fresh.gets_to(&cluster, S2, WEST).await;
     stale.gets_to(&cluster, S2, WEST).await;
 
-    // Without a balancer, a stale address still gets an answer that says where to go.
+    // Without a balancer, a stale address gets an error that names the serving centre.
     let node = cluster.profile().nodes().iter().find(|node| node.id == 1);
     let node: SocketAddr = node.unwrap().front.parse().unwrap();
     let direct = Client::configured(&cluster, "www.ccass.com", node.port());
@@ -168,7 +167,7 @@ async fn an_unchanged_client_and_one_with_stale_dns_go_with_the_serving_centre_r
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs haproxy: scripts/steering test"]
-async fn an_unchanged_client_and_one_with_stale_dns_go_with_the_primary_and_back_r19() {
+async fn clients_with_fresh_or_stale_dns_follow_switchovers_r19() {
     let cluster = Box::pin(Cluster::start()).await;
     let east = Balancer::start(&cluster, EAST);
     let west = Balancer::start(&cluster, WEST);

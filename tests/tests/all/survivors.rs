@@ -1,5 +1,5 @@
-//! What is left of a disaster that went wrong itself: a promotion whose seals were taken back in the
-//! middle, and an old primary of which one machine was found (replication.md, "Promotion", "Reinstate").
+//! Tests recovery from a failed failover: a promotion interrupted after fencing, and an old primary
+//! with one surviving node (replication.md, "Promotion", "Reinstate").
 
 use std::path::Path;
 
@@ -24,7 +24,7 @@ use tidemark::render::{Format, Output};
 use crate::centres::{assess, promote, protected, release, status};
 use crate::moves::{promoted, reinstate};
 
-/// The terms that were found, with any loss accepted.
+/// The assessed terms, with any loss accepted.
 fn accepts(terms: Option<PromotionTerms>) -> PromotionTerms {
     PromotionTerms {
         accepted_loss: Loss::Unknown.into(),
@@ -33,7 +33,7 @@ fn accepts(terms: Option<PromotionTerms>) -> PromotionTerms {
     }
 }
 
-/// What both operators signed, as the nodes show it to each other.
+/// Builds the promotion order that both operators' signatures would produce.
 async fn certificate(cluster: &Cluster, asked: &PromotionTerms) -> Certificate {
     let terms = terms::read(asked).unwrap();
     let act = Act::Promotion(Box::new(terms.clone()));
@@ -58,8 +58,7 @@ async fn certificate(cluster: &Cluster, asked: &PromotionTerms) -> Certificate {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn seals_taken_back_after_the_fence_leave_the_loss_known_and_raise_no_alarm_at_the_next_promotion_i12()
- {
+async fn promotion_retried_after_fencing_has_known_loss_and_no_conflict_i12() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     protected(&cluster).await;
@@ -74,7 +73,7 @@ async fn seals_taken_back_after_the_fence_leave_the_loss_known_and_raise_no_alar
             .unwrap();
         assert!(shown.fenced, "node {node}");
     }
-    // Now the west would be shown it. Another operator is faster.
+    // Before west receives the order, another operator unfreezes its nodes.
     assert_eq!(release(&cluster, 6).await.unwrap(), [4, 5, 6]);
 
     let terms = accepts(assess(&cluster, 5).await.unwrap().terms);
@@ -101,9 +100,9 @@ async fn seals_taken_back_after_the_fence_leave_the_loss_known_and_raise_no_alar
     }
 }
 
-/// The signatures are lost with the node at which they were given, and the next terms leave it out.
+/// The approvals are lost with the node that collected them, and the next terms omit that node.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_decided_is_lost_after_the_fence_and_the_next_promotion_says_how_to_go_on_i12() {
+async fn losing_the_promoting_node_after_fencing_requires_a_release_before_retry_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     protected(&cluster).await;
@@ -138,7 +137,7 @@ async fn who_decided_is_lost_after_the_fence_and_the_next_promotion_says_how_to_
     cluster.with_card(&CHAN).await;
 }
 
-/// The flags with which an operator brings the east back, with these named dead.
+/// The arguments of `centre reinstate` for east, with these nodes declared dead.
 fn back(cluster: &Cluster, operator: &str, out: &Path, dead: &[u64]) -> Centre {
     let Centre::Reinstate(flags) = reinstate(cluster, operator, out, false) else {
         panic!("another act");
@@ -153,7 +152,7 @@ async fn said(flags: &Centre) -> Result<(), Failure> {
     commands::cluster::centre::run(flags, Output::new(Format::Json)).await
 }
 
-/// Both operators add a machine to the east. It is not there yet.
+/// Adds a node to east as both operators, without starting it.
 async fn new_machine(cluster: &Cluster, out: &Path) {
     for operator in ["alice", "bob"] {
         let Centre::Reinstate(flags) = reinstate(cluster, operator, out, false) else {
@@ -172,7 +171,7 @@ async fn new_machine(cluster: &Cluster, out: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_survivor_tells_what_it_has_beside_a_new_machine_i12() {
+async fn reinstatement_lists_dropped_writes_from_a_single_surviving_node_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     protected(&cluster).await;
@@ -184,7 +183,7 @@ async fn a_lone_survivor_tells_what_it_has_beside_a_new_machine_i12() {
         .acknowledged("the east answers alone", 5, alone)
         .await;
     let record = clients.end().await;
-    // It burns, and one machine is found.
+    // East is destroyed, and only node 1 survives.
     for node in 1..=3 {
         cluster.stop(node).await;
     }

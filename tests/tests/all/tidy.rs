@@ -1,4 +1,4 @@
-//! Rules about the tree itself, so that they need no reviewer.
+//! Enforces rules about the source tree, so that code review does not have to.
 
 mod layout;
 
@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Past this, a second noun has moved in.
+/// A longer file usually covers more than one subject.
 const LINES_MAX: usize = 600;
 
-/// Each heavy dependency has one home (docs/architecture.md).
+/// The crates that may use each heavy dependency (docs/architecture.md).
 const HOMES: [(&str, &[&str]); 12] = [
     ("openraft", &["consensus"]),
     ("sled", &["consensus"]),
@@ -25,7 +25,7 @@ const HOMES: [(&str, &[&str]); 12] = [
     ("blake3", &["domain"]),
 ];
 
-/// What each crate may use of the others: arrows point down only.
+/// The workspace crates on which each crate may depend.
 const BELOW: [(&str, &[&str]); 9] = [
     ("domain", &[]),
     ("credential", &["domain"]),
@@ -86,7 +86,7 @@ fn dependencies(of: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn arrows_between_crates_point_down_only() {
+fn crates_depend_only_on_lower_layers() {
     let ours: BTreeSet<&str> = BELOW
         .iter()
         .map(|(name, _)| *name)
@@ -101,7 +101,7 @@ fn arrows_between_crates_point_down_only() {
 }
 
 #[test]
-fn each_heavy_dependency_has_one_home() {
+fn heavy_dependencies_are_used_only_by_their_allowed_crates() {
     for (name, _) in BELOW {
         let used = dependencies(name);
         for (heavy, homes) in HOMES {
@@ -131,7 +131,8 @@ fn the_domain_reads_no_clock_no_randomness_and_does_no_io() {
         let code = text
             .lines()
             .filter(|line| !line.trim_start().starts_with("//"));
-        // serde makes a deserializer name its methods for floats. This one rejects them.
+        // serde requires a deserialiser to name its float methods. This deserialiser rejects
+        // floats.
         let code = code.filter(|line| !line.contains(" u32 u64 f32 f64 char "));
         for line in code.filter(|_| inside) {
             for word in banned {
@@ -142,7 +143,7 @@ fn the_domain_reads_no_clock_no_randomness_and_does_no_io() {
 }
 
 #[test]
-fn files_stay_readable_and_say_their_job() {
+fn every_file_has_a_header_and_at_most_600_lines() {
     for (path, text) in sources() {
         let lines = text.lines().count();
         assert!(lines <= LINES_MAX, "{}: {lines} lines", path.display());
@@ -152,8 +153,8 @@ fn files_stay_readable_and_say_their_job() {
 }
 
 #[test]
-fn nothing_is_left_for_later_in_the_code() {
-    // In pieces, so that this file does not find itself.
+fn source_has_no_markers_for_unfinished_work() {
+    // The words are split, so that this file does not match itself.
     let words = [
         concat!("TO", "DO"),
         concat!("FIX", "ME"),
@@ -181,9 +182,9 @@ fn names_in_suites() -> BTreeSet<String> {
         .collect()
 }
 
-/// An ignored test names its script, and `scripts/check` or `scripts/soak` calls that script.
+/// Every ignored test must name its script, and `scripts/check` or `scripts/soak` must call it.
 #[test]
-fn a_test_that_is_not_always_run_names_the_script_that_runs_it() {
+fn every_ignored_test_names_the_script_that_runs_it() {
     let runners = read("scripts/check") + &read("scripts/soak") + &read("scripts/steps");
     let listed = names_in_suites();
     let ignored = concat!("#[ign", "ore");
@@ -194,7 +195,7 @@ fn a_test_that_is_not_always_run_names_the_script_that_runs_it() {
             let (_, words) = named.rsplit_once(": ").unwrap_or_default();
             let test = text[at..].split("fn ").nth(1).unwrap().split('(').next();
             let runs = match words {
-                // A test that plants a fault.
+                // A fault-injection test, which must be listed in `.config/test-suites`.
                 _ if words.ends_with(" runs it") => listed.contains(test.unwrap()),
                 // The recorder of fixtures, which is run once per release.
                 "scripts/record-release" => true,
@@ -233,7 +234,7 @@ fn public_async_functions_of_consensus_are_boxed() {
 }
 
 #[test]
-fn the_top_level_holds_what_it_may_and_nothing_else() {
+fn repository_root_contains_only_allowed_entries() {
     let allowed: BTreeSet<&str> = [
         "Cargo.toml",
         "Cargo.lock",

@@ -1,6 +1,5 @@
-//! What back ends and people are told of tokens: that they end at once everywhere (S32), with
-//! idleness (S31), one by one by their holder, and as a stream from a position on. They are good
-//! through one front end alone.
+//! Tests tokens: immediate revocation on every node (S32), idle expiry (S31), revocation by the
+//! holder, the resumable revocation stream, and binding to one front end.
 
 use std::time::{Duration, Instant};
 
@@ -26,12 +25,12 @@ use tests::{Cluster, Person, front_end};
 use tidemark::render::refusal;
 use tonic::{Code, Status, Streaming};
 
-/// A second, by which a watch speaks or ends, and what this machine may take for it.
+/// A watch sends a heartbeat or ends within one second. The rest is margin for the test machine.
 const BEAT_WITHIN: Duration = Duration::from_secs(2);
-/// How long a stream may take to tell what it must.
+/// The time limit for a stream to deliver a message.
 const TOLD_WITHIN: Duration = Duration::from_secs(20);
 
-/// The back ends' doors of the centre that serves: one a node.
+/// The back-end endpoints of the serving centre, one per node.
 fn doors(cluster: &Cluster) -> Vec<Endpoint> {
     tidemark::drill::at(cluster.back(), &cluster.centre())
 }
@@ -42,7 +41,7 @@ async fn introspected(door: &Endpoint, question: IntrospectTokenRequest) -> Intr
     answer.into_inner().introspection.unwrap()
 }
 
-/// Every node says within a second of `ended` that the token is not good.
+/// Asserts that every node reports the token as inactive within a second of `ended`.
 async fn dead_everywhere(cluster: &Cluster, token: &Token, ended: Instant) {
     let doors = doors(cluster);
     assert_eq!(doors.len(), 3);
@@ -58,7 +57,7 @@ async fn dead_everywhere(cluster: &Cluster, token: &Token, ended: Instant) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn logout_suspension_deletion_and_an_administrators_word_are_seen_everywhere_s32_s33() {
+async fn logout_suspension_deletion_and_revocation_end_tokens_on_every_node_s32_s33() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let cheung = cluster.with_card(&CHEUNG).await;
@@ -107,7 +106,7 @@ async fn next(
     Ok(told.unwrap()?.unwrap())
 }
 
-/// What ended next; what only says how far the stream is comes each second between.
+/// Returns the next revocation event, skipping heartbeats.
 async fn told(stream: &mut Streaming<WatchRevocationsResponse>) -> WatchRevocationsResponse {
     loop {
         let told = next(stream).await.unwrap();
@@ -126,7 +125,7 @@ fn ends(token: &Token, told: &WatchRevocationsResponse) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_of_revocations_goes_on_at_another_node_and_tells_that_a_line_ended_all() {
+async fn revocation_watch_resumes_on_another_node_and_reports_a_line_change() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let chan = cluster.with_card(&CHAN).await;
@@ -138,7 +137,7 @@ async fn a_watch_of_revocations_goes_on_at_another_node_and_tells_that_a_line_en
     let seen = told(&mut first).await;
     assert!(ends(&chan, &seen), "{seen:?}");
     drop(first);
-    // Nobody watches while these end.
+    // Revoke two tokens while no watch is open.
     cluster.log_out(&tam).await.unwrap();
     cluster.log_out(&lau).await.unwrap();
     let mut second = watch(&east[1], &seen.position).await.unwrap();
@@ -150,7 +149,7 @@ async fn a_watch_of_revocations_goes_on_at_another_node_and_tells_that_a_line_en
         let asked = watch(&east[0], bad).await;
         assert_eq!(refused(asked.map(|_| ())), "MALFORMED_POSITION", "{bad}");
     }
-    // A position that this line has not reached, or of another line: nothing is taken as good.
+    // A future position, or one of another line, yields `AllEnded`.
     for far in ["main@1:1:999999", "branch/S9/00@7:1:0"] {
         let mut stream = watch(&east[0], far).await.unwrap();
         let all = told(&mut stream).await;
@@ -159,8 +158,8 @@ async fn a_watch_of_revocations_goes_on_at_another_node_and_tells_that_a_line_en
             "{far}: {all:?}"
         );
     }
-    // Session 2 is another line: who goes on from session 1's position hears that all ended. Where
-    // it is not held nobody knows of its tokens, and no stream says that all is well.
+    // Session 2 runs on another line, so resuming from session 1's position yields `AllEnded`. The
+    // centre that is not serving knows nothing of the new tokens, so it must end its streams.
     let mut stays = watch(&east[2], &two.position).await.unwrap();
     cluster.session_2().await;
     while next(&mut stays).await.is_ok() {}
@@ -183,7 +182,7 @@ async fn a_watch_of_revocations_goes_on_at_another_node_and_tells_that_a_line_en
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_says_how_far_it_is_and_ends_within_a_second_of_hearing_no_leader_s32() {
+async fn watch_sends_heartbeats_and_ends_soon_after_losing_the_leader_s32() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let chan = cluster.with_card(&CHAN).await;
@@ -204,7 +203,7 @@ async fn a_watch_says_how_far_it_is_and_ends_within_a_second_of_hearing_no_leade
     let seen = told(&mut stream).await;
     assert!(ends(&chan, &seen), "{seen:?}");
 
-    // What is left of the centre has no majority: tokens may end elsewhere, and it would not know.
+    // Without a quorum the node could miss revocations, so the stream must end.
     cluster.stop(others[1]).await;
     cluster.stop(leader).await;
     let gone = Instant::now();
@@ -217,7 +216,7 @@ async fn a_watch_says_how_far_it_is_and_ends_within_a_second_of_hearing_no_leade
     assert!(gone.elapsed() < BEAT_WITHIN, "{:?}", gone.elapsed());
     assert_eq!(status.code(), Code::Unavailable, "{status:?}");
     assert!(refusal::retry_after(&status).is_some(), "{status:?}");
-    // Nor does it begin to say anything.
+    // A new stream fails too.
     let mut again = watch(&door, &seen.position).await.unwrap();
     let status = next(&mut again).await.unwrap_err();
     assert_eq!(refused(Err::<(), _>(status)), "NO_LEADER");
@@ -231,7 +230,7 @@ async fn a_watch_says_how_far_it_is_and_ends_within_a_second_of_hearing_no_leade
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_local_answer_is_a_second_old_at_most_and_is_refused_beyond_s32() {
+async fn local_introspection_is_at_most_one_second_stale_s32() {
     const AGE_MAX: Duration = Duration::from_secs(1);
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
@@ -256,7 +255,7 @@ async fn a_local_answer_is_a_second_old_at_most_and_is_refused_beyond_s32() {
         }
     }
 
-    // What is left of the centre has no majority: it may answer from what it read, and not for long.
+    // Without a quorum, the node may serve local reads for at most one second.
     let leader = cluster.main_leader().await;
     let others: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
     let mut doors = doors(&cluster).into_iter();
@@ -308,8 +307,7 @@ async fn end_own(cluster: &Cluster, token: &Token, id: &str) -> Result<u32, Stat
     Ok(answer.await?.ended_count)
 }
 
-/// Through another front end than its own a token reads nothing, for a person or an administrator,
-/// and a login does not end.
+/// Asserts that a token or a pending login is rejected at any other front end.
 async fn bound_to_a_front_end(cluster: &Cluster, token: &Token) {
     let ours = cluster.front();
     let others = front_end::door(cluster.dial_front("web-2", ours[0].node), EAST);
@@ -360,13 +358,13 @@ async fn people_list_and_end_their_own_tokens_and_nobody_elses() {
     );
     let (current, app) = (current.unwrap(), app.unwrap());
     assert_ne!(current.method, app.method);
-    // What names a token is none.
+    // A token's id is not a usable token.
     let named = Token {
         text: app.token_id.clone(),
         ..by_app.clone()
     };
     assert!(!cluster.good(&named, by_app.scope()).await);
-    // Another person's is not there to be ended.
+    // A person cannot revoke another person's token.
     let theirs = end_own(&cluster, &other, &app.token_id).await;
     assert!(
         theirs.as_ref().map_or(true, |count| *count == 0),
@@ -376,7 +374,7 @@ async fn people_list_and_end_their_own_tokens_and_nobody_elses() {
     assert_eq!(end_own(&cluster, &by_card, &app.token_id).await.unwrap(), 1);
     dead_everywhere(&cluster, &by_app, Instant::now()).await;
     assert!(cluster.good(&by_card, by_card.scope()).await);
-    // All of them: the caller's own too.
+    // An empty id revokes all the person's tokens, including the one in use.
     assert_eq!(end_own(&cluster, &by_card, "").await.unwrap(), 1);
     dead_everywhere(&cluster, &by_card, Instant::now()).await;
     assert_eq!(
@@ -405,7 +403,7 @@ async fn batch(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_is_good_for_its_portal_and_scope_and_while_its_holder_is_busy_s31() {
+async fn token_is_valid_only_for_its_portal_and_scope_and_until_idle_s31() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let busy = cluster.with_card(&CHAN).await;
@@ -430,7 +428,7 @@ async fn a_token_is_good_for_its_portal_and_scope_and_while_its_holder_is_busy_s
     let said = batch(&cluster, requests).await.unwrap();
     let active: Vec<bool> = said.iter().map(|one| one.active).collect();
     assert_eq!(active, [true, false, false, false, true]);
-    // Nothing else is told of what is not good.
+    // An inactive result carries no other details.
     for dead in &said[1..4] {
         assert_eq!(*dead, Introspection::default());
     }
@@ -453,7 +451,7 @@ async fn a_token_is_good_for_its_portal_and_scope_and_while_its_holder_is_busy_s
     assert!(introspected(door, ask(&busy)).await.active);
     cluster.serves_at("2023-06-10 18:30").await;
     dead_everywhere(&cluster, &busy, Instant::now()).await;
-    // Three nodes were told of it within a minute, and one record is enough.
+    // Activity reported to three nodes within a minute is recorded only once.
     assert_eq!(cluster.audited_kinds().await["TokenTouched"], 1);
     cluster.end().await;
 }

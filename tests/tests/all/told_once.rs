@@ -1,4 +1,5 @@
-//! What is told once: the key of an authenticator app, and that no message prints its secrets.
+//! Checks that an authenticator key is returned as a QR code, and that `Debug` output hides
+//! secrets.
 
 use proto::account::v1::Channel;
 use proto::auth::v1::begin_initiation_request::Proof;
@@ -18,7 +19,7 @@ async fn begins(cluster: &Cluster, person: &Person, channel: Channel) -> BeginIn
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn initiation_shows_the_key_as_a_qr_code_that_is_printed_nowhere() {
+async fn initiation_returns_a_qr_code_that_debug_output_hides() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let begun = begins(&cluster, &WONG, Channel::Authenticator).await;
@@ -36,14 +37,14 @@ async fn initiation_shows_the_key_as_a_qr_code_that_is_printed_nowhere() {
             assert!(!printed.contains(secret), "{printed}");
         }
     }
-    // Who sets up e-mail gets no key.
+    // The e-mail channel has no authenticator key.
     let begun = begins(&cluster, &LEE, Channel::Email).await;
     assert!(begun.authenticator.is_none());
     cluster.end().await;
 }
 
 #[test]
-fn a_message_with_a_secret_is_printed_by_its_name_r52() {
+fn debug_output_of_a_message_with_secrets_shows_only_its_name_r52() {
     let request = BeginLoginRequest {
         user_id: "C00001U1".to_owned(),
         password: "ferry pier seven".to_owned(),

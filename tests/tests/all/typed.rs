@@ -1,4 +1,4 @@
-//! User ids and codes as input methods deliver them, and the labels of authenticator keys.
+//! Tests full-width user ids and codes from input methods, and the labels of authenticator keys.
 
 use proto::account::v1::Channel;
 use proto::auth::v1::begin_initiation_request::Proof;
@@ -6,7 +6,7 @@ use proto::auth::v1::verify_factor_request::Factor;
 use tests::cast::{APP, CARD, LEE, OTP, WONG};
 use tests::{Cluster, Person};
 
-/// The text in full-width characters, with what copying it adds at both ends.
+/// Converts text to full-width characters, padded with the invisible characters that pasting adds.
 fn full_width(text: &str) -> String {
     let wide = text
         .chars()

@@ -1,4 +1,5 @@
-//! Session 2 with the primary switched off, over the API (R41; replication.md, "Opening, unplanned").
+//! Tests opening session 2 with the primary switched off (R41; replication.md, "Opening,
+//! unplanned").
 #![allow(clippy::print_stdout, reason = "it says what it measured")]
 
 use std::time::{Duration, Instant};
@@ -22,7 +23,7 @@ use tidemark::exit::{Exit, Failure};
 use tidemark::render::{Format, Output};
 use tonic::Status;
 
-/// An operator orders the opening at the first node that answers, of one centre.
+/// Calls `OpenUnplanned` on the first reachable node of `centre`.
 pub(super) async fn open(cluster: &Cluster, centre: &str) -> Result<Session, Status> {
     let running: Vec<u64> = cluster.running().collect();
     let doors: Vec<Endpoint> = cluster
@@ -61,7 +62,7 @@ async fn warnings(cluster: &Cluster) -> Vec<String> {
     status.reasons
 }
 
-/// Waits until an app shows a code that no line can have taken: half a minute at most.
+/// Waits up to 30 seconds for a TOTP step whose code cannot have been used on another line.
 async fn codes_count(cluster: &Cluster) {
     let lines = cluster.node(4).lines();
     let counts = async {
@@ -77,7 +78,8 @@ async fn codes_count(cluster: &Cluster) {
     in_time.unwrap();
 }
 
-/// The leader goes last: what it alone has sent the secondary by then is on its disk.
+/// Stops the primary and opens the session at west. The leader stops last, so that it has stored
+/// every entry that it sent to the secondary. Returns the leader and the session.
 async fn primary_off(cluster: &mut Cluster) -> (u64, Session) {
     let leader = cluster.main_leader().await;
     for node in (1..=3).filter(|node| *node != leader) {
@@ -89,7 +91,7 @@ async fn primary_off(cluster: &mut Cluster) -> (u64, Session) {
         match open(cluster, WEST).await {
             Ok(session) => Some(session),
             Err(status) => {
-                // One node may have heard it a moment later than another.
+                // Nodes may differ slightly in their last contact with the primary.
                 let reason = refused::<()>(Err(status));
                 assert!(["PRIMARY_ANSWERS", "NOT_OPENED"].contains(&reason.as_str()));
                 None
@@ -101,8 +103,7 @@ async fn primary_off(cluster: &mut Cluster) -> (u64, Session) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r41_with_the_primary_off_people_log_in_with_a_code_by_each_channel_and_monday_is_as_planned()
- {
+async fn r41_unplanned_session_serves_every_login_method_and_rolls_over_normally() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -134,7 +135,7 @@ async fn r41_with_the_primary_off_people_log_in_with_a_code_by_each_channel_and_
         "{told:?}"
     );
 
-    // By card, by e-mail, and by app once its next code counts.
+    // Log in by card, by e-mail, and by app once its next code is valid.
     cluster.with_card(&CHAN).await;
     println!(
         "opened without the primary: the first login {:?} after the order was taken",
@@ -155,8 +156,8 @@ async fn r41_with_the_primary_off_people_log_in_with_a_code_by_each_channel_and_
     })
     .await;
 
-    // The primary is switched on again: the main line takes the plan over. Who may have more than
-    // the others is there before they choose a leader: they would go on without what it has.
+    // Restart the primary, so that the main line adopts the session. The old leader starts first,
+    // because it may have entries that an election without it would drop.
     let rest: Vec<u64> = (1..=3).filter(|node| *node != last).collect();
     cluster.restart(last).await;
     cluster.restart(rest[0]).await;
@@ -170,8 +171,8 @@ async fn r41_with_the_primary_off_people_log_in_with_a_code_by_each_channel_and_
     .await;
     let unplanned = taken.unplanned.unwrap();
     assert_eq!(unplanned.finding(), BoundaryFinding::OnMainLine);
-    // The boundary is the last entry that a node had, known to be committed or not; the main line
-    // has passed it by now.
+    // The boundary is a node's last entry, which may not have been known to be committed. The main
+    // line has applied it by this point.
     let main = cluster.node(5).lines().main();
     let at = server::convert::read_log_id(boundary.log_id.unwrap());
     let passed = until("node 5 has applied the boundary", async || {
@@ -261,20 +262,20 @@ async fn rolled_over(cluster: &Cluster) -> Result<(), Failure> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_primary_came_back_without_is_listed_and_the_commands_end_with_6() {
+async fn boundary_missing_from_the_main_line_is_reported_with_exit_code_6() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
     cluster.at("2023-06-10 21:50").await;
     cluster.approved().await;
     cluster.at("2023-06-10 22:00").await;
 
-    // The primary begins to open the session, and is lost before a majority of it has the entry.
+    // The primary proposes to open the session, and fails before a quorum has the entry.
     let leader = cluster.main_leader().await;
     let others: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
     cluster.stop(others[0]).await;
     let last = |node: u64| cluster.node(node).lines().main().last_log_index();
     let before = last(leader);
-    // The second one goes at once, so that the leader does not know it yet.
+    // Stop the second follower abruptly, so that the leader has not noticed yet.
     cluster.node(others[1]).lines().stop().await;
     let main = cluster.node(leader).lines().main();
     let opening = main.propose(Proposal {
@@ -294,7 +295,7 @@ async fn what_the_primary_came_back_without_is_listed_and_the_commands_end_with_
     drop(main);
     cluster.stop(others[1]).await;
     cluster.stop(leader).await;
-    // While the secondary still takes it for the leader, the outcome is unknown.
+    // Retry: the outcome is unknown while the secondary still believes in the old leader.
     until("an opening as planned is told the other way", async || {
         let planned = ordered(&cluster, S2, false).await.unwrap_err();
         planned.next.filter(|next| next.contains("--unplanned"))

@@ -1,6 +1,7 @@
-//! Whatever is written in session 2 is gone after the rollover (R46): every rpc that can change
-//! the serving line is called there, by the list in the proto descriptors, and none leaves a
-//! trace. A new rpc fails this test until somebody tries it here.
+//! Calls every RPC that writes to the serving line during session 2, and checks that the rollover
+//! leaves no trace of it (R46).
+//!
+//! The RPCs come from the proto descriptors. A new one fails this test until it is added here.
 
 use client::{request, request_as};
 use proto::account::v1::{Channel as OtpChannel, Method};
@@ -27,20 +28,20 @@ use tests::token::ADDRESS;
 use tests::{By, Cluster, Token};
 use tidemark::drill::at;
 
-/// A participant without people.
+/// A participant without accounts.
 const LONE_FIRM: &str = "C00009";
 
-/// What is left in people's hands after session 2.
+/// The tokens, codes and ids that people still hold after session 2.
 #[derive(Default)]
 struct Hands {
     tokens: Vec<Token>,
-    /// Logins that were begun, with a code that was mailed for them.
+    /// Pending logins, each with its mailed code.
     logins: Vec<(String, String)>,
-    /// Initiations that were begun, with a code of the channel.
+    /// Pending initiations, each with its channel code.
     initiations: Vec<(String, String)>,
-    /// An activation code of a card holder that was not used.
+    /// An unused activation code of a card holder.
     activation: Option<String>,
-    /// The second half of another that was not used.
+    /// The unused second half of another activation code.
     half: Option<String>,
     step_up: Option<String>,
     replacement: Option<(String, String)>,
@@ -85,8 +86,8 @@ async fn every_serving_write_works_in_session_2_and_none_leaves_a_trace_r46_i6()
         assert!(listed, "{kind} is not on the list of what is forgotten");
     }
 
-    // No trace: the accounts are what they were at the boundary, in both centres, and in a replay
-    // of the exported log, where nothing of the branch stands (I4).
+    // The accounts match the boundary in both centres, and in a replay of the exported log, which
+    // has no branch entries (I4).
     let digests = cluster.agreed_digests().await;
     assert_eq!(digests.account, boundary.digests.unwrap().account);
     for node in [1, 4] {
@@ -107,7 +108,7 @@ async fn every_serving_write_works_in_session_2_and_none_leaves_a_trace_r46_i6()
     cluster.end().await;
 }
 
-/// The paths of all rpcs that can change the serving line; closing the session comes last.
+/// The paths of all RPCs that write to the serving line, with `CloseSession` last.
 fn serving_writes() -> Vec<String> {
     let table = MethodTable::read().unwrap();
     let rpcs = table
@@ -119,13 +120,13 @@ fn serving_writes() -> Vec<String> {
     paths
 }
 
-/// A kind without its spelling.
+/// Normalises an event kind to lower-case letters only.
 fn plain(kind: &str) -> String {
     let letters = kind.chars().filter(char::is_ascii_alphabetic);
     letters.map(|letter| letter.to_ascii_lowercase()).collect()
 }
 
-/// Calls the rpc so that it succeeds; panics if it does not, or if nobody knows how.
+/// Makes a successful call to the RPC. Panics if it fails, or if the RPC is not listed here.
 async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
     let front = cluster.front();
     match path.trim_start_matches("/tidemark.") {
@@ -137,7 +138,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
         | "operator.v1.CanaryService/LogInCanary"
         | "operator.v1.CanaryService/ChangeCanaryPassword" => {}
         "auth.v1.AuthService/BeginLogin" => {
-            // Left open: it must not come to life on Monday.
+            // Leave the login pending. It must not be usable on Monday.
             cluster.mailbox_is_read().await;
             let begun = cluster
                 .begin(&front, &LEE, CCMS_REPORTS, OTP)
@@ -243,7 +244,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
             hands.tokens.push(token);
         }
         "auth.v1.AuthService/ChangePassword" => {
-            // Its own sign that it works comes with the next login, by the new one.
+            // A login with the new password shows that the change worked.
             let token = cluster.with_app(&CHEUNG).await;
             cluster.change_password(&token, OTP, OTP_S2).await.unwrap();
             let by = By::App(APP);
@@ -300,7 +301,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
             hands.tokens.push(admin);
         }
         "admin.v1.ParticipantService/SuspendParticipant" => {
-            // Nobody's of the others, who go on.
+            // Use the empty participant, so that the other users can continue.
             let done = cluster.suspend_firm(LONE_FIRM, false).await.unwrap();
             let state = done.participant.unwrap().state();
             assert_eq!(state, ParticipantState::Suspended);
@@ -399,7 +400,7 @@ enum One {
     Batch,
 }
 
-/// Whether the tokens are good, with activity.
+/// Introspects the tokens, recording activity. Returns whether all are active.
 async fn introspected(cluster: &Cluster, requests: Vec<IntrospectTokenRequest>, one: One) -> bool {
     let doors = at(cluster.back(), &cluster.centre());
     if one == One::Each {
@@ -428,7 +429,7 @@ async fn introspected(cluster: &Cluster, requests: Vec<IntrospectTokenRequest>, 
     found.len() == requests.len() && found.iter().all(|token| token.active)
 }
 
-/// On Monday: no token, code, half, id or password of the branch opens anything (I6).
+/// Asserts that on Monday no token, code, id or password from the branch is accepted (I6).
 async fn nothing_of_the_branch_is_accepted(cluster: &Cluster, hands: &Hands) {
     let front = cluster.front();
     assert!(hands.tokens.len() > 15);
@@ -477,7 +478,7 @@ async fn nothing_of_the_branch_is_accepted(cluster: &Cluster, hands: &Hands) {
         .await;
     assert_eq!(refused(done), "CREDENTIALS_REJECTED");
 
-    // Half a code of Saturday beside a mailed half of Monday.
+    // Saturday's second half does not work with Monday's mailed half.
     cluster.ask_activation(&YIP).await.unwrap();
     let code = cluster.mailed(&YIP, "activation-code").await;
     let proof = Proof::SecondHalf(hands.half.clone().unwrap());
@@ -486,7 +487,7 @@ async fn nothing_of_the_branch_is_accepted(cluster: &Cluster, hands: &Hands) {
         .await;
     assert_eq!(refused(done), "CREDENTIALS_REJECTED");
 
-    // Ids of the branch, with a token of Monday.
+    // The branch's ids do not work with Monday's token.
     let token = cluster.with_app(&WONG).await;
     let step_up = hands.step_up.clone().unwrap();
     let code = cluster.app_code(&WONG, APP).await;

@@ -1,4 +1,4 @@
-//! What a user does: set up 2FA, log in, look after the account and log out.
+//! Tests the portal's user flows: setting up 2FA, logging in, managing the account and logging out.
 
 use tests::cast::{APP, CARD, LEE, OTP, OTP_S2, WONG};
 

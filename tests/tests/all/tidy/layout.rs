@@ -52,7 +52,7 @@ fn heads(text: &str) -> Vec<&str> {
     heads
 }
 
-/// Which top-level modules each one uses, directly or through the crate root's re-exports.
+/// Maps each top-level module to those that it uses, directly or through the root's re-exports.
 fn imports(files: &[(PathBuf, String)]) -> Graph {
     let module = |path: &Path| word(path.to_str().unwrap()).to_owned();
     let mut home: BTreeMap<String, String> = (files.iter())
@@ -86,7 +86,7 @@ fn imports(files: &[(PathBuf, String)]) -> Graph {
     graph
 }
 
-/// What is left after removing the modules that import nothing, again and again.
+/// Repeatedly removes modules with no imports or no importers. Only cycles remain.
 fn cycles(mut graph: Graph) -> Graph {
     loop {
         let before = graph.clone();
@@ -108,7 +108,8 @@ fn top_level_modules_import_in_one_direction() {
     for (name, _) in BELOW {
         let graph = imports(&code_of(name));
         if name == "domain" {
-            // Every rule reads and changes `State`, which holds the records of every rule.
+            // `domain` has cycles by design: every rule uses `State`, which holds every rule's
+            // records.
             assert_eq!(graph["primitives"], BTreeSet::new());
         } else {
             problems.extend(cycles(graph).into_iter().map(|cycle| (name, cycle)));
