@@ -1,5 +1,4 @@
-//! Tests signed approvals, scripts and caller registration through the API and the CLI, on six
-//! nodes.
+//! Tests signed approvals, scripts and caller registration through the API and the CLI.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -1,5 +1,4 @@
-//! Tests switchover and promotion through the API (replication.md, "Switchover", "Promotion"; I11,
-//! I12).
+//! Tests switchover and promotion (replication.md, "Switchover", "Promotion"; I11, I12).
 
 use client::{Endpoint, request};
 use domain::NodeId;

@@ -1,5 +1,4 @@
-//! Tests initiation through the API: the proof that accompanies the mailed code, and who may
-//! request a code.
+//! Tests initiation: the proof that accompanies the mailed code, and who may request a code.
 
 use client::rpc;
 use domain::auth::attempts::FREE_FAILURES;

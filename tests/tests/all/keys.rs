@@ -1,6 +1,5 @@
-//! Tests online key rotation on six nodes. Every node proves that it holds the new key; then the
-//! key is used, secrets are re-encrypted, and the old key is retired (accounts.md, "Keys"; S22,
-//! S39).
+//! Tests online key rotation: every node proves that it holds the new key, secrets are
+//! re-encrypted, and the old key is retired (accounts.md, "Keys"; S22, S39).
 
 use credential::keys::key_file::Purpose;
 use domain::access::keys;

@@ -1,5 +1,4 @@
-//! Tests of whole clusters and of the source tree. They form one test binary, with a module per
-//! topic.
+//! Tests of whole clusters and of the source tree, in one test binary with a module per topic.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

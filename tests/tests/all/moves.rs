@@ -159,8 +159,7 @@ async fn say(flags: &Centre) {
     said.unwrap();
 }
 
-/// Dry-runs the reinstatement of east until it succeeds. Returns the records that it would drop,
-/// and the file that lists them.
+/// Dry-runs east's reinstatement. Returns the records that it would drop, and their list file.
 pub(crate) async fn dropped(cluster: &Cluster, folder: &Path) -> (Vec<Listed>, PathBuf) {
     let out = folder.join("dropped.json");
     let flags = reinstate(cluster, "alice", &out, true);

@@ -27,8 +27,7 @@ async fn access_removed_on_the_branch_is_repeated_at_rollover_r44_s36() {
     cluster
         .given(two, &WONG.resource(), Act::ResetPassword(plain))
         .await;
-    // A request must state whether the old credential may be compromised. Routine changes are
-    // discarded without being listed.
+    // A request must state whether the credential is compromised. Routine ones are not listed.
     let by = Admin::Token(&maker);
     for act in [
         Act::ResetPassword(plain),

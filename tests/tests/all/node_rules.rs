@@ -37,8 +37,7 @@ fn declaring(terms: &PromotionTerms, dead: &[u64]) -> PromotionTerms {
     }
 }
 
-/// Approves the terms as both operators at `node`. Asserts that the promotion is rejected, and that
-/// no node accepted a promotion order.
+/// Asserts that both operators' promotion at `node` is rejected, and no node accepts the order.
 async fn assert_refused(cluster: &Cluster, node: u64, terms: &PromotionTerms, why: &str) {
     let signed = async {
         promote(cluster, 1, node, terms).await?;

@@ -1,7 +1,5 @@
-//! Tests suspending, resuming and deleting a participant through the gRPC API.
-//!
-//! One operator's suspension takes effect on every node within a second. Resuming and deleting take
-//! two operators. A suspension on a branch goes on the must-repeat list.
+//! Tests participants through the gRPC API. One operator can suspend one within a second; resuming
+//! and deleting take two. A suspension on a branch goes on the must-repeat list.
 
 use std::time::{Duration, Instant};
 

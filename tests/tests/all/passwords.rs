@@ -1,5 +1,4 @@
-//! Tests password rules, wrong passwords and mailed codes through the API (S10, S15, S17, S18, S19,
-//! S40).
+//! Tests password rules, wrong passwords and mailed codes (S10, S15, S17, S18, S19, S40).
 
 use client::{request, rpc};
 use domain::access::policy::Policy;

@@ -180,8 +180,7 @@ async fn node_with_a_failed_disk_exits_and_no_acknowledged_write_is_lost_i11() {
         let nodes = chance.nodes();
         let began = Instant::now();
         power(&[&[fault], nodes.as_slice()].concat());
-        // Wait for at most two nodes: without a quorum, the third gets no writes and may keep
-        // running.
+        // Wait for at most two nodes: without a quorum, the third has nothing to write.
         until("its node ends, or a majority", async || {
             let runs = |node: &&&str| try_power(&["runs", node]).status.success();
             let ended = nodes.len() - nodes.iter().filter(runs).count();

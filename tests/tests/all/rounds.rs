@@ -254,8 +254,7 @@ async fn is_whole(cluster: &Cluster, record: &Record) {
         assert!(lost.is_empty(), "I11: {centre}: {lost:?}");
     }
     cluster.agreed_digests().await;
-    // Check logins and password changes too. Retry, because the last records may not be written
-    // yet.
+    // Check logins and password changes too. Retry: the last records may not be written yet.
     until_said("I11: the audit trail has it", async || {
         let missing = record.unlisted(&cluster.trail().await, |_| true);
         let is_there = missing.is_empty().then_some(());

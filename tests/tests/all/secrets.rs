@@ -1,5 +1,4 @@
 //! Uses every kind of secret, then checks that none appears in any node file, export or log (R52).
-//!
 //! The search covers plain text, hexadecimal, base32, base64 and lists of numbers. Positive
 //! controls show that it finds planted values.
 

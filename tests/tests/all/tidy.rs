@@ -131,8 +131,7 @@ fn the_domain_reads_no_clock_no_randomness_and_does_no_io() {
         let code = text
             .lines()
             .filter(|line| !line.trim_start().starts_with("//"));
-        // serde requires a deserialiser to name its float methods. This deserialiser rejects
-        // floats.
+        // Skip the float methods that serde requires of a deserialiser. They reject floats.
         let code = code.filter(|line| !line.contains(" u32 u64 f32 f64 char "));
         for line in code.filter(|_| inside) {
             for word in banned {

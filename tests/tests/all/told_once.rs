@@ -1,5 +1,4 @@
-//! Checks that an authenticator key is returned as a QR code, and that `Debug` output hides
-//! secrets.
+//! Checks the QR code of an authenticator key, and that `Debug` output hides secrets.
 
 use proto::account::v1::Channel;
 use proto::auth::v1::begin_initiation_request::Proof;

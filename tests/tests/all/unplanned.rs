@@ -1,5 +1,4 @@
-//! Tests opening session 2 with the primary switched off (R41; replication.md, "Opening,
-//! unplanned").
+//! Tests opening session 2 with the primary off (R41; replication.md, "Opening, unplanned").
 #![allow(clippy::print_stdout, reason = "it says what it measured")]
 
 use std::time::{Duration, Instant};

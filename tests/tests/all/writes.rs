@@ -1,7 +1,6 @@
 //! Calls every RPC that writes to the serving line during session 2, and checks that the rollover
-//! leaves no trace of it (R46).
-//!
-//! The RPCs come from the proto descriptors. A new one fails this test until it is added here.
+//! leaves no trace of it (R46). The RPCs come from the proto descriptors, so a new one fails this
+//! test until it is added here.
 
 use client::{request, request_as};
 use proto::account::v1::{Channel as OtpChannel, Method};

@@ -13,8 +13,7 @@ use crate::exit::LOSS;
 const SESSION: &str = "S2-2023-06-10";
 const NODES: [u64; 2] = [1, 2];
 
-/// Initialises a cluster with `nodes` nodes per centre. Its clock is within the secondary's
-/// session.
+/// Initialises a cluster with `nodes` nodes per centre, and its clock in the secondary's session.
 pub(crate) fn at_drill_time(nodes: &str) -> Cluster {
     let cluster = Cluster::empty(Path::new(TIDEMARK));
     let (dir, port) = (cluster.path(""), crate::cluster::free_ports().to_string());

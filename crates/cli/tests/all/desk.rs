@@ -19,8 +19,7 @@ fn json(cluster: &Cluster, act: &[&str]) -> serde_json::Value {
         .unwrap_or_else(|error| panic!("{act:?}: {error}\n{}", said(&output).1))
 }
 
-/// Runs a command that grants access: alice requests the change and bob approves it. First checks
-/// that a dry run creates no request.
+/// Grants access in three steps: a dry run, alice's change request, and bob's approval.
 fn given(cluster: &Cluster, act: &[&str]) {
     let act = with(act, &["--reason", "asked for by telephone"]);
     let tried = json(cluster, &with(&act, &["--dry-run"]));
@@ -259,8 +258,7 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     let issue = ["account", "issue-code", NEW_DA];
     let dry = json(&cluster, &with(&issue, &["--dry-run", "--as", "carol"]));
     assert_eq!(dry["second_half"], serde_json::Value::Null, "{dry}");
-    // Alice and bob chose the address that receives the code's other half, so neither may issue the
-    // code (S24).
+    // Alice and bob chose the e-mail address, so neither may issue the code (S24).
     for who in ["alice", "bob"] {
         let chose = with(&issue, &["--as", who]);
         cluster.expect(&chose, REFUSED, &["ISSUER_CHOSE_EMAIL", "--as OPERATOR"]);

@@ -1,7 +1,6 @@
-//! Tests the fence hook of a promotion, on six processes (replication.md, "Promotion", 5).
-//!
-//! The hook receives the old primary's name, and the promotion proceeds only if it succeeds. The
-//! example hook in `deploy/` is tested with a fake `ipmitool`.
+//! Tests the fence hook on six processes (replication.md, "Promotion", 5). The hook receives the
+//! old primary's name, and the promotion proceeds only if it succeeds. The example hook in
+//! `deploy/` is tested with a fake `ipmitool`.
 
 use std::fs;
 use std::io::Read as _;
@@ -197,11 +196,9 @@ fn interrupt_after_the_approval_is_sent_reports_an_unknown_outcome() {
     );
 }
 
-/// A fake `ipmitool` whose behaviour depends on the host name: `absent` is unreachable, `stuck`
-/// stays on, and `slow` is off at the fourth poll.
-///
-/// A power-off waits until every host in the file `together` has received one. On timeout it
-/// creates the file `alone`, which shows that the calls were not concurrent.
+/// A fake `ipmitool`. Host `absent` is unreachable, `stuck` stays on, and `slow` is off at the
+/// fourth poll. To check concurrency, a power-off waits until every host in the file `together` has
+/// received one, and creates the file `alone` on timeout.
 const IPMITOOL: &str = r#"#!/bin/sh
 here=$(dirname "$0")/..
 cat >/dev/null

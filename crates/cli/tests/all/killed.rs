@@ -1,8 +1,6 @@
-//! Kills nodes during a switchover, a promotion or a reinstatement, and runs a rolling restart, all
-//! under client load.
-//!
-//! Each command must complete when retried. The clients' responses are then checked against I9, I11
-//! and I12 (replication.md, "Switchover", "Promotion", "Reinstate").
+//! Kills nodes during a switchover, promotion or reinstatement, and runs a rolling restart, all
+//! under client load. Each command must complete when retried, and the clients' responses must
+//! satisfy I9, I11 and I12 (replication.md, "Switchover", "Promotion", "Reinstate").
 
 #![allow(clippy::print_stdout, reason = "it says what it measured")]
 

@@ -1,5 +1,4 @@
-//! Tests the commands for the 2FA migration: `method`, `participant enrol`, `account readiness` and
-//! `revocation`.
+//! Tests `method`, `participant enrol`, `account readiness` and `revocation` (the 2FA migration).
 
 use crate::cluster::Cluster;
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED, USAGE};

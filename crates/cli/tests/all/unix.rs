@@ -1,5 +1,4 @@
-//! Tests the binary as a Unix process: signals, descriptor limits, standard streams and input
-//! files.
+//! Tests Unix process behaviour: signals, descriptor limits, standard streams and input files.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

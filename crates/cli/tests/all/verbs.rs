@@ -257,8 +257,7 @@ fn scripts(cluster: &Cluster) {
     as_script(cluster, &open, REFUSED, &["NOT_GRANTED"]);
 }
 
-/// Sets the simulated clock with a harmless drill step. `refused` is the step's expected rejection,
-/// if any.
+/// Sets the simulated clock with a harmless drill step. `refused` is its expected error, if any.
 fn goes_on(cluster: &Cluster, time: &str, refused: &str) {
     let step = format!("at = \"2023-06-10 {time}\"\ndo.unready = {{ person = \"ho\" }}\n{refused}");
     cluster.carry_out(&[&step]);

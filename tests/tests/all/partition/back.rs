@@ -1,8 +1,6 @@
-//! Promotes the secondary while the primary is cut off but still running, then heals the link and
-//! reinstates the old primary.
-//!
-//! Clients call both centres throughout, and their responses are checked against I11 and I12
-//! (replication.md, "Promotion", "Reinstate").
+//! Promotes the secondary while the primary is cut off but running, then heals the link and
+//! reinstates the old primary. Clients call both centres throughout, and their responses must
+//! satisfy I11 and I12 (replication.md, "Promotion", "Reinstate").
 
 use std::time::{Duration, Instant};
 

@@ -108,8 +108,7 @@ fn top_level_modules_import_in_one_direction() {
     for (name, _) in BELOW {
         let graph = imports(&code_of(name));
         if name == "domain" {
-            // `domain` has cycles by design: every rule uses `State`, which holds every rule's
-            // records.
+            // `domain` has cycles: every rule uses `State`, which holds every rule's records.
             assert_eq!(graph["primitives"], BTreeSet::new());
         } else {
             problems.extend(cycles(graph).into_iter().map(|cycle| (name, cycle)));

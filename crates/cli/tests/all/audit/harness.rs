@@ -7,8 +7,7 @@ use domain::audit::{Kind, Row};
 use super::{NODES, at_drill_time};
 use crate::cluster::Cluster;
 
-/// Returns a stopped cluster with a forged record on node 2, in which a script creates a user. The
-/// hash chain is valid.
+/// A stopped cluster whose node 2 has a forged, well-chained record of a script creating a user.
 fn with_forged_account() -> Cluster {
     let mut cluster = Cluster::start_of(&NODES, || at_drill_time("1"));
     for node in NODES {

@@ -19,8 +19,7 @@ fn stopped_node() -> Cluster {
     let mut cluster = Cluster::start_of(&[1], found);
     cluster.expect(&["participant", "create", "C00081", "A firm"], 0, &[]);
     cluster.expect(&["audit", "list"], 0, &["ParticipantSet"]);
-    // The node must log this even without closed segments: the runbook waits for it at each
-    // restart.
+    // This must be logged even without closed segments: the runbook waits for it on restart.
     until(CAUGHT_UP, || cluster.log(1).contains(CAUGHT_UP));
     cluster.kill(&[1]);
     cluster.folder.expect_damaged_audit();
@@ -33,8 +32,7 @@ fn open_trail(cluster: &Cluster, folder: &str, name: &str) -> (Trail, PathBuf) {
     (trail, folder.join("00000000000000000000.audit"))
 }
 
-/// Fills two segments of the read log. Returns the first segment's path, and the sequence numbers
-/// of account `U1`'s records.
+/// Fills two read-log segments. Returns the first's path and `U1`'s record sequence numbers.
 fn grow_read_log(cluster: &Cluster) -> (PathBuf, Vec<u64>) {
     let (trail, oldest) = open_trail(cluster, "reads", "reads.1");
     let template = trail.rows(0..1, 1).unwrap().remove(0);
@@ -79,8 +77,7 @@ fn list_is_complete_with_a_missing_damaged_or_intact_index() {
         let listed: serde_json::Value =
             serde_json::from_str(&cluster.expect(&list, 0, &[])).unwrap();
         let events = listed["events"].as_array().unwrap().iter();
-        // Keep only the generated records: each `audit list` call also records a read of the
-        // account.
+        // Keep only the generated records: `audit list` also records its own reads.
         let generated =
             events.filter(|event| event["record"]["detail"].to_string().contains("xxx"));
         let found: Vec<u64> = generated

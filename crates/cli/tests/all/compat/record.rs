@@ -55,8 +55,7 @@ fn record_release() {
     fs::remove_dir_all(folder.join("cluster")).unwrap();
     record(&mut history, "files.txt");
     record(&mut history, "restore.txt");
-    // Copy these without running them: they need a resumable clock, which only the current code
-    // has.
+    // Only copy these: running them needs a resumable clock, which only the current code has.
     for name in ["reopen.txt", "recover.txt"] {
         fs::copy(scenarios.join(name), out.join(name)).unwrap();
     }

@@ -21,8 +21,7 @@ use crate::cluster::{TIDEMARK, free_ports};
 /// The nodes of the recorded cluster: one in each centre.
 pub(super) const NODES: [u64; 2] = [1, 2];
 
-/// The state that a release reported just before its nodes stopped (`manifest.json`,
-/// `killed.json`).
+/// The state reported just before a release's nodes stopped (`manifest.json`, `killed.json`).
 #[derive(Serialize, Deserialize)]
 pub(super) struct Manifest {
     /// The wall-clock time at which the nodes had stopped.

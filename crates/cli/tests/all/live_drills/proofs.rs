@@ -51,8 +51,7 @@ fn drill(fault: &str, faulty: &[u64], flags: &[&str]) -> (Cluster, i32, String) 
     (cluster, code, told)
 }
 
-/// Asserts that exactly these proofs fail. The failure must appear in the report, the JUnit file,
-/// `drill list` and a second run.
+/// Asserts that exactly these proofs fail, and that every report and a second run show the failure.
 fn assert_fails(fault: &str, faulty: &[u64], expected: &[&str]) {
     let (cluster, code, told) = drill(fault, faulty, &[]);
     assert_eq!(code, MISMATCH, "{told}");

@@ -134,8 +134,7 @@ impl Callers {
         Ok(verified.into_inner().access_token)
     }
 
-    /// Returns the scopes for which the token is active. Tries the example's scopes and one preset
-    /// scope.
+    /// Returns the token's active scopes, out of the example's scopes and one preset scope.
     async fn active_scopes(&mut self, token: &str) -> Vec<&'static str> {
         let mut active = Vec::new();
         for (portal, scope) in [

@@ -23,8 +23,7 @@ const PHASE_MAX: Duration = Duration::from_secs(3);
 const STRIDE: u64 = 11;
 const POLL: Duration = Duration::from_micros(50);
 
-/// Selects the file operations at which to cut. An operation is described by text such as `remove
-/// wal/main.e1/000000000001.wal`.
+/// Selects the file operations at which to cut, such as `remove wal/main.e1/000000000001.wal`.
 #[derive(Clone, Copy)]
 pub(super) struct Aim {
     /// Counting starts at the first operation with this prefix.
