@@ -184,7 +184,7 @@ fn names_in_suites() -> BTreeSet<String> {
 /// Every ignored test must name its script, and `scripts/check` or `scripts/soak` must call it.
 #[test]
 fn every_ignored_test_names_the_script_that_runs_it() {
-    let runners = read("scripts/check") + &read("scripts/soak") + &read("scripts/steps");
+    let runners = read("scripts/check") + &read("scripts/soak") + &read("scripts/lib/steps");
     let listed = names_in_suites();
     let ignored = concat!("#[ign", "ore");
     for (path, text) in sources() {
